@@ -8,8 +8,8 @@ use super::Options;
 use super::transcript::Recorder;
 use crate::nats::{Connection, NatsError};
 use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::pipelines::Pipelines;
-use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::pipelines::KnownPipelines;
+use crate::operations::dead_letters::session::DlqSession;
 use crate::stages::encryption::Decryptor;
 
 pub(super) struct Backend {
@@ -17,14 +17,14 @@ pub(super) struct Backend {
     pub(super) stream: String,
     request_timeout: Duration,
     /// As they were at the start.
-    pipelines: Pipelines,
+    pipelines: KnownPipelines,
     decryptor: Arc<Decryptor>,
     pub(super) audit_file: Option<PathBuf>,
     pub(super) log: fn(&str),
 }
 
 impl Backend {
-    pub(super) fn new(session: &Session, options: Options) -> Self {
+    pub(super) fn new(session: &DlqSession, options: Options) -> Self {
         Self {
             connection: session.connection.clone(),
             stream: session.pages.stream().to_owned(),
@@ -41,22 +41,22 @@ impl Backend {
     }
 
     /// A session with the stream's present state, and without pipelines.
-    pub(super) async fn session(&self, recorder: Arc<Recorder>) -> Result<Session, DlqError> {
+    pub(super) async fn session(&self, recorder: Arc<Recorder>) -> Result<DlqSession, DlqError> {
         // A request would only time out, and suggest a missing permission.
         if !self.connection.is_connected() {
             let why = "the connection to the server is lost, and the console keeps trying";
             return Err(NatsError::Connect(why.into()).into());
         }
-        Ok(Session {
+        Ok(DlqSession {
             request_timeout: self.request_timeout,
 
             decryptor: Arc::clone(&self.decryptor),
-            ..Session::open(self.connection.clone(), &self.stream, recorder).await?
+            ..DlqSession::open(self.connection.clone(), &self.stream, recorder).await?
         })
     }
 
     /// The pipelines as their files are now.
-    pub(super) fn pipelines(&self) -> Result<Pipelines, DlqError> {
+    pub(super) fn pipelines(&self) -> Result<KnownPipelines, DlqError> {
         self.pipelines.reload()
     }
 }

@@ -15,7 +15,7 @@ use super::work::{Figures, Preview, Work};
 use crate::base::error::chain;
 use crate::base::text::on_one_line;
 use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::session::DlqSession;
 
 /// Jobs whose pages stay available.
 const MAX_JOBS: usize = 8;
@@ -65,8 +65,8 @@ impl Job {
         }
     }
 
-    async fn session(&self, backend: &Backend) -> Result<Session, DlqError> {
-        Ok(Session {
+    async fn session(&self, backend: &Backend) -> Result<DlqSession, DlqError> {
+        Ok(DlqSession {
             stop: self.stop.clone(),
             ..backend.session(Arc::clone(&self.recorder)).await?
         })

@@ -37,7 +37,7 @@ use self::backend::Backend;
 use self::job::Jobs;
 use self::survey::Surveys;
 use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::session::DlqSession;
 
 /// How the console runs.
 pub(crate) struct Options {
@@ -69,7 +69,7 @@ pub(crate) struct RemainingJobs(Arc<Console>);
 
 impl Server {
     /// The console uses the connection, the stream, the pipelines and the keys of the session.
-    pub(crate) async fn bind(session: &Session, options: Options) -> Result<Self, DlqError> {
+    pub(crate) async fn bind(session: &DlqSession, options: Options) -> Result<Self, DlqError> {
         let listen = options.listen;
         let failed = |error| cannot_listen(listen, &error);
         let listener = TcpListener::bind(listen).await.map_err(failed)?;

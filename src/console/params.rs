@@ -9,9 +9,9 @@ use crate::message::expression::Expression;
 use crate::operations::arguments::{
     ArgumentError, parse_header, parse_range, parse_reason, parse_time,
 };
-use crate::operations::dead_letters::selection::Selection;
+use crate::operations::dead_letters::selection::LetterSelection;
 
-/// The fields of a [`Selection`], with their labels.
+/// The fields of a [`LetterSelection`], with their labels.
 const FILTERS: [(&str, &str); 15] = [
     ("reason", "Reason"),
     ("cause", "Cause"),
@@ -98,7 +98,7 @@ pub(super) struct Condition {
 }
 
 impl Condition {
-    fn apply(&self, selection: &mut Selection) -> Result<(), ArgumentError> {
+    fn apply(&self, selection: &mut LetterSelection) -> Result<(), ArgumentError> {
         let value = self.value.as_str();
         match self.name {
             "reason" => {
@@ -181,8 +181,8 @@ impl Filter {
     }
 
     /// An age such as `2h` counts from now.
-    pub(super) fn selection(&self) -> Result<Selection, InputError> {
-        let mut selection = Selection::default();
+    pub(super) fn selection(&self) -> Result<LetterSelection, InputError> {
+        let mut selection = LetterSelection::default();
         for condition in &self.conditions {
             condition
                 .apply(&mut selection)

@@ -19,12 +19,12 @@ use crate::base::error::chain;
 use crate::nats::StreamState;
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::cause::cause;
-use crate::operations::dead_letters::durables::Durables;
-use crate::operations::dead_letters::frequent::Counts;
+use crate::operations::dead_letters::durables::CountsByDurable;
+use crate::operations::dead_letters::frequent::FrequentValues;
 use crate::operations::dead_letters::letter::Letter;
 use crate::operations::dead_letters::reader::newest_first;
-use crate::operations::dead_letters::selection::Selection;
-use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::selection::LetterSelection;
+use crate::operations::dead_letters::session::DlqSession;
 
 const MAX_SURVEYS: usize = 6;
 const MAX_ROWS: usize = 1000;
@@ -40,12 +40,12 @@ const OUTDATED_AFTER: Duration = Duration::from_secs(60);
 /// What a survey has found so far.
 pub(super) struct Findings {
     pub(super) letters: u64,
-    pub(super) reasons: Counts,
-    pub(super) causes: Counts,
-    pub(super) subjects: Counts,
+    pub(super) reasons: FrequentValues,
+    pub(super) causes: FrequentValues,
+    pub(super) subjects: FrequentValues,
     /// Such as `worker on ORDERS`, since durables of two streams can have the same name.
-    pub(super) consumers: Counts,
-    pub(super) durables: Durables,
+    pub(super) consumers: FrequentValues,
+    pub(super) durables: CountsByDurable,
     pub(super) timeline: Timeline,
     /// The newest dead letters.
     pub(super) rows: Vec<Row>,
@@ -57,11 +57,11 @@ impl Findings {
     fn new() -> Self {
         Self {
             letters: 0,
-            reasons: Counts::within(COUNTS_BYTES),
-            causes: Counts::within(COUNTS_BYTES),
-            subjects: Counts::within(COUNTS_BYTES),
-            consumers: Counts::within(COUNTS_BYTES),
-            durables: Durables::default(),
+            reasons: FrequentValues::within(COUNTS_BYTES),
+            causes: FrequentValues::within(COUNTS_BYTES),
+            subjects: FrequentValues::within(COUNTS_BYTES),
+            consumers: FrequentValues::within(COUNTS_BYTES),
+            durables: CountsByDurable::default(),
             timeline: Timeline::default(),
             rows: Vec::new(),
             ending: None,
@@ -103,8 +103,8 @@ pub(super) struct Survey {
 impl Survey {
     fn start(
         filter: &Filter,
-        selection: Selection,
-        mut session: Session,
+        selection: LetterSelection,
+        mut session: DlqSession,
         recorder: Arc<Recorder>,
     ) -> Arc<Self> {
         let survey = Arc::new(Self {
@@ -195,7 +195,7 @@ impl Surveys {
             .get(
                 backend,
                 &Filter::default(),
-                Selection::default(),
+                LetterSelection::default(),
                 Freshness::Current,
             )
             .await?;
@@ -207,7 +207,7 @@ impl Surveys {
         &self,
         backend: &Backend,
         filter: &Filter,
-        selection: Selection,
+        selection: LetterSelection,
         freshness: Freshness,
     ) -> Result<Arc<Survey>, DlqError> {
         let recorder = backend.recorder();

@@ -14,17 +14,18 @@ use crate::operations::arguments::parse_publish_subject;
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::cause::cause_of_error;
 use crate::operations::dead_letters::discard;
-use crate::operations::dead_letters::durables::Durables;
-use crate::operations::dead_letters::frequent::Counts;
+use crate::operations::dead_letters::durables::CountsByDurable;
+use crate::operations::dead_letters::frequent::FrequentValues;
 use crate::operations::dead_letters::letter::Letter;
-use crate::operations::dead_letters::pipelines::{Pipeline, Pipelines};
-use crate::operations::dead_letters::previewed::Previewed;
-use crate::operations::dead_letters::reader::Letters;
+use crate::operations::dead_letters::pipelines::{KnownPipeline, KnownPipelines};
+use crate::operations::dead_letters::previewed::PreviewedLetters;
+use crate::operations::dead_letters::reader::LetterReader;
 use crate::operations::dead_letters::redrive::{
-    self, Edit, Planned, Prediction, PublishOptions, Route, Safety, SafetyCounts,
+    self, DryRunCallback, PayloadEdit, Prediction, PublishOptions, RedriveRoute, Safety,
+    SafetyCounts,
 };
-use crate::operations::dead_letters::selection::Chosen;
-use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::selection::ChosenLetters;
+use crate::operations::dead_letters::session::DlqSession;
 
 /// Dead letters of one job. It bounds the memory for their sequences.
 pub(super) const MAX_LETTERS: u64 = 1_000_000;
@@ -39,9 +40,9 @@ const VERDICT_TIMEOUT: Duration = Duration::from_secs(60);
 /// What to do with the dead letters.
 pub(super) enum Action {
     Redrive {
-        route: Route,
+        route: RedriveRoute,
         rate: Option<u32>,
-        edit: Option<Edit>,
+        edit: Option<PayloadEdit>,
     },
     Discard {
         because: String,
@@ -50,17 +51,17 @@ pub(super) enum Action {
 
 /// The choice of the form between the routes of a redrive.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum RedriveRoute {
+pub(super) enum RouteChoice {
     Publish,
     Pipeline,
 }
 
-impl RedriveRoute {
+impl RouteChoice {
     /// The route that `jetsink status` advises, if it does so for a pipeline in the scope and disturbs
     /// no other. A locked directory only keeps its own letters.
     pub(super) async fn recommended(
         backend: &Backend,
-        pipelines: &Pipelines,
+        pipelines: &KnownPipelines,
         scope: &Scope,
     ) -> Result<Self, DlqError> {
         let mut concerned = Vec::new();
@@ -76,8 +77,9 @@ impl RedriveRoute {
             }));
         } else {
             let mut session = backend.session(backend.recorder()).await?;
-            let chosen = Chosen::Previewed(Arc::new(Previewed::named(&scope.sequences)));
-            let mut letters = Letters::chosen(&chosen, &mut session).await?;
+            let chosen =
+                ChosenLetters::Previewed(Arc::new(PreviewedLetters::named(&scope.sequences)));
+            let mut letters = LetterReader::chosen(&chosen, &mut session).await?;
             while let Some((letter, _)) = letters.next(&mut session).await? {
                 concerned.extend(
                     pipelines
@@ -86,7 +88,7 @@ impl RedriveRoute {
                 );
             }
         }
-        let is_direct = |pipeline: &&Pipeline| {
+        let is_direct = |pipeline: &&KnownPipeline| {
             let settings = pipeline.settings();
             settings.redrives_through_pipeline()
                 && settings
@@ -128,14 +130,14 @@ impl Scope {
 pub(super) struct Work {
     pub(super) action: Action,
     pub(super) scope: Scope,
-    chosen: Chosen,
+    chosen: ChosenLetters,
     limit: u64,
 }
 
 /// What a confirmation would do.
 pub(super) struct Preview {
-    pub(super) letters: Previewed,
-    pub(super) durables: Durables,
+    pub(super) letters: PreviewedLetters,
+    pub(super) durables: CountsByDurable,
     /// The oldest of the dead letters. For a redrive, with what the configuration would do.
     pub(super) listed: Vec<(Row, Option<PreviewText>)>,
     /// Chosen dead letters that a redrive cannot send.
@@ -148,27 +150,27 @@ pub(super) struct Preview {
     pub(super) watched: u64,
     /// Of a redrive: the messages that their pipelines would reject again, and why.
     pub(super) rejected_again: u64,
-    pub(super) causes: Counts,
+    pub(super) causes: FrequentValues,
     /// Dead letters that have the same original as an earlier one.
     pub(super) shared_copies: u64,
     /// Of a redrive that can replace values: the letters by their class.
     pub(super) safety: Option<SafetyCounts>,
     /// The run uses the configuration of its preview.
-    pipelines: Pipelines,
+    pipelines: KnownPipelines,
 }
 
 impl Preview {
-    fn new(pipelines: Pipelines) -> Self {
+    fn new(pipelines: KnownPipelines) -> Self {
         Self {
-            letters: Previewed::default(),
-            durables: Durables::default(),
+            letters: PreviewedLetters::default(),
+            durables: CountsByDurable::default(),
             listed: Vec::new(),
             kept: 0,
             kept_listed: Vec::new(),
             unchecked: 0,
             watched: 0,
             rejected_again: 0,
-            causes: Counts::within(CAUSES_BYTES),
+            causes: FrequentValues::within(CAUSES_BYTES),
             shared_copies: 0,
             safety: None,
             pipelines,
@@ -235,13 +237,13 @@ impl Figures {
 
 impl Work {
     /// `default_route` applies to a redrive whose form does not choose one.
-    pub(super) fn of(params: &Params, default_route: RedriveRoute) -> Result<Self, InputError> {
+    pub(super) fn of(params: &Params, default_route: RouteChoice) -> Result<Self, InputError> {
         let action = match params.get("action") {
             Some("redrive") => Action::Redrive {
                 route: route(params, default_route)?,
                 rate: rate(params)?,
                 // Browsers send each line break of a text area as CRLF.
-                edit: params.verbatim("payload").map(|text| Edit {
+                edit: params.verbatim("payload").map(|text| PayloadEdit {
                     payload: text.replace("\r\n", "\n").into(),
                     is_forced: false,
                 }),
@@ -262,9 +264,9 @@ impl Work {
         };
         let scope = Scope::of(params)?;
         let chosen = if scope.sequences.is_empty() {
-            Chosen::Selected(Box::new(scope.filter.selection()?))
+            ChosenLetters::Selected(Box::new(scope.filter.selection()?))
         } else {
-            Chosen::Previewed(Arc::new(Previewed::named(&scope.sequences)))
+            ChosenLetters::Previewed(Arc::new(PreviewedLetters::named(&scope.sequences)))
         };
         let limit = params.number("limit")?.unwrap_or(MAX_LETTERS);
         Ok(Self {
@@ -281,13 +283,13 @@ impl Work {
     }
 
     /// Changes nothing. For a redrive, this is its dry run.
-    pub(super) async fn preview(&self, mut session: Session) -> Result<Preview, DlqError> {
+    pub(super) async fn preview(&self, mut session: DlqSession) -> Result<Preview, DlqError> {
         session.require_deletable()?;
         let mut preview = Preview::new(session.pipelines.clone());
         let chosen = self.chosen.clone();
         let tally = match &self.action {
             Action::Redrive { route, rate, edit } => {
-                let request = redrive::Request {
+                let request = redrive::RedriveRequest {
                     chosen,
                     limit: self.limit,
                     route: route.clone(),
@@ -296,7 +298,7 @@ impl Work {
                     rate: *rate,
                     is_dry_run: true,
                 };
-                let planned: &mut Planned<'_> = &mut |letter, _, destination| {
+                let planned: &mut DryRunCallback<'_> = &mut |letter, _, destination| {
                     match destination {
                         Ok(planned) => preview.add(letter, Some(&planned.prediction)),
                         Err(why) => preview.add_kept(letter, &why.0),
@@ -311,7 +313,7 @@ impl Work {
                 report.tally
             }
             Action::Discard { because } => {
-                let request = discard::Request {
+                let request = discard::DiscardRequest {
                     chosen,
                     limit: self.limit,
                     because: because.clone(),
@@ -330,15 +332,15 @@ impl Work {
     pub(super) async fn run(
         &self,
         preview: &Preview,
-        mut session: Session,
+        mut session: DlqSession,
         audit_file: Option<&Path>,
         figures: &mut Figures,
     ) -> Result<(), DlqError> {
         session.pipelines = preview.pipelines.clone();
-        let chosen = Chosen::Previewed(Arc::new(preview.letters.clone()));
+        let chosen = ChosenLetters::Previewed(Arc::new(preview.letters.clone()));
         let handled = match &self.action {
             Action::Redrive { route, rate, edit } => {
-                let request = redrive::Request {
+                let request = redrive::RedriveRequest {
                     chosen,
                     limit: u64::MAX,
                     route: route.clone(),
@@ -350,14 +352,14 @@ impl Work {
                 Box::pin(run_redrive(request, &mut session, figures)).await?
             }
             Action::Discard { because } => {
-                let request = discard::Request {
+                let request = discard::DiscardRequest {
                     chosen,
                     limit: u64::MAX,
                     because: because.clone(),
                     audit_file: audit_file.map(Path::to_owned),
                 };
                 let plan = request.plan(&session)?;
-                let discard::Report { outcome, ended } =
+                let discard::DiscardReport { outcome, ended } =
                     plan.run(&mut session, pending::<()>()).await;
                 figures.done("discarded", outcome.discarded.letters());
                 figures.problem("kept", outcome.kept);
@@ -375,16 +377,16 @@ impl Work {
     }
 }
 
-fn route(params: &Params, default_route: RedriveRoute) -> Result<Route, InputError> {
+fn route(params: &Params, default_route: RouteChoice) -> Result<RedriveRoute, InputError> {
     let chosen = match params.get("way") {
-        Some("pipeline") => RedriveRoute::Pipeline,
-        Some("publish") => RedriveRoute::Publish,
+        Some("pipeline") => RouteChoice::Pipeline,
+        Some("publish") => RouteChoice::Publish,
         Some(_) => return Err(InputError::Other("the way must be publish or pipeline")),
         None => default_route,
     };
     Ok(match chosen {
-        RedriveRoute::Pipeline => Route::ThroughPipeline,
-        RedriveRoute::Publish => Route::Publish {
+        RouteChoice::Pipeline => RedriveRoute::ThroughPipeline,
+        RouteChoice::Publish => RedriveRoute::Publish {
             options: PublishOptions {
                 to: params
                     .get("to")
@@ -411,8 +413,8 @@ fn rate(params: &Params) -> Result<Option<u32>, InputError> {
 
 /// Returns how many dead letters it has handled.
 async fn run_redrive(
-    request: redrive::Request,
-    session: &mut Session,
+    request: redrive::RedriveRequest,
+    session: &mut DlqSession,
     figures: &mut Figures,
 ) -> Result<u64, DlqError> {
     let plan = request.plan(session).await?;

@@ -12,9 +12,9 @@ use super::{Failure, Terminal, close};
 use crate::cli::decrypt::Keys;
 use crate::cli::flags::shell_word;
 use crate::cli::output;
-use crate::operations::dead_letters::discard::{Outcome, Report, Request};
-use crate::operations::dead_letters::durables::Durables;
-use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::discard::{DiscardCounts, DiscardReport, DiscardRequest};
+use crate::operations::dead_letters::durables::CountsByDurable;
+use crate::operations::dead_letters::session::DlqSession;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {
@@ -50,7 +50,7 @@ async fn run_on(arguments: &Arguments, target: Target) -> Result<(), Failure> {
     }
     let terminal = Terminal::shared();
     let mut session = target.open_with_keys(&terminal, &arguments.keys).await?;
-    let request = Request {
+    let request = DiscardRequest {
         chosen: arguments.change.chosen.chosen()?,
         limit: arguments.change.limit(),
         because: arguments.because.clone(),
@@ -58,7 +58,7 @@ async fn run_on(arguments: &Arguments, target: Target) -> Result<(), Failure> {
     };
     let plan = request.plan(&session)?;
     if !arguments.change.yes {
-        let mut durables = Durables::default();
+        let mut durables = CountsByDurable::default();
         plan.inspect(&mut session, |letter| durables.add(&letter.summary))
             .await?;
         if durables.has_foreign(&session) {
@@ -67,7 +67,7 @@ async fn run_on(arguments: &Arguments, target: Target) -> Result<(), Failure> {
         }
         ask(&session, "discard", "for good", &durables)?;
     }
-    let Report { outcome, ended } = plan.run(&mut session, ctrl_c()).await;
+    let DiscardReport { outcome, ended } = plan.run(&mut session, ctrl_c()).await;
     terminal.print(&summary(&outcome))?;
     terminal.flush()?;
     // Audit lines on standard error name the durables already.
@@ -79,7 +79,7 @@ async fn run_on(arguments: &Arguments, target: Target) -> Result<(), Failure> {
     Failure::unless_none_left(outcome.kept + outcome.newer)
 }
 
-fn warn_of_other_durables(session: &Session) {
+fn warn_of_other_durables(session: &DlqSession) {
     let pipelines = session.pipelines.all().iter();
     let durables = pipelines.flat_map(|pipeline| pipeline.settings().pipelines());
     let flags =
@@ -103,7 +103,7 @@ fn warn_of_other_durables(session: &Session) {
     ));
 }
 
-fn summary(outcome: &Outcome) -> String {
+fn summary(outcome: &DiscardCounts) -> String {
     let gone = if outcome.gone_already > 0 {
         format!(", gone already {}", outcome.gone_already)
     } else {

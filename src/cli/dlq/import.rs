@@ -10,7 +10,9 @@ use crate::base::input::Input;
 use crate::base::text::counted;
 use crate::cli::output;
 use crate::operations::arguments::parse_publish_subject;
-use crate::operations::dead_letters::import::{MAX_LINE_BYTES, Report, Request, unreadable};
+use crate::operations::dead_letters::import::{
+    ImportReport, ImportRequest, MAX_LINE_BYTES, unreadable,
+};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {
@@ -48,12 +50,12 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         session.pages.stream()
     );
     output::confirm(&question, arguments.yes).map_err(Failure::refused)?;
-    let request = Request {
+    let request = ImportRequest {
         lines,
         source,
         to: arguments.to.clone(),
     };
-    let Report { outcome, ended } = request.run(&mut session).await?;
+    let ImportReport { outcome, ended } = request.run(&mut session).await?;
     terminal.print(&format!(
         "imported {} ({} of them were there already), refused {}\n",
         counted(outcome.imported, "message"),

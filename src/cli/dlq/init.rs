@@ -13,8 +13,8 @@ use crate::cli::output;
 use crate::config::{Settings, parse_duration, parse_size};
 use crate::nats::FactsReader;
 use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::pipelines::Pipeline;
-use crate::operations::dead_letters::provision::{Event, Request};
+use crate::operations::dead_letters::pipelines::KnownPipeline;
+use crate::operations::dead_letters::provision::{ProvisionEvent, ProvisionRequest};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {
@@ -51,7 +51,7 @@ pub(in crate::cli) struct Arguments {
 }
 
 pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let request = Request {
+    let request = ProvisionRequest {
         stream: arguments.target.stream.clone(),
         subjects: arguments.subject.clone(),
         replicas: arguments.replicas,
@@ -60,7 +60,7 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         duplicate_window: arguments.duplicate_window,
         without_advisories: arguments.without_advisories,
         share_advisories: arguments.share_advisories,
-        ..Request::default()
+        ..ProvisionRequest::default()
     };
     let pipelines = arguments.target.load()?;
     if arguments.share_advisories
@@ -111,13 +111,13 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 /// In a directory, a pipeline may do without dead letters.
-fn needs_streams(pipeline: &Pipeline) -> bool {
+fn needs_streams(pipeline: &KnownPipeline) -> bool {
     pipeline.name.is_none() || (pipeline.settings().dead_letter.is_some() && !pipeline.is_stopped())
 }
 
 async fn init(
     arguments: &Arguments,
-    request: &Request,
+    request: &ProvisionRequest,
     settings: Option<Settings>,
     reported: &mut BTreeSet<String>,
 ) -> Result<(), Failure> {
@@ -128,7 +128,7 @@ async fn init(
     }
 }
 
-fn print_directory(request: &Request, pipelines: &[Pipeline]) -> Result<(), Failure> {
+fn print_directory(request: &ProvisionRequest, pipelines: &[KnownPipeline]) -> Result<(), Failure> {
     if request.replicas.is_none() {
         output::to_stderr(
             "these commands create one replica; pass --replicas if the source streams have more\n",
@@ -139,7 +139,7 @@ fn print_directory(request: &Request, pipelines: &[Pipeline]) -> Result<(), Fail
     Ok(std::io::stdout().write_all(commands.as_bytes())?)
 }
 
-fn print(request: &Request, settings: Option<&Settings>) -> Result<(), Failure> {
+fn print(request: &ProvisionRequest, settings: Option<&Settings>) -> Result<(), Failure> {
     if let (Some(settings), None) = (settings, request.replicas) {
         let stream = &settings.consumer.stream;
         output::to_stderr(&format!(
@@ -151,7 +151,7 @@ fn print(request: &Request, settings: Option<&Settings>) -> Result<(), Failure> 
 }
 
 async fn create(
-    request: &Request,
+    request: &ProvisionRequest,
     target: &Target,
     mut settings: Option<Settings>,
     reported: &mut BTreeSet<String>,
@@ -162,13 +162,14 @@ async fn create(
     connection.close(CLOSE_TIMEOUT).await;
     for event in report.events {
         match event {
-            Event::Created { stream, contents } => {
+            ProvisionEvent::Created { stream, contents } => {
                 writeln!(std::io::stdout(), "created stream {stream} for {contents}")?
             }
-            Event::Widened => {}
-            Event::Ready(line) | Event::Warning(line) if !reported.insert(line.clone()) => {}
-            Event::Ready(line) => writeln!(std::io::stdout(), "{line}")?,
-            Event::DefaultSize(line) | Event::Warning(line) => {
+            ProvisionEvent::Widened => {}
+            ProvisionEvent::Ready(line) | ProvisionEvent::Warning(line)
+                if !reported.insert(line.clone()) => {}
+            ProvisionEvent::Ready(line) => writeln!(std::io::stdout(), "{line}")?,
+            ProvisionEvent::DefaultSize(line) | ProvisionEvent::Warning(line) => {
                 output::to_stderr(&format!("{line}\n"))
             }
         }

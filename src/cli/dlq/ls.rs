@@ -11,7 +11,7 @@ use super::target::Target;
 use super::{Failure, Terminal, close};
 use crate::cli::decrypt::Keys;
 use crate::cli::output::Format;
-use crate::operations::dead_letters::durables::Durables;
+use crate::operations::dead_letters::durables::CountsByDurable;
 use crate::operations::dead_letters::reader::newest_first;
 
 /// Dead letters that are listed on a terminal without `--limit`. The newest come first, and more lines would push them out of
@@ -54,7 +54,7 @@ async fn run_on(arguments: &Arguments, target: Target) -> Result<(), Failure> {
     } else {
         arguments.limit.unwrap_or(u64::MAX)
     };
-    let mut durables = Durables::default();
+    let mut durables = CountsByDurable::default();
     let tally = newest_first(&mut session, &selection, limit, |letter| {
         durables.add(&letter.summary);
         terminal.print(&layout.line(&letter))

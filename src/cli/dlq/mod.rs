@@ -39,7 +39,7 @@ use crate::base::error::chain;
 use crate::nats::NatsError;
 pub(super) use crate::operations::arguments::parse_range;
 use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::session::DlqSession;
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -127,7 +127,7 @@ impl Failure {
     }
 }
 
-async fn close(session: Session) {
+async fn close(session: DlqSession) {
     session.connection.close(CLOSE_TIMEOUT).await;
 }
 

@@ -18,11 +18,11 @@ use crate::cli::partition::PartitionFlag;
 use crate::config::parse_duration;
 use crate::delivery::Rejection;
 use crate::operations::arguments::parse_publish_subject;
-use crate::operations::dead_letters::Kept;
+use crate::operations::dead_letters::KeepReason;
 use crate::operations::dead_letters::letter::Letter;
 use crate::operations::dead_letters::redrive::{
-    Counts, DEFAULT_MAX_REDRIVES, Destination, Edit, Outcome, PublishOptions, Report, Request,
-    Route, Safety,
+    DEFAULT_MAX_REDRIVES, PayloadEdit, PublishOptions, RedriveCounts, RedriveDestination,
+    RedriveReport, RedriveRequest, RedriveRoute, Safety, VerdictCounts,
 };
 
 /// No server accepts a larger message.
@@ -93,9 +93,9 @@ pub(in crate::cli) struct Arguments {
 }
 
 impl Arguments {
-    fn request(&self) -> Result<Request, Failure> {
+    fn request(&self) -> Result<RedriveRequest, Failure> {
         let route = if self.through_pipeline {
-            Route::ThroughPipeline
+            RedriveRoute::ThroughPipeline
         } else {
             let options = PublishOptions {
                 to: self.to.clone(),
@@ -105,7 +105,7 @@ impl Arguments {
                 keep_message_id: self.keep_message_id,
                 without_headers: self.without_headers,
             };
-            Route::Publish {
+            RedriveRoute::Publish {
                 options,
                 wait: self.wait,
             }
@@ -117,7 +117,7 @@ impl Arguments {
         } else {
             Safety::Safe
         };
-        Ok(Request {
+        Ok(RedriveRequest {
             chosen: self.change.chosen.chosen()?,
             limit: self.change.limit(),
             route,
@@ -133,11 +133,11 @@ impl Arguments {
     }
 }
 
-fn read_edit(path: &Path, is_forced: bool) -> Result<Edit, Failure> {
+fn read_edit(path: &Path, is_forced: bool) -> Result<PayloadEdit, Failure> {
     let payload = Input::argument(path).bytes(MAX_PAYLOAD_BYTES);
     let payload = payload
         .map_err(|error| Failure::refused(format!("--payload {}: {error}", path.display())))?;
-    Ok(Edit {
+    Ok(PayloadEdit {
         payload: payload.into(),
         is_forced,
     })
@@ -168,7 +168,7 @@ async fn run_on(arguments: &Arguments, target: Target) -> Result<(), Failure> {
         ask(&session, "redrive", &how, &durables)?;
     }
     let mut print_line =
-        |letter: &Letter, safety: Safety, destination: &Result<Destination, Kept>| {
+        |letter: &Letter, safety: Safety, destination: &Result<RedriveDestination, KeepReason>| {
             terminal.print(&line(
                 letter,
                 (!arguments.overwrite).then_some(safety),
@@ -176,7 +176,7 @@ async fn run_on(arguments: &Arguments, target: Target) -> Result<(), Failure> {
                 arguments.format,
             ))
         };
-    let Report {
+    let RedriveReport {
         outcome,
         durables,
         tally,
@@ -214,7 +214,7 @@ async fn run_on(arguments: &Arguments, target: Target) -> Result<(), Failure> {
     )
 }
 
-fn dry_run_summary(outcome: &Outcome, how: &str, has_pipelines: bool) -> String {
+fn dry_run_summary(outcome: &RedriveCounts, how: &str, has_pipelines: bool) -> String {
     let mut text = format!(
         "would redrive {} {how}, keep {}",
         outcome.redriven, outcome.kept
@@ -241,7 +241,7 @@ fn dry_run_summary(outcome: &Outcome, how: &str, has_pipelines: bool) -> String 
     text + "\n"
 }
 
-fn summary(outcome: &Outcome, format: Format) -> String {
+fn summary(outcome: &RedriveCounts, format: Format) -> String {
     if format == Format::Json {
         return json_line(json!(outcome));
     }
@@ -262,7 +262,7 @@ fn summary(outcome: &Outcome, format: Format) -> String {
     if outcome.not_deleted > 0 {
         text.push_str(&format!(", sent and not deleted {}", outcome.not_deleted));
     }
-    if let Some(Counts {
+    if let Some(VerdictCounts {
         accepted,
         rejected_again,
         undecided,
@@ -281,7 +281,7 @@ fn summary(outcome: &Outcome, format: Format) -> String {
 fn line(
     letter: &Letter,
     safety: Option<Safety>,
-    destination: &Result<Destination, Kept>,
+    destination: &Result<RedriveDestination, KeepReason>,
     format: Format,
 ) -> String {
     let sequence = letter.sequence;

@@ -13,9 +13,9 @@ use crate::base::text::counted;
 use crate::cli::output;
 use crate::message::expression::Expression;
 use crate::operations::arguments::{parse_header, parse_range, parse_reason, parse_time};
-use crate::operations::dead_letters::durables::Durables;
-use crate::operations::dead_letters::selection::{Chosen, Selection};
-use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::durables::CountsByDurable;
+use crate::operations::dead_letters::selection::{ChosenLetters, LetterSelection};
+use crate::operations::dead_letters::session::DlqSession;
 
 /// Which dead letters. All flags must match; of one flag with several values, one value
 #[derive(Clone, Debug, Args)]
@@ -69,8 +69,8 @@ pub(super) struct SelectionFlags {
 }
 
 impl SelectionFlags {
-    pub(super) fn selection(&self) -> Selection {
-        Selection {
+    pub(super) fn selection(&self) -> LetterSelection {
+        LetterSelection {
             stage: self.stage.clone(),
             reason: self.reason.clone(),
             subject: self.subject.clone(),
@@ -109,12 +109,14 @@ impl ChosenFlags {
         self.all || !self.sequences.is_empty() || !self.selection.selection().is_everything()
     }
 
-    pub(super) fn chosen(&self) -> Result<Chosen, Failure> {
+    pub(super) fn chosen(&self) -> Result<ChosenLetters, Failure> {
         let selection = self.selection.selection();
         if self.sequences.is_empty() {
-            Ok(Chosen::Selected(Box::new(selection)))
+            Ok(ChosenLetters::Selected(Box::new(selection)))
         } else if selection.is_everything() {
-            Ok(Chosen::Sequences(self.sequences.iter().copied().collect()))
+            Ok(ChosenLetters::Sequences(
+                self.sequences.iter().copied().collect(),
+            ))
         } else {
             Err(Failure::refused(
                 "pass either sequences or filters, not both",
@@ -149,10 +151,10 @@ impl Change {
 
 /// Names the durables and asks, for instance: `discard 3 dead letters of DLQ for good?`
 pub(super) fn ask(
-    session: &Session,
+    session: &DlqSession,
     verb: &str,
     how: &str,
-    durables: &Durables,
+    durables: &CountsByDurable,
 ) -> Result<(), Failure> {
     session.reporter.end();
     let count = durables.letters();

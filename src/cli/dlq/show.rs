@@ -19,7 +19,7 @@ use crate::message::envelope::Headers;
 use crate::operations::dead_letters::letter::Letter;
 use crate::operations::dead_letters::original::NEEDS_KEY;
 use crate::operations::dead_letters::reader::letter_at;
-use crate::operations::dead_letters::{DlqError, Kept, separate_kept};
+use crate::operations::dead_letters::{DlqError, KeepReason, separate_kept};
 
 /// Bytes of a payload that are shown. `--raw` writes all of them.
 const SHOWN_BYTES: usize = 4 << 10;
@@ -79,7 +79,7 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     Ok(())
 }
 
-fn raw(letter: &Letter, original: Result<Recovered, Kept>) -> Result<Vec<u8>, DlqError> {
+fn raw(letter: &Letter, original: Result<Recovered, KeepReason>) -> Result<Vec<u8>, DlqError> {
     let original = original?;
     if original.sealed.is_some() {
         return Err(DlqError::refused(NEEDS_KEY));
@@ -95,7 +95,7 @@ fn raw(letter: &Letter, original: Result<Recovered, Kept>) -> Result<Vec<u8>, Dl
     Ok(body.to_vec())
 }
 
-fn json(letter: &Letter, original: Result<Recovered, Kept>) -> String {
+fn json(letter: &Letter, original: Result<Recovered, KeepReason>) -> String {
     let mut facts = letter.facts();
     let body = raw(letter, original).ok();
     let body = body.map(|body| BASE64_STANDARD.encode(body));
@@ -103,7 +103,7 @@ fn json(letter: &Letter, original: Result<Recovered, Kept>) -> String {
     json_line(facts)
 }
 
-fn pretty(letter: &Letter, original: &Result<Recovered, Kept>) -> String {
+fn pretty(letter: &Letter, original: &Result<Recovered, KeepReason>) -> String {
     let mut text = String::new();
     let mut facts: Vec<_> = letter.facts().into_iter().collect();
     facts.sort_by_key(|(name, _)| {

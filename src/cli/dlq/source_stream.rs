@@ -5,12 +5,12 @@ use crate::base::text::{on_one_line, shell_word};
 use crate::cli::flags::usual_dead_letter_subject;
 use crate::dead_letter::{is_newer, summarise};
 use crate::nats::find_capturing_stream;
-use crate::operations::dead_letters::reader::Tally;
-use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::reader::ReadTally;
+use crate::operations::dead_letters::session::DlqSession;
 
 /// Returns a note with the right command, if the stream seems to be a source: its oldest message is
 /// no dead letter, and another stream captures the usual subject of its dead letters.
-pub(super) async fn advice(session: &mut Session) -> Option<String> {
+pub(super) async fn advice(session: &mut DlqSession) -> Option<String> {
     let stream = session.pages.stream().to_owned();
     if session
         .state
@@ -43,7 +43,7 @@ pub(super) async fn advice(session: &mut Session) -> Option<String> {
 }
 
 /// Refuses a stream that has messages, none of which is a dead letter.
-pub(super) fn refuse_source_stream(session: &Session, tally: &Tally) -> Result<(), Failure> {
+pub(super) fn refuse_source_stream(session: &DlqSession, tally: &ReadTally) -> Result<(), Failure> {
     if !session.pipelines.is_absent() || !tally.has_only_non_letters() {
         return Ok(());
     }

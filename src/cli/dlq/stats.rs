@@ -13,8 +13,8 @@ use crate::base::text::counted;
 use crate::base::text::on_one_line;
 use crate::cli::decrypt::Keys;
 use crate::cli::output::Format;
-use crate::operations::dead_letters::frequent::{Count, Counts};
-use crate::operations::dead_letters::reader::Tally;
+use crate::operations::dead_letters::frequent::{CountBounds, FrequentValues};
+use crate::operations::dead_letters::reader::ReadTally;
 use crate::operations::dead_letters::stats::Stats;
 use crate::operations::progress::ProgressReporter as _;
 
@@ -35,7 +35,7 @@ pub(in crate::cli) struct Arguments {
 }
 
 /// Each table with its name in JSON and its heading.
-const fn tables(stats: &Stats) -> [(&'static str, &'static str, &Counts); 5] {
+const fn tables(stats: &Stats) -> [(&'static str, &'static str, &FrequentValues); 5] {
     [
         ("reasons", "reason", &stats.reasons),
         ("causes", "cause", &stats.causes),
@@ -59,7 +59,7 @@ fn as_text(stats: &Stats, top: usize) -> String {
     for (_, name, counts) in tables(stats) {
         text.push_str(&format!("\n{:>10}  {name}\n", "LETTERS"));
         let (frequent, others) = counts.top(top);
-        for (value, Count { at_least, at_most }) in frequent {
+        for (value, CountBounds { at_least, at_most }) in frequent {
             let count = if at_least == at_most {
                 at_least.to_string()
             } else {
@@ -75,7 +75,7 @@ fn as_text(stats: &Stats, top: usize) -> String {
 }
 
 fn as_json(stats: &Stats, top: usize) -> Map<String, Value> {
-    let sum = |count: fn(&Tally) -> u64| json!(stats.tallies.iter().map(count).sum::<u64>());
+    let sum = |count: fn(&ReadTally) -> u64| json!(stats.tallies.iter().map(count).sum::<u64>());
     let facts = [
         ("letters", json!(stats.letters)),
         ("payload_bytes", json!(stats.body_bytes)),
@@ -100,7 +100,7 @@ fn as_json(stats: &Stats, top: usize) -> Map<String, Value> {
 }
 
 /// One line of a table. Only a count that is not exact has an upper bound.
-fn json_of((value, Count { at_least, at_most }): (&str, Count)) -> Value {
+fn json_of((value, CountBounds { at_least, at_most }): (&str, CountBounds)) -> Value {
     if at_least == at_most {
         json!({ "value": value, "letters": at_least })
     } else {
@@ -137,7 +137,7 @@ mod tests {
     fn a_count_that_is_not_exact_has_both_bounds() {
         let line = json_of((
             "a",
-            Count {
+            CountBounds {
                 at_least: 5,
                 at_most: 6,
             },

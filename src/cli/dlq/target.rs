@@ -15,8 +15,8 @@ use crate::cli::{ConfigFile, DEFAULT_CONFIG, directory, output};
 use crate::config::Settings;
 use crate::nats::{Connection, NatsError, Observer};
 use crate::operations::arguments::parse_literal_tokens;
-use crate::operations::dead_letters::pipelines::Pipelines;
-use crate::operations::dead_letters::session::{Session, find_stream, find_streams};
+use crate::operations::dead_letters::pipelines::KnownPipelines;
+use crate::operations::dead_letters::session::{DlqSession, find_stream, find_streams};
 
 const MAX_REPORTED_DENIALS: usize = 8;
 
@@ -55,7 +55,7 @@ impl Target {
         // `open` reports what is wrong with the directory.
         let directory = self.config.as_ref().filter(|_| self.stream.is_none());
         let pipelines = directory
-            .and_then(|directory| Pipelines::of_directory(directory).ok())
+            .and_then(|directory| KnownPipelines::of_directory(directory).ok())
             .unwrap_or_default();
         let Some(mut settings) = pipelines.server()? else {
             return Ok(vec![self.clone()]);
@@ -95,7 +95,7 @@ impl Target {
     }
 
     /// Connects, and reads the state of the stream.
-    pub(super) async fn open(&self, terminal: &Arc<Terminal>) -> Result<Session, Failure> {
+    pub(super) async fn open(&self, terminal: &Arc<Terminal>) -> Result<DlqSession, Failure> {
         let mut pipelines = self.load()?;
         let mut settings = pipelines.server()?;
         if settings.is_none() && self.stream.is_none() {
@@ -112,10 +112,10 @@ impl Target {
             None => find_stream(&connection, &pipelines).await?,
         };
         let reporter = Arc::clone(terminal);
-        let mut session = Session {
+        let mut session = DlqSession {
             pipelines,
             request_timeout,
-            ..Session::open(connection, &stream, reporter).await?
+            ..DlqSession::open(connection, &stream, reporter).await?
         };
         if settings.is_none()
             && let Some(advice) = Box::pin(source_stream::advice(&mut session)).await
@@ -130,9 +130,9 @@ impl Target {
         &self,
         terminal: &Arc<Terminal>,
         keys: &Keys,
-    ) -> Result<Session, Failure> {
+    ) -> Result<DlqSession, Failure> {
         let decryptor = Arc::new(keys.read().map_err(Failure::refused)?);
-        Ok(Session {
+        Ok(DlqSession {
             decryptor,
             ..self.open(terminal).await?
         })
@@ -180,16 +180,16 @@ impl Target {
     }
 
     /// Loads the configuration, if one is given.
-    pub(super) fn load(&self) -> Result<Pipelines, Failure> {
+    pub(super) fn load(&self) -> Result<KnownPipelines, Failure> {
         let Some(config) = self.config() else {
-            return Ok(Pipelines::default());
+            return Ok(KnownPipelines::default());
         };
         let file = ConfigFile { config };
         if !file.is_directory() {
             let loaded = file.load().map_err(|_reported| Failure::Configuration)?;
-            return Ok(Pipelines::of_file(&file.config, loaded));
+            return Ok(KnownPipelines::of_file(&file.config, loaded));
         }
-        let pipelines = Pipelines::of_directory(&file.config).unwrap_or_default();
+        let pipelines = KnownPipelines::of_directory(&file.config).unwrap_or_default();
         if pipelines.all().is_empty() {
             // This reports a directory that is unreadable or empty.
             if let Ok(directory) = directory::load(&file.config) {

@@ -11,7 +11,7 @@ use crate::cli::{EXIT_CONFIG, fail, output};
 use crate::config::Settings;
 use crate::config::directory::uses_same_account;
 use crate::nats::{Connection, NatsError, find_capturing_stream};
-use crate::operations::dead_letters::pipelines::{Pipeline, Pipelines};
+use crate::operations::dead_letters::pipelines::{KnownPipeline, KnownPipelines};
 
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// File systems allow names of 255 bytes.
@@ -31,9 +31,9 @@ impl GeneratedDirectory<'_> {
 
     /// The pipelines that run from the directory. Fails if new files would inherit another server
     /// than the one that is `asked` for.
-    pub(super) fn read(&self, asked: &Settings) -> Result<Pipelines, ExitCode> {
-        let existing = Pipelines::of_directory(self.path).unwrap_or_default();
-        let has_other_account = |pipeline: &Pipeline| {
+    pub(super) fn read(&self, asked: &Settings) -> Result<KnownPipelines, ExitCode> {
+        let existing = KnownPipelines::of_directory(self.path).unwrap_or_default();
+        let has_other_account = |pipeline: &KnownPipeline| {
             let settings = pipeline.settings();
             settings.consumer.watches() == asked.consumer.watches()
                 && !uses_same_account(settings, asked)
@@ -47,7 +47,7 @@ impl GeneratedDirectory<'_> {
             return Err(fail(EXIT_CONFIG, &text));
         }
         let listens_as_asked =
-            |pipeline: &Pipeline| pipeline.settings().admin.listen == asked.admin.listen;
+            |pipeline: &KnownPipeline| pipeline.settings().admin.listen == asked.admin.listen;
         if asked.admin.listen.is_some() && !existing.all().iter().all(listens_as_asked) {
             report(&format!(
                 "Warning: --admin has no effect, because init changes no file; set admin.listen in {}.",

@@ -17,8 +17,10 @@ use crate::cli::{EXIT_CONFIG, block_on, connect, fail, output, refuse};
 use crate::config::Settings;
 use crate::nats::FactsReader;
 use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::pipelines::Pipelines;
-use crate::operations::dead_letters::provision::{Event, Report, Request};
+use crate::operations::dead_letters::pipelines::KnownPipelines;
+use crate::operations::dead_letters::provision::{
+    ProvisionEvent, ProvisionReport, ProvisionRequest,
+};
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_PASSES: u32 = 6;
@@ -31,7 +33,7 @@ pub(super) fn for_file(settings: &Settings) -> Result<(), ExitCode> {
     if settings.dead_letter.is_none() {
         return Err(fail(EXIT_CONFIG, NEEDS_SUBJECT));
     }
-    let request = Request {
+    let request = ProvisionRequest {
         share_advisories: false,
         ..sharing_request()
     };
@@ -45,7 +47,7 @@ pub(super) fn for_flags(settings: &Settings) -> Result<(), ExitCode> {
 
 /// Creates the same streams as `jetsink dlq init --share-advisories` does for this directory.
 pub(super) fn for_directory(path: &Path) -> Result<(), ExitCode> {
-    let pipelines = Pipelines::of_directory(path).map_err(refuse)?;
+    let pipelines = KnownPipelines::of_directory(path).map_err(refuse)?;
     let wanted = pipelines
         .all()
         .iter()
@@ -58,16 +60,16 @@ pub(super) fn for_directory(path: &Path) -> Result<(), ExitCode> {
     create_all(requests.map(|(pipeline, request)| (pipeline.settings(), request)))
 }
 
-fn sharing_request() -> Request {
-    Request {
+fn sharing_request() -> ProvisionRequest {
+    ProvisionRequest {
         accepts_existing: true,
         share_advisories: true,
-        ..Request::default()
+        ..ProvisionRequest::default()
     }
 }
 
 fn create_all<'a>(
-    requests: impl IntoIterator<Item = (&'a Settings, Request)>,
+    requests: impl IntoIterator<Item = (&'a Settings, ProvisionRequest)>,
 ) -> Result<(), ExitCode> {
     let requests: Vec<_> = requests.into_iter().collect();
     let report = block_on(Box::pin(create_until_unchanged(&requests)))?;
@@ -83,18 +85,21 @@ fn create_all<'a>(
 
 /// Jobs that start together compete to create a stream, and overwrite each other's subjects in a
 /// shared one, because the server has no conditional update. So a further pass verifies each change.
-async fn create_until_unchanged(requests: &[(&Settings, Request)]) -> Report {
-    let mut report = Report::default();
+async fn create_until_unchanged(requests: &[(&Settings, ProvisionRequest)]) -> ProvisionReport {
+    let mut report = ProvisionReport::default();
     let mut rng = Rng::random();
     for pass in 1..=MAX_PASSES {
         let mut needs_another_pass = false;
         report.errors.clear();
         for (settings, request) in requests {
             match Box::pin(create((*settings).clone(), request)).await {
-                Ok(Report { events, errors }) => {
-                    let has_changed = events
-                        .iter()
-                        .any(|event| matches!(event, Event::Created { .. } | Event::Widened));
+                Ok(ProvisionReport { events, errors }) => {
+                    let has_changed = events.iter().any(|event| {
+                        matches!(
+                            event,
+                            ProvisionEvent::Created { .. } | ProvisionEvent::Widened
+                        )
+                    });
                     needs_another_pass |= has_changed || (pass == 1 && !errors.is_empty());
                     report.events.extend(events);
                     report.errors.extend(errors);
@@ -110,7 +115,10 @@ async fn create_until_unchanged(requests: &[(&Settings, Request)]) -> Report {
     report
 }
 
-async fn create(mut settings: Settings, request: &Request) -> Result<Report, DlqError> {
+async fn create(
+    mut settings: Settings,
+    request: &ProvisionRequest,
+) -> Result<ProvisionReport, DlqError> {
     let connection = connect(&mut settings, "dlq", Arc::new(())).await?;
     let reader = FactsReader::new(&connection, settings.connection.request_timeout);
     let report = request.run(&connection, &reader, Some(&settings)).await;
@@ -119,13 +127,13 @@ async fn create(mut settings: Settings, request: &Request) -> Result<Report, Dlq
 }
 
 /// What has changed or failed. A run that finds everything in place prints nothing.
-fn lines(report: Report) -> impl Iterator<Item = String> {
+fn lines(report: ProvisionReport) -> impl Iterator<Item = String> {
     let events = report.events.into_iter().filter_map(|event| match event {
-        Event::Created { stream, contents } => {
+        ProvisionEvent::Created { stream, contents } => {
             Some(format!("Created stream {stream} for {contents}.\n"))
         }
-        Event::Warning(text) => Some(format!("{text}\n")),
-        Event::Ready(_) | Event::Widened | Event::DefaultSize(_) => None,
+        ProvisionEvent::Warning(text) => Some(format!("{text}\n")),
+        ProvisionEvent::Ready(_) | ProvisionEvent::Widened | ProvisionEvent::DefaultSize(_) => None,
     });
     // The advice of an error names the flags of `dlq init`.
     let errors = report.errors.into_iter();

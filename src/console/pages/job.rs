@@ -16,7 +16,7 @@ use crate::console::Console;
 use crate::console::job::{Job, State as JobState};
 use crate::console::params::Params;
 use crate::console::transcript::Line;
-use crate::console::work::{Action, Figures, MAX_LETTERS, Preview, RedriveRoute, Scope, Work};
+use crate::console::work::{Action, Figures, MAX_LETTERS, Preview, RouteChoice, Scope, Work};
 use crate::operations::dead_letters::DlqError;
 
 const MAX_CAUSES: usize = 5;
@@ -77,9 +77,9 @@ pub(super) async fn start(
     let params = Params::of_form(&form);
     let backend = &console.backend;
     let default_route = if params.get("action") == Some("redrive") && params.get("way").is_none() {
-        RedriveRoute::recommended(backend, &backend.pipelines()?, &Scope::of(&params)?).await?
+        RouteChoice::recommended(backend, &backend.pipelines()?, &Scope::of(&params)?).await?
     } else {
-        RedriveRoute::Publish
+        RouteChoice::Publish
     };
     let work = Work::of(&params, default_route)?;
     Ok(to_page(&console.jobs.start(work, backend)))

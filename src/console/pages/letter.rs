@@ -20,11 +20,11 @@ use crate::dead_letter::Recovered;
 use crate::delivery::Rejection;
 use crate::operations::dead_letters::cause::cause;
 use crate::operations::dead_letters::letter::Letter;
-use crate::operations::dead_letters::original::Originals;
+use crate::operations::dead_letters::original::OriginalFinder;
 use crate::operations::dead_letters::reader::letter_at;
 use crate::operations::dead_letters::redrive::forecast;
-use crate::operations::dead_letters::session::Session;
-use crate::operations::dead_letters::{DlqError, Kept, separate_kept};
+use crate::operations::dead_letters::session::DlqSession;
+use crate::operations::dead_letters::{DlqError, KeepReason, separate_kept};
 use crate::operations::preview::PreviewOutcome;
 use crate::sinks::TableRows;
 
@@ -70,7 +70,7 @@ struct Forecast {
 }
 
 /// A dead letter, and its original or why that cannot be read.
-type Opened = (Session, Letter, Result<Recovered, Kept>);
+type Opened = (DlqSession, Letter, Result<Recovered, KeepReason>);
 
 async fn open(console: &Console, query: Option<String>) -> Result<Opened, Problem> {
     let sequence = Params::of_query(query.as_deref()).number("sequence");
@@ -91,7 +91,7 @@ async fn open_at(console: &Console, sequence: u64) -> Result<Opened, Problem> {
 
 /// The start of a payload on one line, or a word on why it is not shown.
 pub(super) async fn payload_start(
-    session: &mut Session,
+    session: &mut DlqSession,
     sequence: u64,
 ) -> Result<String, DlqError> {
     let (letter, message) = letter_at(session, sequence).await?;
@@ -132,13 +132,13 @@ pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): R
         .await?;
     let pipelines = console.backend.pipelines();
     let pipeline = match &pipelines {
-        Ok(pipelines) if pipelines.is_absent() => Err(Kept(
+        Ok(pipelines) if pipelines.is_absent() => Err(KeepReason(
             "Start the console with -c FILE or -c DIRECTORY to check the message.".into(),
         )),
         Ok(pipelines) => pipelines
             .of_letter(&letter.summary)
             .map(|(_, pipeline)| pipeline),
-        Err(error) => Err(Kept(error.to_string())),
+        Err(error) => Err(KeepReason(error.to_string())),
     };
     let now = match (&pipeline, &original) {
         (Ok(pipeline), Ok(original)) => Forecast::of(original, &session, pipeline.settings()).await,
@@ -146,7 +146,7 @@ pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): R
     };
     let pipeline = pipeline.ok();
     let error = letter.summary.error.as_deref().unwrap_or_default();
-    let original = original.as_ref().map_err(Kept::to_string);
+    let original = original.as_ref().map_err(KeepReason::to_string);
 
     let evidence = Evidence {
         body: original
@@ -208,8 +208,8 @@ impl Forecast {
         }
     }
 
-    async fn of(original: &Recovered, session: &Session, settings: &Settings) -> Self {
-        let mut originals = Originals::new(&session.connection);
+    async fn of(original: &Recovered, session: &DlqSession, settings: &Settings) -> Self {
+        let mut originals = OriginalFinder::new(&session.connection);
         let forecast = forecast(original, &mut originals, settings).await;
         let mut now = Self {
             outlook: PreviewText::of(&forecast, settings),

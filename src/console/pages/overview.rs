@@ -22,7 +22,7 @@ use crate::console::params::{Filter, InputError, Params};
 use crate::console::survey::{Findings, Freshness, Survey};
 use crate::console::timeline::Buckets;
 use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::frequent::Counts;
+use crate::operations::dead_letters::frequent::FrequentValues;
 
 const PAGE_ROWS: usize = 25;
 const PAYLOADS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -279,7 +279,7 @@ fn chart_and_groups(findings: &Findings, view: &View) -> (Option<Chart>, [Group;
 /// The most frequent values, and how many dead letters have another one.
 fn group_values(
     field: &str,
-    counts: &Counts,
+    counts: &FrequentValues,
     view: &View,
     mut series_of: impl FnMut(&str) -> Option<usize>,
 ) -> (Vec<GroupValue>, u64) {

@@ -10,8 +10,8 @@ use super::text::letters;
 use super::{Page, render};
 use crate::console::Console;
 use crate::console::params::Params;
-use crate::console::work::{MAX_LETTERS, RedriveRoute, Scope};
-use crate::operations::dead_letters::pipelines::{Pipeline, Pipelines};
+use crate::console::work::{MAX_LETTERS, RouteChoice, Scope};
+use crate::operations::dead_letters::pipelines::{KnownPipeline, KnownPipelines};
 
 #[derive(Template)]
 #[template(
@@ -45,9 +45,9 @@ pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): R
     let pipelines = if is_redrive {
         backend.pipelines()?
     } else {
-        Pipelines::default()
+        KnownPipelines::default()
     };
-    let watches = |pipeline: &Pipeline| pipeline.settings().consumer.watches();
+    let watches = |pipeline: &KnownPipeline| pipeline.settings().consumer.watches();
     let sink = match pipelines.single() {
         _ if pipelines.all().iter().all(watches) => None,
         Some(pipeline) => Some(format!(
@@ -64,7 +64,7 @@ pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): R
         .any(|pipeline| pipeline.settings().dead_letter.is_some())
         && !pipelines.all().iter().any(watches);
     let prefers_pipeline = sink.is_some()
-        && RedriveRoute::recommended(backend, &pipelines, &scope).await? == RedriveRoute::Pipeline;
+        && RouteChoice::recommended(backend, &pipelines, &scope).await? == RouteChoice::Pipeline;
     let chosen = match (
         scope.sequences.as_slice(),
         scope.filter.conditions.as_slice(),

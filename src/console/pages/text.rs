@@ -10,7 +10,7 @@ use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::text::on_one_line;
 use crate::config::Settings;
 use crate::console::transcript::Phase;
-use crate::operations::dead_letters::Kept;
+use crate::operations::dead_letters::KeepReason;
 use crate::operations::dead_letters::letter::Letter;
 use crate::operations::dead_letters::redrive::Prediction;
 use crate::operations::preview::PreviewOutcome;
@@ -132,7 +132,7 @@ pub(in crate::console) struct PreviewText {
 
 impl PreviewText {
     pub(in crate::console) fn of(
-        forecast: &Result<PreviewOutcome, Kept>,
+        forecast: &Result<PreviewOutcome, KeepReason>,
         settings: &Settings,
     ) -> Self {
         if settings.consumer.watches() {

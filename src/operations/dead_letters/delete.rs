@@ -1,7 +1,7 @@
 //! Deletes dead letters, and finds out what became of each.
 
 use super::letter::Letter;
-use super::session::Session;
+use super::session::DlqSession;
 use crate::nats::{Answer, NatsError, Refused, Requests};
 
 /// What became of a dead letter, or of one of its parts.
@@ -27,7 +27,7 @@ impl Deletion {
 
 /// Deletes dead letters with all their parts. The second result is the error that ended the wait for the responses.
 pub(super) async fn delete<'a>(
-    session: &mut Session,
+    session: &mut DlqSession,
     requests: &mut Requests,
     letters: impl IntoIterator<Item = &'a Letter>,
 ) -> (Vec<Deletion>, Result<(), NatsError>) {

@@ -9,11 +9,11 @@ use serde_json::{Map, Value, json};
 
 use super::DlqError;
 use super::delete::{Deletion, delete};
-use super::durables::Durables;
+use super::durables::CountsByDurable;
 use super::letter::Letter;
-use super::reader::{Letters, Tally};
-use super::selection::Chosen;
-use super::session::Session;
+use super::reader::{LetterReader, ReadTally};
+use super::selection::ChosenLetters;
+use super::session::DlqSession;
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::input::expand_home;
 use crate::base::text::json_for_terminal;
@@ -24,8 +24,8 @@ use crate::operations::discards::DiscardRecorder;
 const GROUP_MESSAGES: usize = 256;
 
 /// Which dead letters to discard, and why.
-pub(crate) struct Request {
-    pub(crate) chosen: Chosen,
+pub(crate) struct DiscardRequest {
+    pub(crate) chosen: ChosenLetters,
     pub(crate) limit: u64,
     pub(crate) because: String,
     /// Without a file, the session's reporter gets the audit lines.
@@ -33,12 +33,12 @@ pub(crate) struct Request {
 }
 
 /// A discard that the stream allows. Nothing is deleted yet.
-pub(crate) struct Plan(Request);
+pub(crate) struct DiscardPlan(DiscardRequest);
 
 /// Counts of what was done.
 #[derive(Debug, Default)]
-pub(crate) struct Outcome {
-    pub(crate) discarded: Durables,
+pub(crate) struct DiscardCounts {
+    pub(crate) discarded: CountsByDurable,
     pub(crate) kept: u64,
     pub(crate) gone_already: u64,
     /// Skipped, since a newer jetsink made them.
@@ -46,8 +46,8 @@ pub(crate) struct Outcome {
 }
 
 /// How a discard ended.
-pub(crate) struct Report {
-    pub(crate) outcome: Outcome,
+pub(crate) struct DiscardReport {
+    pub(crate) outcome: DiscardCounts,
     /// The error that ended it early. The counts are correct all the same.
     pub(crate) ended: Result<(), DlqError>,
 }
@@ -61,22 +61,22 @@ pub(crate) fn open_audit_file(path: &Path) -> Result<File, DlqError> {
     file.map_err(|error| DlqError::file(path, &error))
 }
 
-impl Request {
-    pub(crate) fn plan(self, session: &Session) -> Result<Plan, DlqError> {
+impl DiscardRequest {
+    pub(crate) fn plan(self, session: &DlqSession) -> Result<DiscardPlan, DlqError> {
         session.require_deletable()?;
-        Ok(Plan(self))
+        Ok(DiscardPlan(self))
     }
 }
 
-impl Plan {
+impl DiscardPlan {
     /// Calls `on_letter` for each dead letter that would be discarded.
     pub(crate) async fn inspect(
         &self,
-        session: &mut Session,
+        session: &mut DlqSession,
         mut on_letter: impl FnMut(&Letter),
-    ) -> Result<Tally, DlqError> {
-        let Request { chosen, limit, .. } = &self.0;
-        let mut letters = Letters::chosen(chosen, session).await?;
+    ) -> Result<ReadTally, DlqError> {
+        let DiscardRequest { chosen, limit, .. } = &self.0;
+        let mut letters = LetterReader::chosen(chosen, session).await?;
         letters.begin_phase("counting", *limit, session);
         for _ in 0..*limit {
             let Some((letter, _)) = letters.next(session).await? else {
@@ -90,23 +90,23 @@ impl Plan {
     /// Discards the dead letters, until the last one is gone or `interrupted` completes.
     pub(crate) async fn run(
         self,
-        session: &mut Session,
+        session: &mut DlqSession,
         interrupted: impl Future + Send,
-    ) -> Report {
-        let mut outcome = Outcome::default();
+    ) -> DiscardReport {
+        let mut outcome = DiscardCounts::default();
         let ended = self.0.discard(session, interrupted, &mut outcome).await;
-        Report { outcome, ended }
+        DiscardReport { outcome, ended }
     }
 }
 
-impl Request {
+impl DiscardRequest {
     async fn discard(
         &self,
-        session: &mut Session,
+        session: &mut DlqSession,
         interrupted: impl Future + Send,
-        outcome: &mut Outcome,
+        outcome: &mut DiscardCounts,
     ) -> Result<(), DlqError> {
-        let mut letters = Letters::chosen(&self.chosen, session).await?;
+        let mut letters = LetterReader::chosen(&self.chosen, session).await?;
         let mut file = self
             .audit_file
             .as_deref()
@@ -169,7 +169,7 @@ impl Request {
     /// Writes an audit line for each dead letter. An audit file is synced when this function returns.
     fn audit(
         &self,
-        session: &Session,
+        session: &DlqSession,
         file: Option<&mut File>,
         letters: impl IntoIterator<Item = (Map<String, Value>, &'static str)>,
     ) -> Result<(), DlqError> {
@@ -200,8 +200,8 @@ impl Request {
 
 /// The next dead letters to delete together.
 async fn next_group(
-    letters: &mut Letters,
-    session: &mut Session,
+    letters: &mut LetterReader,
+    session: &mut DlqSession,
     limit: u64,
 ) -> Result<Vec<Letter>, DlqError> {
     let mut group = Vec::new();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::session::Session;
+use super::session::DlqSession;
 use crate::base::text::on_one_line;
 use crate::dead_letter::Summary;
 
@@ -12,13 +12,13 @@ const MAX_NAMED: usize = 10;
 
 /// How many dead letters each durable has.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Durables {
+pub(crate) struct CountsByDurable {
     /// By durable and stream.
     named: BTreeMap<(String, String), u64>,
     others: u64,
 }
 
-impl Durables {
+impl CountsByDurable {
     pub(crate) fn add(&mut self, letter: &Summary) {
         let name = |name: &Option<String>| name.as_deref().unwrap_or("-").to_owned();
         let key = (name(&letter.consumer), name(&letter.stream));
@@ -34,7 +34,7 @@ impl Durables {
     }
 
     /// Whether a letter belongs to a durable that the configuration does not have.
-    pub(crate) fn has_foreign(&self, session: &Session) -> bool {
+    pub(crate) fn has_foreign(&self, session: &DlqSession) -> bool {
         let pipelines = session.pipelines.all();
         let is_own = |(durable, stream): &(String, String)| {
             pipelines
@@ -45,7 +45,7 @@ impl Durables {
     }
 
     /// Names the durables to the operator if there are several, or if it is not the one of the configuration.
-    pub(crate) fn report(&self, session: &Session) {
+    pub(crate) fn report(&self, session: &DlqSession) {
         if self.named.len() > 1 || self.has_foreign(session) {
             session
                 .reporter
@@ -55,7 +55,7 @@ impl Durables {
 }
 
 /// `archive on ORDERS (3), billing on ORDERS (1)`
-impl fmt::Display for Durables {
+impl fmt::Display for CountsByDurable {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let named = self
             .named
@@ -74,7 +74,7 @@ mod tests {
 
     #[test]
     fn the_first_durables_are_named_and_the_rest_is_counted() {
-        let mut durables = Durables::default();
+        let mut durables = CountsByDurable::default();
         for number in (0..12).chain([0]) {
             durables.add(&Summary {
                 stream: Some("S".into()),

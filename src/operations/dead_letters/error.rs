@@ -8,7 +8,7 @@ use crate::nats::{NatsError, SendError};
 /// Why one dead letter stays as it is, or is not imported. The operation goes on with the others.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct Kept(pub(crate) String);
+pub(crate) struct KeepReason(pub(crate) String);
 
 /// Why an operation, or its work on one dead letter, ended early.
 #[derive(Debug, thiserror::Error)]
@@ -27,7 +27,7 @@ pub(crate) enum DlqError {
     #[error("cannot write the output: {0}")]
     Output(#[from] io::Error),
     #[error(transparent)]
-    Kept(#[from] Kept),
+    Kept(#[from] KeepReason),
     /// A redrive has waited in vain for room in a stream.
     #[error("{0}")]
     Stalled(String),
@@ -51,7 +51,7 @@ impl DlqError {
     }
 
     pub(super) fn kept(why: impl Into<String>) -> Self {
-        Self::Kept(Kept(why.into()))
+        Self::Kept(KeepReason(why.into()))
     }
 
     pub(super) fn file(path: &Path, error: &io::Error) -> Self {
@@ -60,7 +60,9 @@ impl DlqError {
 }
 
 /// Separates what concerns one dead letter from an error that ends the operation.
-pub(crate) fn separate_kept<T>(result: Result<T, DlqError>) -> Result<Result<T, Kept>, DlqError> {
+pub(crate) fn separate_kept<T>(
+    result: Result<T, DlqError>,
+) -> Result<Result<T, KeepReason>, DlqError> {
     match result {
         Err(DlqError::Kept(why)) => Ok(Err(why)),
         other => other.map(Ok),

@@ -13,10 +13,10 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 
 use super::DlqError;
-use super::durables::Durables;
-use super::reader::{Letters, Tally};
-use super::selection::Chosen;
-use super::session::Session;
+use super::durables::CountsByDurable;
+use super::reader::{LetterReader, ReadTally};
+use super::selection::ChosenLetters;
+use super::session::DlqSession;
 use crate::base::input::expand_home;
 use crate::nats::StreamMessage;
 
@@ -27,7 +27,7 @@ const ANY_SCHEMA: &str = "jetsink.dlq_export.";
 
 /// One exported message.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Line {
+pub(super) struct ExportedLine {
     /// The version of the format. The lines of version 0.1.0 do not state it.
     pub(super) schema: Option<String>,
     /// The dead-letter stream.
@@ -42,7 +42,7 @@ pub(super) struct Line {
     pub(super) body_base64: String,
 }
 
-impl Line {
+impl ExportedLine {
     /// Whether a line has a later version of the format, whatever its other fields are.
     pub(super) fn is_newer(text: &str) -> bool {
         #[derive(Deserialize)]
@@ -68,30 +68,30 @@ impl Line {
 }
 
 /// What was exported.
-pub(crate) struct Report {
-    pub(crate) exported: Durables,
-    pub(crate) tally: Tally,
+pub(crate) struct LetterExportReport {
+    pub(crate) exported: CountsByDurable,
+    pub(crate) tally: ReadTally,
 }
 
 /// Calls `write` with each line, which has its line break.
 pub(crate) async fn export(
-    session: &mut Session,
-    chosen: &Chosen,
+    session: &mut DlqSession,
+    chosen: &ChosenLetters,
     mut write: impl FnMut(&str) -> io::Result<()>,
-) -> Result<Report, DlqError> {
+) -> Result<LetterExportReport, DlqError> {
     let stream = session.pages.stream().to_owned();
-    let mut letters = Letters::chosen(chosen, session).await?;
+    let mut letters = LetterReader::chosen(chosen, session).await?;
     letters.begin_phase("exporting", u64::MAX, session);
-    let mut exported = Durables::default();
+    let mut exported = CountsByDurable::default();
     while let Some((letter, message)) = letters.next(session).await? {
         for message in letter.messages(session, message).await? {
-            let line =
-                serde_json::to_string(&Line::of(&stream, &message)).map_err(io::Error::from)?;
+            let line = serde_json::to_string(&ExportedLine::of(&stream, &message))
+                .map_err(io::Error::from)?;
             write(&format!("{line}\n"))?;
         }
         exported.add(&letter.summary);
     }
-    Ok(Report {
+    Ok(LetterExportReport {
         exported,
         tally: letters.tally(),
     })
@@ -100,10 +100,10 @@ pub(crate) async fn export(
 /// Exports into a new file, and syncs it. After an error the file is deleted, since somebody could
 /// take it for complete.
 pub(crate) async fn export_to_file(
-    session: &mut Session,
-    chosen: &Chosen,
+    session: &mut DlqSession,
+    chosen: &ChosenLetters,
     path: &Path,
-) -> Result<Report, DlqError> {
+) -> Result<LetterExportReport, DlqError> {
     let path = expand_home(path);
     let mut file = BufWriter::new(create(&path)?);
     let exported = export(session, chosen, |line| file.write_all(line.as_bytes())).await;

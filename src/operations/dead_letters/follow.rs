@@ -7,9 +7,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::DlqError;
 use super::letter::Letter;
-use super::reader::{Letters, skipped_newer};
-use super::selection::Selection;
-use super::session::Session;
+use super::reader::{LetterReader, skipped_newer};
+use super::selection::LetterSelection;
+use super::session::DlqSession;
 use crate::jetstream::api::nanoseconds;
 use crate::nats::NatsError;
 
@@ -21,11 +21,11 @@ const MAX_STREAM_ABSENCE: Duration = Duration::from_secs(5);
 
 /// Calls `on_letter` for each new dead letter, until that fails or the stream is gone.
 pub(crate) async fn follow(
-    selection: &Selection,
-    session: &mut Session,
+    selection: &LetterSelection,
+    session: &mut DlqSession,
     mut on_letter: impl FnMut(&Letter) -> io::Result<()>,
 ) -> Result<(), DlqError> {
-    let mut letters = Letters::following(selection, session.state.last);
+    let mut letters = LetterReader::following(selection, session.state.last);
     let mut tick = interval(POLL_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut last_read = Instant::now();
@@ -49,18 +49,18 @@ const fn max_outage(error: &NatsError) -> Duration {
 }
 
 async fn read_new(
-    selection: &Selection,
-    session: &mut Session,
+    selection: &LetterSelection,
+    session: &mut DlqSession,
     on_letter: &mut impl FnMut(&Letter) -> io::Result<()>,
-    letters: &mut Letters,
+    letters: &mut LetterReader,
 ) -> Result<(), DlqError> {
     let state = session.pages.state().await?;
     if state.created != session.state.created && is_recreated(session).await? {
         // The stream was created again, and begins at sequence 1.
-        *letters = Letters::following(selection, 0);
+        *letters = LetterReader::following(selection, 0);
     } else if state.last < letters.last {
         // The stream was restored to an earlier state.
-        *letters = Letters::following(selection, state.last);
+        *letters = LetterReader::following(selection, state.last);
     }
     letters.extend_to(state.last);
     session.state = state;
@@ -76,7 +76,7 @@ async fn read_new(
 }
 
 /// Whether the stream is another one than at the last read. Some servers change its `created` when they restart.
-async fn is_recreated(session: &Session) -> Result<bool, NatsError> {
+async fn is_recreated(session: &DlqSession) -> Result<bool, NatsError> {
     let stream = session.connection.stream(session.pages.stream()).await?;
     Ok(!stream.is_same_as(nanoseconds(&session.state.created)))
 }

@@ -10,7 +10,7 @@ const OVERHEAD_BYTES: usize = 64;
 
 /// How often a value occurred. Both numbers are the same as long as all values fit into the memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Count {
+pub(crate) struct CountBounds {
     pub(crate) at_least: u64,
     pub(crate) at_most: u64,
 }
@@ -18,8 +18,8 @@ pub(crate) struct Count {
 /// The counts of all values. When the memory is full, the rarer half is forgotten. So a frequent value is found, however late it
 /// first occurs.
 #[derive(Debug)]
-pub(crate) struct Counts {
-    values: BTreeMap<String, Count>,
+pub(crate) struct FrequentValues {
+    values: BTreeMap<String, CountBounds>,
     max_bytes: usize,
     bytes: usize,
     total: u64,
@@ -27,13 +27,13 @@ pub(crate) struct Counts {
     forgotten: u64,
 }
 
-impl Default for Counts {
+impl Default for FrequentValues {
     fn default() -> Self {
         Self::within(DEFAULT_MAX_BYTES)
     }
 }
 
-impl Counts {
+impl FrequentValues {
     /// Counts in this much memory.
     pub(crate) const fn within(max_bytes: usize) -> Self {
         Self {
@@ -58,7 +58,7 @@ impl Counts {
         self.bytes += value.len() + OVERHEAD_BYTES;
         self.values.insert(
             value.to_owned(),
-            Count {
+            CountBounds {
                 at_least: 1,
                 at_most: self.forgotten + 1,
             },
@@ -79,7 +79,7 @@ impl Counts {
     }
 
     /// The most frequent values, and how much of the total their counts leave.
-    pub(crate) fn top(&self, limit: usize) -> (Vec<(&str, Count)>, u64) {
+    pub(crate) fn top(&self, limit: usize) -> (Vec<(&str, CountBounds)>, u64) {
         let mut all: Vec<_> = self
             .values
             .iter()
@@ -96,8 +96,8 @@ impl Counts {
 mod tests {
     use super::*;
 
-    const fn exactly(count: u64) -> Count {
-        Count {
+    const fn exactly(count: u64) -> CountBounds {
+        CountBounds {
             at_least: count,
             at_most: count,
         }
@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn the_most_frequent_values_come_first() {
-        let mut counts = Counts::default();
+        let mut counts = FrequentValues::default();
         for value in ["a", "b", "c", "b"] {
             counts.add(value);
         }
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn a_frequent_value_is_found_after_the_memory_was_full() {
-        let mut counts = Counts::default();
+        let mut counts = FrequentValues::default();
         for value in ["early", "early", "late"] {
             counts.add(value);
         }
@@ -132,7 +132,7 @@ mod tests {
         let expected = vec![
             (
                 "late",
-                Count {
+                CountBounds {
                     at_least: 5,
                     at_most: 6,
                 },

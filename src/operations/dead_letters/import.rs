@@ -5,11 +5,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 
-use super::durables::Durables;
-use super::export::Line;
-use super::redrive::destinations::{Destinations, Unconfirmed};
-use super::session::Session;
-use super::{DlqError, Kept, separate_kept};
+use super::durables::CountsByDurable;
+use super::export::ExportedLine;
+use super::redrive::destinations::{DestinationStreams, InvalidConfirmation};
+use super::session::DlqSession;
+use super::{DlqError, KeepReason, separate_kept};
 use crate::base::clock::Timestamp;
 use crate::base::input::{InputError, Lines};
 use crate::base::json;
@@ -28,7 +28,7 @@ const GROUP_LINES: usize = 256;
 const GROUP_BYTES: usize = 2 << 20;
 
 /// The lines to import.
-pub(crate) struct Request {
+pub(crate) struct ImportRequest {
     pub(crate) lines: Lines,
     /// What the lines are read from, for errors.
     pub(crate) source: String,
@@ -38,23 +38,23 @@ pub(crate) struct Request {
 
 /// Counts of stored messages.
 #[derive(Debug, Default)]
-pub(crate) struct Outcome {
+pub(crate) struct ImportCounts {
     pub(crate) imported: u64,
     /// How many of these the stream had already.
     pub(crate) already_there: u64,
     pub(crate) refused: u64,
-    pub(crate) durables: Durables,
+    pub(crate) durables: CountsByDurable,
 }
 
 /// How an import ended.
-pub(crate) struct Report {
-    pub(crate) outcome: Outcome,
+pub(crate) struct ImportReport {
+    pub(crate) outcome: ImportCounts,
     /// The error that ended it early. The counts are correct all the same.
     pub(crate) ended: Result<(), DlqError>,
 }
 
 /// The message of a line.
-struct Entry {
+struct ImportedMessage {
     /// The sequence and time that it had, if it was exported from a stream of this name.
     exported_as: Option<(u64, Timestamp)>,
     subject: String,
@@ -63,29 +63,29 @@ struct Entry {
 }
 
 /// Lines by their numbers.
-type Group = Vec<(u64, Result<Entry, Kept>)>;
+type LineGroup = Vec<(u64, Result<ImportedMessage, KeepReason>)>;
 
-struct Import<'a> {
-    session: &'a mut Session,
+struct LetterImporter<'a> {
+    session: &'a mut DlqSession,
     requests: Requests,
     reads: ReadAhead,
-    destinations: Destinations,
-    outcome: Outcome,
+    destinations: DestinationStreams,
+    outcome: ImportCounts,
 }
 
-impl Request {
-    pub(crate) async fn run(self, session: &mut Session) -> Result<Report, DlqError> {
-        let mut import = Import {
+impl ImportRequest {
+    pub(crate) async fn run(self, session: &mut DlqSession) -> Result<ImportReport, DlqError> {
+        let mut import = LetterImporter {
             requests: Requests::open(&session.connection).await?,
             reads: ReadAhead::new(&session.connection),
-            destinations: Destinations::new(&session.connection, session.request_timeout),
+            destinations: DestinationStreams::new(&session.connection, session.request_timeout),
             session,
-            outcome: Outcome::default(),
+            outcome: ImportCounts::default(),
         };
         let ended = import
             .import_all(&self.source, self.lines, self.to.as_deref())
             .await;
-        Ok(Report {
+        Ok(ImportReport {
             outcome: import.outcome,
             ended,
         })
@@ -97,8 +97,8 @@ pub(crate) fn unreadable(source: &str, error: &InputError) -> DlqError {
 }
 
 /// Reads the line with this number.
-fn parse(text: &str, number: u64) -> Result<Line, DlqError> {
-    if Line::is_newer(text) {
+fn parse(text: &str, number: u64) -> Result<ExportedLine, DlqError> {
+    if ExportedLine::is_newer(text) {
         return Err(DlqError::kept(ParseError::Newer.to_string()));
     }
     serde_json::from_str(text).map_err(|error| {
@@ -113,7 +113,7 @@ fn parse(text: &str, number: u64) -> Result<Line, DlqError> {
     })
 }
 
-impl Import<'_> {
+impl LetterImporter<'_> {
     async fn import_all(
         &mut self,
         source: &str,
@@ -124,7 +124,7 @@ impl Import<'_> {
         self.session.reporter.begin("importing (KiB)", size);
         let mut number = 0;
         loop {
-            let mut group = Group::new();
+            let mut group = LineGroup::new();
             let has_more = self.read_group(source, &mut lines, to, &mut number, &mut group);
             // The lines before an unreadable one are still imported.
             self.import(group).await?;
@@ -141,7 +141,7 @@ impl Import<'_> {
         lines: &mut Lines,
         to: Option<&str>,
         number: &mut u64,
-        group: &mut Group,
+        group: &mut LineGroup,
     ) -> Result<bool, DlqError> {
         let mut bytes = 0;
         while group.len() < GROUP_LINES && bytes < GROUP_BYTES {
@@ -162,7 +162,12 @@ impl Import<'_> {
         Ok(true)
     }
 
-    fn entry(&self, text: &str, number: u64, to: Option<&str>) -> Result<Entry, DlqError> {
+    fn entry(
+        &self,
+        text: &str,
+        number: u64,
+        to: Option<&str>,
+    ) -> Result<ImportedMessage, DlqError> {
         let line = parse(text, number)?;
         let (subject, headers, body) = message(&line, to).map_err(DlqError::kept)?;
         if is_newer(&headers, &body) {
@@ -171,7 +176,7 @@ impl Import<'_> {
         let exported_as = Timestamp::from_rfc3339(&line.stored_at)
             .filter(|_| line.stream == self.session.pages.stream())
             .map(|stored_at| (line.sequence, stored_at));
-        Ok(Entry {
+        Ok(ImportedMessage {
             exported_as,
             subject,
             headers,
@@ -180,7 +185,7 @@ impl Import<'_> {
     }
 
     /// Publishes the messages in their order, and then awaits all confirmations.
-    async fn import(&mut self, group: Group) -> Result<(), DlqError> {
+    async fn import(&mut self, group: LineGroup) -> Result<(), DlqError> {
         let stream = self.session.pages.stream();
         self.reads.plan(group.iter().filter_map(|(_, entry)| {
             let (sequence, _) = entry.as_ref().ok()?.exported_as?;
@@ -231,7 +236,7 @@ impl Import<'_> {
         ended
     }
 
-    fn count(&mut self, entry: &Entry, was_there: bool) {
+    fn count(&mut self, entry: &ImportedMessage, was_there: bool) {
         self.outcome.imported += 1;
         self.outcome.already_there += u64::from(was_there);
         let summary = summarise(&entry.headers, &entry.body);
@@ -241,7 +246,7 @@ impl Import<'_> {
     }
 
     /// `None` if the stream still has the very message that was exported.
-    async fn publish(&mut self, entry: &Entry) -> Result<Option<Ticket>, DlqError> {
+    async fn publish(&mut self, entry: &ImportedMessage) -> Result<Option<Ticket>, DlqError> {
         if let Some((sequence, stored_at)) = entry.exported_as
             && let Some(stored) = self.read(sequence).await?
             && stored.stored_at == stored_at
@@ -258,7 +263,11 @@ impl Import<'_> {
     }
 
     /// Checks the confirmation of a message. Returns whether the stream had it already.
-    async fn verify(&mut self, entry: &Entry, response: Answer) -> Result<bool, DlqError> {
+    async fn verify(
+        &mut self,
+        entry: &ImportedMessage,
+        response: Answer,
+    ) -> Result<bool, DlqError> {
         let stored = match response {
             Answer::Published(stored) => {
                 stored.map_err(|refused| DlqError::kept(refused.to_string()))?
@@ -274,7 +283,7 @@ impl Import<'_> {
             .await
         {
             Ok(stored) => stored,
-            Err(Unconfirmed::Elsewhere(WrongStream::Name { found, .. })) => {
+            Err(InvalidConfirmation::Elsewhere(WrongStream::Name { found, .. })) => {
                 return Err(DlqError::kept(format!(
                     "stream {found} has stored it: {}",
                     self.not_captured()
@@ -341,7 +350,10 @@ fn is_same(found: &StreamMessage, headers: &Headers, body: &Bytes) -> bool {
 
 /// The message to publish. The only header that the server obeys is a new message id,
 /// since the duplicate window may still have the id that the daemon gave it.
-fn message(line: &Line, to: Option<&str>) -> Result<(String, Headers, Bytes), &'static str> {
+fn message(
+    line: &ExportedLine,
+    to: Option<&str>,
+) -> Result<(String, Headers, Bytes), &'static str> {
     let decode = |text: &str| {
         STANDARD
             .decode(text)
@@ -390,7 +402,7 @@ mod tests {
     fn a_line_becomes_a_message_without_foreign_commands() {
         let block = "NATS/1.0\r\nNats-Msg-Id: jetsink.dlq.S.w.1.2\r\nNats-Sinks-Error-Type: X\r\nJetsink-Reason: y\r\n\
                      Nats-Expected-Stream: OTHER\r\n\r\n";
-        let line = Line {
+        let line = ExportedLine {
             schema: None,
             stream: "DLQ".into(),
             sequence: 7,
@@ -412,7 +424,7 @@ mod tests {
         ];
         assert_eq!(lines, expected);
         assert_eq!((subject.as_str(), body.as_ref()), ("dlq.src", &b"body"[..]));
-        let broken = Line {
+        let broken = ExportedLine {
             body_base64: "?".into(),
             ..line
         };

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::DlqError;
-use super::session::Session;
+use super::session::DlqSession;
 use crate::base::clock::Timestamp;
 use crate::dead_letter::{Form, PartId, Recovered, Summary, parse, part};
 use crate::nats::StreamMessage;
@@ -29,7 +29,7 @@ pub(crate) struct Letter {
 }
 
 /// A dead letter, and the message of the dead-letter stream that holds it. `None` if the dead letter is split over several messages.
-pub(crate) type Found = (Letter, Option<StreamMessage>);
+pub(crate) type FoundLetter = (Letter, Option<StreamMessage>);
 
 impl Letter {
     pub(super) fn new(message: &StreamMessage, summary: Summary) -> Self {
@@ -97,7 +97,7 @@ impl Letter {
     /// Every stored message of the dead letter. A letter without parts has only `message`, which is read already.
     pub(crate) async fn messages(
         &self,
-        session: &mut Session,
+        session: &mut DlqSession,
         message: Option<StreamMessage>,
     ) -> Result<Vec<StreamMessage>, DlqError> {
         if let Some(message) = message {
@@ -130,7 +130,7 @@ impl Letter {
     /// keys.
     pub(crate) async fn original(
         &self,
-        session: &mut Session,
+        session: &mut DlqSession,
         message: Option<StreamMessage>,
     ) -> Result<Recovered, DlqError> {
         let mut original = self.as_stored(session, message).await?;
@@ -152,7 +152,7 @@ impl Letter {
 
     pub(super) async fn as_stored(
         &self,
-        session: &mut Session,
+        session: &mut DlqSession,
         message: Option<StreamMessage>,
     ) -> Result<Recovered, DlqError> {
         let messages = self.messages(session, message).await?;

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use super::reader::{Letters, letter_at};
-use super::session::{Reporter, Session};
-use super::{DlqError, Kept};
+use super::reader::{LetterReader, letter_at};
+use super::session::{DlqSession, Reporter};
+use super::{DlqError, KeepReason};
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::subject::{partition_of, without_partition};
 use crate::dead_letter::Recovered;
@@ -19,7 +19,7 @@ pub(crate) async fn original(
     sequences: &[u64],
     reporter: Arc<dyn Reporter>,
 ) -> Result<OperationMessage, DlqError> {
-    let mut session = Session::open(connection.clone(), stream, reporter).await?;
+    let mut session = DlqSession::open(connection.clone(), stream, reporter).await?;
     let first = sequences.first().copied().unwrap_or_default();
     let (letter, message) = letter_at(&mut session, first).await?;
     let is_part =
@@ -30,14 +30,14 @@ pub(crate) async fn original(
         )));
     }
     let recovered = letter.original(&mut session, message).await?;
-    Originals::new(connection)
+    OriginalFinder::new(connection)
         .find_complete(&recovered, false)
         .await
         .map_err(DlqError::Kept)
 }
 
 /// Why the source stream does not give the original.
-enum Absence {
+enum MissingOriginal {
     /// The stream no longer has it.
     Gone(String),
     /// jetsink cannot find out, or the dead letter does not match the message.
@@ -46,7 +46,7 @@ enum Absence {
 
 /// Finds originals.
 #[derive(Debug)]
-pub(crate) struct Originals {
+pub(crate) struct OriginalFinder {
     connection: Connection,
     reads: ReadAhead,
     /// A source stream was read since the last call of [`read_ahead`](Self::read_ahead).
@@ -57,7 +57,7 @@ pub(crate) struct Originals {
     unreadable: Option<(String, String)>,
 }
 
-impl Originals {
+impl OriginalFinder {
     pub(crate) fn new(connection: &Connection) -> Self {
         Self {
             connection: connection.clone(),
@@ -69,7 +69,7 @@ impl Originals {
     }
 
     /// If the last dead letter has needed its source stream, the next ones probably do too.
-    pub(super) fn read_ahead(&mut self, letters: &Letters) {
+    pub(super) fn read_ahead(&mut self, letters: &LetterReader) {
         if std::mem::take(&mut self.has_read) && self.reads.is_finished() {
             let unreadable = self.unreadable.as_ref().map(|(stream, _)| stream);
             self.reads.plan(letters.upcoming().filter_map(|letter| {
@@ -85,7 +85,7 @@ impl Originals {
         &mut self,
         letter: &Recovered,
         body_only: bool,
-    ) -> Result<OperationMessage, Kept> {
+    ) -> Result<OperationMessage, KeepReason> {
         require_opened(letter)?;
         let lack = match original_in_letter(letter, body_only) {
             Ok(message) => return Ok(message),
@@ -95,13 +95,13 @@ impl Originals {
         };
         match self.stored(letter).await {
             Ok(message) => Ok(message),
-            Err(Absence::Gone(why) | Absence::Unproven(why)) => {
+            Err(MissingOriginal::Gone(why) | MissingOriginal::Unproven(why)) => {
                 let advice = if letter.redacted.is_empty() {
                     ""
                 } else {
                     REDACTED_ADVICE
                 };
-                Err(Kept(format!("{lack}, and {why}{advice}")))
+                Err(KeepReason(format!("{lack}, and {why}{advice}")))
             }
         }
     }
@@ -111,12 +111,12 @@ impl Originals {
     pub(crate) async fn find_verified(
         &mut self,
         letter: &Recovered,
-    ) -> Result<OperationMessage, Kept> {
+    ) -> Result<OperationMessage, KeepReason> {
         require_opened(letter)?;
         match self.stored(letter).await {
             Ok(message) => Ok(message),
-            Err(Absence::Gone(_)) => self.find_complete(letter, false).await,
-            Err(Absence::Unproven(why)) => Err(Kept(why)),
+            Err(MissingOriginal::Gone(_)) => self.find_complete(letter, false).await,
+            Err(MissingOriginal::Unproven(why)) => Err(KeepReason(why)),
         }
     }
 
@@ -125,15 +125,15 @@ impl Originals {
         self.stored(letter).await.is_ok()
     }
 
-    async fn stored(&mut self, letter: &Recovered) -> Result<OperationMessage, Absence> {
+    async fn stored(&mut self, letter: &Recovered) -> Result<OperationMessage, MissingOriginal> {
         let summary = &letter.summary;
         let (Some(stream), Some(sequence)) = (&summary.stream, summary.stream_sequence) else {
-            return Err(Absence::Unproven(
+            return Err(MissingOriginal::Unproven(
                 "the dead letter does not name the stream and sequence of its original".into(),
             ));
         };
         let Some(stored_at) = summary.stored_at else {
-            return Err(Absence::Unproven(
+            return Err(MissingOriginal::Unproven(
                 "the message was lost before the dead letter was written".into(),
             ));
         };
@@ -142,28 +142,30 @@ impl Originals {
             .as_ref()
             .filter(|(unreadable, _)| unreadable == stream)
         {
-            return Err(Absence::Unproven(why.clone()));
+            return Err(MissingOriginal::Unproven(why.clone()));
         }
         self.has_read = true;
         let mut found = match self.reads.get(stream, sequence).await {
             Ok(found) => found,
             Err(ApiError::MessageNotFound) => {
-                return Err(Absence::Gone(format!(
+                return Err(MissingOriginal::Gone(format!(
                     "stream {stream} no longer has message {sequence}"
                 )));
             }
             Err(ApiError::StreamNotFound) => {
-                return Err(Absence::Gone(format!("there is no stream {stream}")));
+                return Err(MissingOriginal::Gone(format!(
+                    "there is no stream {stream}"
+                )));
             }
             Err(error) => {
                 let why = format!("stream {stream} cannot be read: {error}");
                 self.unreadable = Some((stream.clone(), why.clone()));
-                return Err(Absence::Unproven(why));
+                return Err(MissingOriginal::Unproven(why));
             }
         };
         let another = format!("stream {stream} has another message {sequence} now");
         if found.stored_at != stored_at {
-            return Err(Absence::Gone(another));
+            return Err(MissingOriginal::Gone(another));
         }
         if found.subject != summary.subject && self.has_partitions(stream).await {
             let partition = partition_of(&found.subject);
@@ -172,10 +174,10 @@ impl Originals {
         // Anybody who can write to the dead-letter stream can name a message that he must not read. So the subject in the letter
         // must be that of the message.
         if found.subject != summary.subject {
-            return Err(Absence::Unproven(another));
+            return Err(MissingOriginal::Unproven(another));
         }
         OperationMessage::stored(found)
-            .map_err(|error| Absence::Unproven(format!("no client can send it: {error}")))
+            .map_err(|error| MissingOriginal::Unproven(format!("no client can send it: {error}")))
     }
 
     /// Whether the stream puts a partition before its subjects, which dead letters then lack.
@@ -199,9 +201,9 @@ pub(crate) const NEEDS_KEY: &str =
     "its payload is encrypted; jetsink dlq show, redrive and ui open it with --key-file FILE";
 
 /// Without the key the source stream is not asked either: the operator was not meant to see the body.
-fn require_opened(letter: &Recovered) -> Result<(), Kept> {
+fn require_opened(letter: &Recovered) -> Result<(), KeepReason> {
     match letter.sealed {
-        Some(_) => Err(Kept(NEEDS_KEY.into())),
+        Some(_) => Err(KeepReason(NEEDS_KEY.into())),
         None => Ok(()),
     }
 }
@@ -210,23 +212,23 @@ fn require_opened(letter: &Recovered) -> Result<(), Kept> {
 pub(crate) fn original_in_letter(
     letter: &Recovered,
     body_only: bool,
-) -> Result<OperationMessage, Kept> {
+) -> Result<OperationMessage, KeepReason> {
     require_opened(letter)?;
     let payload = letter
         .body
         .clone()
-        .ok_or_else(|| Kept("it does not have the payload".into()))?;
+        .ok_or_else(|| KeepReason("it does not have the payload".into()))?;
     let headers = match &letter.headers {
         headers if body_only => headers.clone().unwrap_or_default(),
         Some(_) if !letter.redacted.is_empty() => {
-            return Err(Kept(format!(
+            return Err(KeepReason(format!(
                 "the values of {} are redacted (dead_letter.redact_headers)",
                 letter.redacted.join(", ")
             )));
         }
         Some(headers) if headers.raw_block().is_none() => headers.clone(),
         Some(_) | None => {
-            return Err(Kept(
+            return Err(KeepReason(
                 "it does not have the original's headers, or has them as bytes that no client can send"
                     .into(),
             ));

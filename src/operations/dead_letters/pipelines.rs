@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{DlqError, Kept};
+use super::{DlqError, KeepReason};
 use crate::base::input::expand_home;
 use crate::config::directory::{ConfigDirectory, uses_same_account};
 use crate::config::{self, ConfigError, Environment, Loaded, Settings};
@@ -15,7 +15,7 @@ const STOPPED_SUFFIX: &str = ".toml.off";
 
 /// One configured pipeline.
 #[derive(Clone, Debug)]
-pub(crate) struct Pipeline {
+pub(crate) struct KnownPipeline {
     /// Its name in the directory; `None` for a single file.
     pub(crate) name: Option<String>,
     file: PathBuf,
@@ -24,23 +24,23 @@ pub(crate) struct Pipeline {
 
 /// The configuration of an operation. The default has no pipeline.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Pipelines {
-    list: Vec<Pipeline>,
+pub(crate) struct KnownPipelines {
+    list: Vec<KnownPipeline>,
     directory: Option<PathBuf>,
     /// One line for each file of the directory that is not valid.
     pub(crate) warnings: Vec<String>,
-    connected: Option<Box<Connected>>,
+    connected: Option<Box<ConnectedServer>>,
 }
 
 /// The server that an operation stays on when it reads the configuration again.
 #[derive(Clone, Debug)]
-struct Connected {
+struct ConnectedServer {
     as_configured: Settings,
     /// With the values of the context, if there is one.
     connection: ConnectionSettings,
 }
 
-impl Pipeline {
+impl KnownPipeline {
     pub(crate) const fn settings(&self) -> &Settings {
         &self.loaded.settings
     }
@@ -76,10 +76,10 @@ impl Pipeline {
     }
 }
 
-impl Pipelines {
+impl KnownPipelines {
     pub(crate) fn of_file(file: &Path, loaded: Loaded) -> Self {
         Self {
-            list: vec![Pipeline {
+            list: vec![KnownPipeline {
                 name: None,
                 file: file.to_owned(),
                 loaded,
@@ -103,7 +103,7 @@ impl Pipelines {
         for (name, checked) in &directory.pipelines {
             let file = path.join(format!("{name}.toml"));
             match checked {
-                Ok(valid) => pipelines.list.push(Pipeline { name: Some(name.clone()), file, loaded: valid.loaded.clone() }),
+                Ok(valid) => pipelines.list.push(KnownPipeline { name: Some(name.clone()), file, loaded: valid.loaded.clone() }),
                 Err(_) => pipelines.warnings.push(format!(
                     "warning: {} is not valid, so its pipeline is left out; jetsink check -c {} says why",
                     file.display(),
@@ -131,7 +131,7 @@ impl Pipelines {
                 let name = file_name.strip_suffix(STOPPED_SUFFIX)?.to_owned();
                 let file = directory.join(file_name);
                 let loaded = config::load(&file, environment).ok()?;
-                Some(Pipeline {
+                Some(KnownPipeline {
                     name: Some(name),
                     file,
                     loaded,
@@ -139,7 +139,7 @@ impl Pipelines {
             });
         let stopped: Vec<_> = stopped.collect();
         // Where two files have one durable, a running one wins. Of two stopped ones, neither does.
-        let is_unambiguous = |pipeline: &&Pipeline| {
+        let is_unambiguous = |pipeline: &&KnownPipeline| {
             let consumer = &pipeline.settings().consumer;
             let all = self.list.iter().chain(&stopped);
             let same = all.filter(|other| other.has_durable(&consumer.stream, &consumer.durable));
@@ -175,7 +175,7 @@ impl Pipelines {
     /// Gives every pipeline the connection that was made from [`server`](Self::server).
     pub(crate) fn set_connection(&mut self, connection: &ConnectionSettings) {
         if let (None, Some(first)) = (&self.connected, self.list.first()) {
-            self.connected = Some(Box::new(Connected {
+            self.connected = Some(Box::new(ConnectedServer {
                 as_configured: first.settings().clone(),
                 connection: connection.clone(),
             }));
@@ -189,7 +189,7 @@ impl Pipelines {
     pub(crate) fn reload(&self) -> Result<Self, DlqError> {
         let reloaded = match (&self.directory, self.list.first()) {
             (Some(directory), _) => Self::of_directory(directory),
-            (None, Some(Pipeline { file, loaded, .. })) => {
+            (None, Some(KnownPipeline { file, loaded, .. })) => {
                 config::reload(file, &loaded.effective, &Environment::of_process())
                     .map(|loaded| Self::of_file(file, loaded))
             }
@@ -217,12 +217,12 @@ impl Pipelines {
         Ok(())
     }
 
-    pub(crate) fn all(&self) -> &[Pipeline] {
+    pub(crate) fn all(&self) -> &[KnownPipeline] {
         &self.list
     }
 
     /// The pipeline, if the configuration is a single file.
-    pub(crate) fn single(&self) -> Option<&Pipeline> {
+    pub(crate) fn single(&self) -> Option<&KnownPipeline> {
         self.list.first().filter(|_| self.directory.is_none())
     }
 
@@ -232,35 +232,38 @@ impl Pipelines {
     }
 
     /// The pipeline that has made a dead letter, with its index in [`all`](Self::all).
-    pub(crate) fn of_letter(&self, letter: &Summary) -> Result<(usize, &Pipeline), Kept> {
+    pub(crate) fn of_letter(
+        &self,
+        letter: &Summary,
+    ) -> Result<(usize, &KnownPipeline), KeepReason> {
         if let Some(pipeline) = self.single() {
             return require_same_durable(letter, pipeline.settings()).map(|()| (0, pipeline));
         }
         let stream = letter.stream.as_deref().unwrap_or("-");
         let Some(durable) = &letter.consumer else {
-            return Err(Kept(
+            return Err(KeepReason(
                 "it does not name its durable; pass the file of its pipeline with -c FILE".into(),
             ));
         };
         let mut pipelines = self.list.iter().enumerate();
         pipelines.find(|(_, pipeline)| pipeline.has_durable(stream, durable)).ok_or_else(|| {
-            Kept(format!("it is from durable {durable} of stream {stream}, which no valid file of the directory has"))
+            KeepReason(format!("it is from durable {durable} of stream {stream}, which no valid file of the directory has"))
         })
     }
 }
 
-fn require_same_durable(letter: &Summary, settings: &Settings) -> Result<(), Kept> {
+fn require_same_durable(letter: &Summary, settings: &Settings) -> Result<(), KeepReason> {
     let pipeline_stream = &settings.consumer.stream;
     let pipeline_durable = &settings.consumer.durable;
     let stream = letter.stream.as_deref().unwrap_or("-");
     if stream != pipeline_stream {
-        return Err(Kept(format!(
+        return Err(KeepReason(format!(
             "it is from stream {stream}, but the pipeline reads stream {pipeline_stream}; \
              --from-stream {pipeline_stream} skips such letters"
         )));
     }
     match &letter.consumer {
-        Some(durable) if !settings.consumer.has_durable(durable) => Err(Kept(format!(
+        Some(durable) if !settings.consumer.has_durable(durable) => Err(KeepReason(format!(
             "it is from durable {durable}, but the pipeline has durable {pipeline_durable}; redrive \
              it with the configuration of {durable}, or with -c DIRECTORY; --durable \
              {pipeline_durable} skips such letters"
@@ -274,7 +277,7 @@ mod tests {
     use super::*;
 
     /// Each file is its name, its durable and the port of its server.
-    fn directory(files: &[(&str, &str, u16)]) -> Pipelines {
+    fn directory(files: &[(&str, &str, u16)]) -> KnownPipelines {
         let directory = tempfile::tempdir().unwrap();
         for (name, durable, port) in files {
             let text = format!(
@@ -284,10 +287,10 @@ mod tests {
             );
             std::fs::write(directory.path().join(name), text).unwrap();
         }
-        Pipelines::read_directory(directory.path(), &Environment::default()).unwrap()
+        KnownPipelines::read_directory(directory.path(), &Environment::default()).unwrap()
     }
 
-    fn name_for(pipelines: &Pipelines, stream: &str, durable: &str) -> Option<String> {
+    fn name_for(pipelines: &KnownPipelines, stream: &str, durable: &str) -> Option<String> {
         let letter = Summary {
             stream: Some(stream.into()),
             consumer: Some(durable.into()),

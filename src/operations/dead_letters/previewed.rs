@@ -7,14 +7,14 @@ use crate::base::clock::Timestamp;
 
 /// Dead letters by their sequences.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Previewed {
+pub(crate) struct PreviewedLetters {
     sequences: RoaringTreemap,
     /// When the newest one was stored. A stream that is recreated or restored uses sequences again,
     /// but for messages with later times.
     newest: Timestamp,
 }
 
-impl Previewed {
+impl PreviewedLetters {
     /// The dead letters that have these sequences now, as the starting point of a preview.
     pub(crate) fn named(sequences: &[u64]) -> Self {
         Self {

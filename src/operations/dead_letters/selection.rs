@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use super::DlqError;
 use super::cause::{cause, without_times};
-use super::previewed::Previewed;
-use super::session::Session;
+use super::previewed::PreviewedLetters;
+use super::session::DlqSession;
 use crate::base::clock::Timestamp;
 use crate::base::subject::SubjectPattern;
 use crate::dead_letter::{Recovered, Summary};
@@ -22,17 +22,17 @@ const MAX_CLOCK_SKEW: Duration = Duration::from_secs(300);
 
 /// The dead letters that an operation changes or exports.
 #[derive(Clone, Debug)]
-pub(crate) enum Chosen {
+pub(crate) enum ChosenLetters {
     /// A sequence without a dead letter is an error.
     Sequences(BTreeSet<u64>),
-    Selected(Box<Selection>),
+    Selected(Box<LetterSelection>),
     /// Those of a preview that are still in the stream.
-    Previewed(Arc<Previewed>),
+    Previewed(Arc<PreviewedLetters>),
 }
 
 /// A filter for dead letters. Every field that is set must match; of a list, one value must.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Selection {
+pub(crate) struct LetterSelection {
     /// Stage at which the message was rejected
     pub(crate) stage: Vec<String>,
     /// Reason code, or error type of dead letters without a reason.
@@ -67,7 +67,7 @@ pub(crate) struct Selection {
 
 /// Whether the original of a dead letter matches. Only `Yes` selects the letter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Match {
+pub(super) enum OriginalMatch {
     Yes,
     No,
     /// The dead letter lacks what the selection reads, or has it only in encrypted form.
@@ -76,14 +76,14 @@ pub(super) enum Match {
     NoResult,
 }
 
-impl Selection {
+impl LetterSelection {
     /// Whether no field is set.
     pub(crate) fn is_everything(&self) -> bool {
         *self == Self::default()
     }
 
     /// The first and the last sequence of the dead-letter stream to read. Messages that are stored later are not read.
-    pub(crate) async fn range(&self, session: &mut Session) -> Result<(u64, u64), DlqError> {
+    pub(crate) async fn range(&self, session: &mut DlqSession) -> Result<(u64, u64), DlqError> {
         let (first, last) = self.sequence.clone().unwrap_or(0..=u64::MAX).into_inner();
         let first = first.max(session.state.first).max(1);
         let last = last.min(session.state.last);
@@ -104,7 +104,7 @@ impl Selection {
     }
 
     /// Whether the dead letter matches, without the original's headers. `stored_at` is used where the letter has no time.
-    pub(crate) fn fits(&self, summary: &Summary, stored_at: Timestamp) -> bool {
+    pub(crate) fn matches(&self, summary: &Summary, stored_at: Timestamp) -> bool {
         let one_of = |wanted: &[String], value: Option<&String>| {
             wanted.is_empty() || value.is_some_and(|value| wanted.contains(value))
         };
@@ -127,12 +127,12 @@ impl Selection {
                     .stream_sequence
                     .is_some_and(|sequence| range.contains(&sequence))
             })
-            && self.fits_error(summary)
+            && self.matches_error(summary)
             && self.since.is_none_or(|since| at >= since)
             && self.until.is_none_or(|until| at < until)
     }
 
-    fn fits_error(&self, summary: &Summary) -> bool {
+    fn matches_error(&self, summary: &Summary) -> bool {
         let contains = |text: &String| {
             let error = summary.error.as_deref().unwrap_or_default();
             error.to_lowercase().contains(&text.to_lowercase())
@@ -155,27 +155,29 @@ impl Selection {
     }
 
     /// Whether the original matches, as far as the dead letter has it.
-    pub(super) fn fits_original(&self, original: &Recovered) -> Match {
-        if !self.fits_headers(original.headers.as_ref()) {
-            return Match::No;
+    pub(super) fn matches_original(&self, original: &Recovered) -> OriginalMatch {
+        if !self.matches_headers(original.headers.as_ref()) {
+            return OriginalMatch::No;
         }
         if self.needs_body() && original.body.is_none() {
-            return Match::Unsearchable;
+            return OriginalMatch::Unsearchable;
         }
         let body = original.body.as_deref().unwrap_or_default();
         if !self.body.is_empty() {
             let body = String::from_utf8_lossy(body);
             if !self.body.iter().any(|text| body.contains(text)) {
-                return Match::No;
+                return OriginalMatch::No;
             }
         }
         self.condition
             .as_ref()
-            .map_or(Match::Yes, |condition| evaluate(condition, original))
+            .map_or(OriginalMatch::Yes, |condition| {
+                evaluate(condition, original)
+            })
     }
 
     /// Whether the original's headers match: for each name, one of the values.
-    fn fits_headers(&self, headers: Option<&Headers>) -> bool {
+    fn matches_headers(&self, headers: Option<&Headers>) -> bool {
         self.header.iter().all(|(name, _)| {
             let wanted = self
                 .header
@@ -193,16 +195,16 @@ impl Selection {
     }
 }
 
-fn evaluate(condition: &Expression, original: &Recovered) -> Match {
+fn evaluate(condition: &Expression, original: &Recovered) -> OriginalMatch {
     // Headers that were left out must not pass for headers that the message did not have.
     let text = condition.to_string();
     if original.headers.is_none() && (text.contains("headers") || text.contains("message_id")) {
-        return Match::Unsearchable;
+        return OriginalMatch::Unsearchable;
     }
     match condition.holds(&Record::new(envelope(original))) {
-        Ok(true) => Match::Yes,
-        Ok(false) => Match::No,
-        Err(_) => Match::NoResult,
+        Ok(true) => OriginalMatch::Yes,
+        Ok(false) => OriginalMatch::No,
+        Err(_) => OriginalMatch::NoResult,
     }
 }
 
@@ -243,9 +245,9 @@ mod tests {
     #[test]
     fn every_field_narrows() {
         let text = |text: &str| vec![text.to_owned()];
-        let everything = Selection::default();
-        assert!(everything.is_everything() && everything.fits(&summary(), Timestamp(0)));
-        let fitting = Selection {
+        let everything = LetterSelection::default();
+        assert!(everything.is_everything() && everything.matches(&summary(), Timestamp(0)));
+        let fitting = LetterSelection {
             stage: text("size"),
             reason: vec!["sink_refused".into(), "payload_too_large".into()],
             subject: vec![SubjectPattern::parse("orders.*").unwrap()],
@@ -259,57 +261,57 @@ mod tests {
             key: text("stream-sequence:ORDERS:42"),
             error: text("HAS 12"),
             cause: text("the payload has N bytes"),
-            ..Selection::default()
+            ..LetterSelection::default()
         };
-        assert!(fitting.fits(&summary(), Timestamp(0)));
+        assert!(fitting.matches(&summary(), Timestamp(0)));
         for other in [
-            Selection {
+            LetterSelection {
                 stage: text("sink"),
                 ..fitting.clone()
             },
-            Selection {
+            LetterSelection {
                 reason: text("sink_refused"),
                 ..fitting.clone()
             },
-            Selection {
+            LetterSelection {
                 subject: vec![SubjectPattern::parse("orders").unwrap()],
                 ..fitting.clone()
             },
-            Selection {
+            LetterSelection {
                 from_stream: text("orders"),
                 ..fitting.clone()
             },
-            Selection {
+            LetterSelection {
                 consumer: text("other"),
                 ..fitting.clone()
             },
-            Selection {
+            LetterSelection {
                 original_sequence: Some(43..=50),
                 ..fitting.clone()
             },
-            Selection {
+            LetterSelection {
                 since: Some(Timestamp(101)),
                 ..fitting.clone()
             },
-            Selection {
+            LetterSelection {
                 until: Some(Timestamp(100)),
                 ..fitting.clone()
             },
-            Selection {
+            LetterSelection {
                 error: text("has 13"),
                 ..fitting.clone()
             },
-            Selection {
+            LetterSelection {
                 cause: text("the payload has N"),
                 ..fitting.clone()
             },
-            Selection {
+            LetterSelection {
                 key: text("x"),
                 ..fitting.clone()
             },
         ] {
             assert!(
-                !other.fits(&summary(), Timestamp(100)) && !other.is_everything(),
+                !other.matches(&summary(), Timestamp(100)) && !other.is_everything(),
                 "{other:?}"
             );
         }
@@ -326,35 +328,48 @@ mod tests {
         };
         let order = Some(r#"{"total":"n/a"}"#);
         for (condition, body, expected) in [
-            ("payload.total == 'n/a'", order, Match::Yes),
-            ("payload.total == 'none'", order, Match::No),
-            ("payload.totl == 'n/a'", order, Match::NoResult),
-            ("payload.total == 'n/a'", Some("text"), Match::NoResult),
-            ("!has(payload.total)", None, Match::Unsearchable),
-            ("!has(headers.Tenant)", order, Match::Unsearchable),
+            ("payload.total == 'n/a'", order, OriginalMatch::Yes),
+            ("payload.total == 'none'", order, OriginalMatch::No),
+            ("payload.totl == 'n/a'", order, OriginalMatch::NoResult),
+            (
+                "payload.total == 'n/a'",
+                Some("text"),
+                OriginalMatch::NoResult,
+            ),
+            ("!has(payload.total)", None, OriginalMatch::Unsearchable),
+            ("!has(headers.Tenant)", order, OriginalMatch::Unsearchable),
             (
                 "subject == 'orders.new' && stream_sequence == 42",
                 None,
-                Match::Yes,
+                OriginalMatch::Yes,
             ),
         ] {
-            let selection = Selection {
+            let selection = LetterSelection {
                 condition: Some(Expression::parse(condition).unwrap()),
-                ..Selection::default()
+                ..LetterSelection::default()
             };
             assert_eq!(
-                selection.fits_original(&original(body)),
+                selection.matches_original(&original(body)),
                 expected,
                 "{condition}"
             );
         }
-        let search = Selection {
+        let search = LetterSelection {
             body: vec!["n/a".into()],
-            ..Selection::default()
+            ..LetterSelection::default()
         };
-        assert_eq!(search.fits_original(&original(order)), Match::Yes);
-        assert_eq!(search.fits_original(&original(Some("{}"))), Match::No);
-        assert_eq!(search.fits_original(&original(None)), Match::Unsearchable);
+        assert_eq!(
+            search.matches_original(&original(order)),
+            OriginalMatch::Yes
+        );
+        assert_eq!(
+            search.matches_original(&original(Some("{}"))),
+            OriginalMatch::No
+        );
+        assert_eq!(
+            search.matches_original(&original(None)),
+            OriginalMatch::Unsearchable
+        );
     }
 
     #[test]
@@ -362,16 +377,16 @@ mod tests {
         let mut headers = Headers::new();
         headers.append("Tenant", "a");
         headers.append("Zone", "1");
-        let wanted = |pairs: &[&str]| Selection {
+        let wanted = |pairs: &[&str]| LetterSelection {
             header: pairs
                 .iter()
                 .map(|pair| parse_header(pair).unwrap())
                 .collect(),
-            ..Selection::default()
+            ..LetterSelection::default()
         };
-        assert!(wanted(&["tenant=a"]).fits_headers(Some(&headers)));
-        assert!(wanted(&["tenant=b", "Tenant=a", "zone=1"]).fits_headers(Some(&headers)));
-        assert!(!wanted(&["tenant=a", "zone=2"]).fits_headers(Some(&headers)));
-        assert!(!wanted(&["tenant=a"]).fits_headers(None));
+        assert!(wanted(&["tenant=a"]).matches_headers(Some(&headers)));
+        assert!(wanted(&["tenant=b", "Tenant=a", "zone=1"]).matches_headers(Some(&headers)));
+        assert!(!wanted(&["tenant=a", "zone=2"]).matches_headers(Some(&headers)));
+        assert!(!wanted(&["tenant=a"]).matches_headers(None));
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use super::DlqError;
-use super::pipelines::Pipelines;
+use super::pipelines::KnownPipelines;
 use crate::nats::{
     Answer, Connection, NatsError, Refused, Requests, StreamPages, StreamState, Ticket,
     find_capturing_stream,
@@ -48,11 +48,11 @@ impl fmt::Display for LetterNote {
 }
 
 /// The open connection, what is known about the stream, and where to report.
-pub(crate) struct Session {
+pub(crate) struct DlqSession {
     pub(crate) connection: Connection,
     pub(crate) pages: StreamPages,
     pub(crate) state: StreamState,
-    pub(crate) pipelines: Pipelines,
+    pub(crate) pipelines: KnownPipelines,
     pub(crate) request_timeout: Duration,
     pub(crate) reporter: Arc<dyn Reporter>,
     /// The keys that open encrypted bodies.
@@ -64,7 +64,7 @@ pub(crate) struct Session {
 /// The streams that capture the dead letters of the pipelines. There is at least one.
 pub(crate) async fn find_streams(
     connection: &Connection,
-    pipelines: &Pipelines,
+    pipelines: &KnownPipelines,
 ) -> Result<Vec<String>, DlqError> {
     let mut streams = BTreeSet::new();
     let mut uncaptured = None;
@@ -99,7 +99,7 @@ pub(crate) async fn find_streams(
 /// The one stream that captures the dead letters of the pipelines.
 pub(crate) async fn find_stream(
     connection: &Connection,
-    pipelines: &Pipelines,
+    pipelines: &KnownPipelines,
 ) -> Result<String, DlqError> {
     match find_streams(connection, pipelines).await?.as_slice() {
         [only] => Ok(only.clone()),
@@ -110,7 +110,7 @@ pub(crate) async fn find_stream(
     }
 }
 
-impl Session {
+impl DlqSession {
     /// Reads the state of the stream.
     pub(crate) async fn open(
         connection: Connection,
@@ -123,7 +123,7 @@ impl Session {
             connection,
             pages,
             state,
-            pipelines: Pipelines::default(),
+            pipelines: KnownPipelines::default(),
             request_timeout: DEFAULT_REQUEST_TIMEOUT,
             reporter,
             decryptor: Arc::default(),

@@ -2,11 +2,11 @@
 
 use super::DlqError;
 use super::cause::cause;
-use super::frequent::Counts;
+use super::frequent::FrequentValues;
 use super::letter::Letter;
-use super::reader::{Letters, Tally};
-use super::selection::Selection;
-use super::session::Session;
+use super::reader::{LetterReader, ReadTally};
+use super::selection::LetterSelection;
+use super::session::DlqSession;
 use crate::base::clock::Timestamp;
 
 /// The counts of the selected dead letters.
@@ -16,24 +16,24 @@ pub(crate) struct Stats {
     pub(crate) body_bytes: u64,
     pub(crate) oldest: Option<Timestamp>,
     pub(crate) newest: Option<Timestamp>,
-    pub(crate) reasons: Counts,
-    pub(crate) causes: Counts,
-    pub(crate) stages: Counts,
+    pub(crate) reasons: FrequentValues,
+    pub(crate) causes: FrequentValues,
+    pub(crate) stages: FrequentValues,
     /// By `stream > durable`.
-    pub(crate) origins: Counts,
-    pub(crate) subjects: Counts,
+    pub(crate) origins: FrequentValues,
+    pub(crate) subjects: FrequentValues,
     /// The tally of each dead-letter stream.
-    pub(crate) tallies: Vec<Tally>,
+    pub(crate) tallies: Vec<ReadTally>,
 }
 
 impl Stats {
     /// Adds the dead letters of one stream. Returns the tally of that stream.
     pub(crate) async fn count(
         &mut self,
-        session: &mut Session,
-        selection: &Selection,
-    ) -> Result<Tally, DlqError> {
-        let mut letters = Letters::selected(selection, session).await?;
+        session: &mut DlqSession,
+        selection: &LetterSelection,
+    ) -> Result<ReadTally, DlqError> {
+        let mut letters = LetterReader::selected(selection, session).await?;
         letters.begin_phase("counting", u64::MAX, session);
         while let Some((letter, _)) = letters.next(session).await? {
             self.add(&letter);

@@ -115,7 +115,7 @@ fn remedy(plan: &StreamPlan, error: u64) -> Option<&'static str> {
              and one advisory stream (--share-advisories, or dead_letter.advisory_stream); a durable \
              without max_deliver needs no advisory stream (--without-advisories)"
         }
-        MAX_BYTES_TOO_LARGE | INSUFFICIENT_STORAGE | SUBJECTS_OVERLAP => plan.instead,
+        MAX_BYTES_TOO_LARGE | INSUFFICIENT_STORAGE | SUBJECTS_OVERLAP => plan.no_room_advice,
         _ => return None,
     })
 }

@@ -9,8 +9,8 @@ mod streams;
 use serde_json::Value;
 
 use self::creation::create;
-use self::request::Advisories;
-pub(crate) use self::request::Request;
+use self::request::AdvisoryPlan;
+pub(crate) use self::request::ProvisionRequest;
 use self::streams::{DEAD_LETTERS_NEED, StreamPlan, is_shared};
 use super::DlqError;
 use crate::base::error::chain;
@@ -24,15 +24,15 @@ use crate::nats::{
 
 /// What was found and created.
 #[derive(Debug, Default)]
-pub(crate) struct Report {
+pub(crate) struct ProvisionReport {
     /// In the order in which they happened.
-    pub(crate) events: Vec<Event>,
+    pub(crate) events: Vec<ProvisionEvent>,
     /// Why the dead-letter stream or the advisory stream is not ready, in this order.
     pub(crate) errors: Vec<DlqError>,
 }
 
 #[derive(Debug)]
-pub(crate) enum Event {
+pub(crate) enum ProvisionEvent {
     /// A stream was created for these contents.
     Created {
         stream: String,
@@ -47,21 +47,21 @@ pub(crate) enum Event {
     Warning(String),
 }
 
-struct Provision<'a> {
+struct StreamProvisioner<'a> {
     connection: &'a Connection,
     account: AccountInfo,
-    events: Vec<Event>,
+    events: Vec<ProvisionEvent>,
 }
 
-impl Request {
+impl ProvisionRequest {
     /// Creates what is missing.
     pub(crate) async fn run(
         &self,
         connection: &Connection,
         reader: &FactsReader,
         settings: Option<&Settings>,
-    ) -> Result<Report, DlqError> {
-        let mut provision = Provision {
+    ) -> Result<ProvisionReport, DlqError> {
+        let mut provision = StreamProvisioner {
             connection,
             account: reader.account().await.found().cloned().unwrap_or_default(),
             events: Vec::new(),
@@ -98,7 +98,7 @@ impl Request {
         if let Some(advisories) = self.advisories(settings, plan.replicas) {
             errors.extend(provision.ensure_advisories(advisories).await.err());
         }
-        Ok(Report {
+        Ok(ProvisionReport {
             events: provision.events,
             errors,
         })
@@ -121,11 +121,11 @@ async fn existing(
     Ok(found.filter(|stream| *stream != settings.consumer.stream))
 }
 
-impl Provision<'_> {
+impl StreamProvisioner<'_> {
     /// Creates the stream for advisories, and the durables that read them. Where the configuration
     /// names no stream, any stream that captures the advisories will do.
-    async fn ensure_advisories(&mut self, advisories: Advisories<'_>) -> Result<(), DlqError> {
-        let Advisories {
+    async fn ensure_advisories(&mut self, advisories: AdvisoryPlan<'_>) -> Result<(), DlqError> {
+        let AdvisoryPlan {
             source,
             durables,
             mut plan,
@@ -151,7 +151,7 @@ impl Provision<'_> {
         .await?;
         let stream = &plan.name;
         if uses_wildcard {
-            self.events.push(Event::Ready(format!(
+            self.events.push(ProvisionEvent::Ready(format!(
                 "stream {stream} captures the advisories of all consumers of {source}, so a watcher \
                  that you add later also gets the earlier failures"
             )));
@@ -160,7 +160,7 @@ impl Provision<'_> {
             let created =
                 create_advisory_durable_for(self.connection, stream, source, durable, watches);
             let is_new = created.await.map_err(explain_filter)?;
-            self.events.push(Event::Ready(if is_new {
+            self.events.push(ProvisionEvent::Ready(if is_new {
                 format!("created the advisory reader for durable {durable} of {source}")
             } else {
                 format!("the advisory reader for durable {durable} of {source} exists")
@@ -200,7 +200,7 @@ impl Provision<'_> {
             Ok(None) => "it does not exist".to_owned(),
             Err(error) => chain(&error),
         };
-        self.events.push(Event::Warning(format!(
+        self.events.push(ProvisionEvent::Warning(format!(
         "the replicas of stream {stream} are not known, so the new stream gets one; --replicas sets another number: {why}"
     )));
         1
@@ -226,7 +226,7 @@ impl Provision<'_> {
             } else {
                 "the server's advisories".to_owned()
             };
-            self.events.push(Event::Created {
+            self.events.push(ProvisionEvent::Created {
                 stream: name.clone(),
                 contents,
             });
@@ -238,7 +238,7 @@ impl Provision<'_> {
                     Some(_) => ", to fit the limits of server and account",
                     None => "; --max-bytes sets another size, here or in nats stream edit",
                 };
-                self.events.push(Event::DefaultSize(format!(
+                self.events.push(ProvisionEvent::DefaultSize(format!(
                     "stream {name} has max_bytes {bytes}{remark}"
                 )));
             }
@@ -260,15 +260,16 @@ impl Provision<'_> {
         {
             *subjects = widened.into();
             update_stream(self.connection, name, &config).await?;
-            self.events.push(Event::Widened);
+            self.events.push(ProvisionEvent::Widened);
         }
         let differences = plan.differences(&config);
         if differences.is_empty() {
-            self.events
-                .push(Event::Ready(format!("stream {name} exists and {fits}")));
+            self.events.push(ProvisionEvent::Ready(format!(
+                "stream {name} exists and {fits}"
+            )));
             for advice in plan.improvements(&config) {
                 self.events
-                    .push(Event::Warning(format!("warning: {advice}")));
+                    .push(ProvisionEvent::Warning(format!("warning: {advice}")));
             }
             return Ok(());
         }
@@ -281,7 +282,7 @@ impl Provision<'_> {
     fn warn_of_short_window(&mut self, plan: &StreamPlan, config: &Value) {
         if let Some(warning) = plan.short_window(config) {
             self.events
-                .push(Event::Warning(format!("warning: {warning}")));
+                .push(ProvisionEvent::Warning(format!("warning: {warning}")));
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::base::subject::SubjectPattern;
 use crate::config::Settings;
 use crate::nats::{PublisherSettings, advisory_durable_for, advisory_subjects};
 use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::pipelines::Pipeline;
+use crate::operations::dead_letters::pipelines::KnownPipeline;
 
 /// How long a restart of the daemon may take.
 const RESTART_TIME: Duration = Duration::from_secs(60);
@@ -21,7 +21,7 @@ const MIN_DUPLICATE_WINDOW: Duration = Duration::from_secs(300);
 
 /// The dead-letter stream to create. What is not set comes from the configuration or is a default.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Request {
+pub(crate) struct ProvisionRequest {
     pub(crate) stream: Option<String>,
     pub(crate) subjects: Vec<SubjectPattern>,
     pub(crate) replicas: Option<u32>,
@@ -34,12 +34,12 @@ pub(crate) struct Request {
     /// Whether pipelines share one advisory stream, as the watchers of a directory always do.
     pub(crate) share_advisories: bool,
     /// What the pipeline shares with the others of its directory. `None` for a single file.
-    pub(crate) sharing: Option<Sharing>,
+    pub(crate) sharing: Option<SharedStreams>,
 }
 
 /// What the streams of one pipeline must offer to the other pipelines of a directory.
 #[derive(Clone, Debug)]
-pub(crate) struct Sharing {
+pub(crate) struct SharedStreams {
     /// The source streams whose dead letters go to the same stream.
     pub(super) sources: BTreeSet<String>,
     /// The subjects of each shared advisory stream, for printed commands. At a server, each
@@ -50,7 +50,7 @@ pub(crate) struct Sharing {
 }
 
 /// The stream for the advisories of one pipeline.
-pub(super) struct Advisories<'a> {
+pub(super) struct AdvisoryPlan<'a> {
     /// The stream that the pipeline reads.
     pub(super) source: &'a str,
     /// The durable of the pipeline, or of each of its partitions.
@@ -63,14 +63,14 @@ pub(super) struct Advisories<'a> {
     pub(super) may_use_wildcard: bool,
 }
 
-impl Request {
+impl ProvisionRequest {
     /// One request for each pipeline. Pipelines whose dead-letter streams would have the same name
     /// get one stream for all their subjects, since a stream is never changed once it exists.
     pub(crate) fn for_each<'a>(
         &self,
-        pipelines: impl Iterator<Item = &'a Pipeline>,
-    ) -> Result<Vec<(&'a Pipeline, Self)>, DlqError> {
-        let mut planned: Vec<(&Pipeline, StreamPlan)> = Vec::new();
+        pipelines: impl Iterator<Item = &'a KnownPipeline>,
+    ) -> Result<Vec<(&'a KnownPipeline, Self)>, DlqError> {
+        let mut planned: Vec<(&KnownPipeline, StreamPlan)> = Vec::new();
         for pipeline in pipelines {
             let mut earlier = planned.iter().map(|(_, plan)| plan);
             let mut plan = self.dead_letters(Some(pipeline.settings()), None, 1)?;
@@ -81,7 +81,7 @@ impl Request {
             }
             planned.push((pipeline, plan));
         }
-        let request_for = |pipeline: &Pipeline, name: &str| {
+        let request_for = |pipeline: &KnownPipeline, name: &str| {
             let sharing = planned.iter().filter(|(_, plan)| plan.name == name);
             let sources = sharing
                 .clone()
@@ -98,7 +98,7 @@ impl Request {
                 .all(|other| other.consumer.watches() && advisory_stream_name(other).is_none());
             Self {
                 subjects: subjects.collect(),
-                sharing: pipeline.name.as_ref().map(|_| Sharing {
+                sharing: pipeline.name.as_ref().map(|_| SharedStreams {
                     sources: sources.collect(),
                     advisory_subjects: BTreeMap::new(),
                     has_only_watchers,
@@ -115,7 +115,7 @@ impl Request {
     /// As [`commands`](Self::commands), with each stream once.
     pub(crate) fn commands_for_all<'a>(
         &self,
-        pipelines: impl Iterator<Item = &'a Pipeline>,
+        pipelines: impl Iterator<Item = &'a KnownPipeline>,
     ) -> Result<String, DlqError> {
         let mut commands = String::new();
         let mut captured = BTreeSet::new();
@@ -125,7 +125,7 @@ impl Request {
             .iter()
             .filter_map(|(pipeline, request)| request.advisories(Some(pipeline.settings()), 1));
         let mut shared = BTreeMap::<_, Vec<_>>::new();
-        for Advisories { plan, .. } in advisories {
+        for AdvisoryPlan { plan, .. } in advisories {
             if is_shared(plan.description) {
                 shared.entry(plan.name).or_default().extend(plan.subjects);
             }
@@ -165,7 +165,7 @@ impl Request {
         &self,
         settings: Option<&'a Settings>,
         replicas: u32,
-    ) -> Option<Advisories<'a>> {
+    ) -> Option<AdvisoryPlan<'a>> {
         let settings = settings.filter(|_| !self.without_advisories)?;
         let name = settings.dead_letter.as_ref()?.advisories.stream.clone();
         let source = settings.consumer.stream.as_str();
@@ -197,7 +197,7 @@ impl Request {
                 plan.subjects.clone_from(subjects);
             }
         }
-        Some(Advisories {
+        Some(AdvisoryPlan {
             source,
             durables,
             plan,
@@ -276,7 +276,7 @@ impl Request {
             has_chosen_window: self.duplicate_window.is_some(),
             allow_direct: true,
             needed: &DEAD_LETTERS_NEED,
-            instead: "make room for it, or name an existing stream with --stream",
+            no_room_advice: "make room for it, or name an existing stream with --stream",
         })
     }
 }

@@ -3,7 +3,7 @@
 
 use super::creation::{DEFAULT_BYTES, MAX_BYTES_TOO_LARGE, STORAGE_DIVISOR, create, lacks_storage};
 use super::streams::StreamPlan;
-use super::{Event, Provision};
+use super::{ProvisionEvent, StreamProvisioner};
 use crate::base::error::chain;
 use crate::jetstream::api::{AccountInfo, StreamConfig};
 use crate::jetstream::preflight::resize_command;
@@ -28,7 +28,7 @@ impl SizeBounds {
     }
 }
 
-impl Provision<'_> {
+impl StreamProvisioner<'_> {
     /// Creates a stream whose size no flag has set. Returns the plan that the server has accepted.
     pub(super) async fn create_with_default_size(
         &mut self,
@@ -59,7 +59,7 @@ impl Provision<'_> {
         let mut created = match create(self.connection, &plan, &AccountInfo::default()).await {
             Err(DlqError::NotCreated { .. }) if wanted.max_bytes.is_none() => {
                 let created = create(self.connection, wanted, &self.account).await?;
-                self.events.push(Event::Warning(format!(
+                self.events.push(ProvisionEvent::Warning(format!(
                     "warning: no storage is left to reserve for stream {name}; free some, then run: {}",
                     resize_command(name, "max_bytes", bounds.min)
                 )));
@@ -129,7 +129,7 @@ impl Provision<'_> {
     }
 
     fn warn_of_size(&mut self, name: &str, error: &NatsError, advised_bytes: u64) {
-        self.events.push(Event::Warning(format!(
+        self.events.push(ProvisionEvent::Warning(format!(
             "warning: stream {name} cannot be resized ({}); if the server can spare the storage, \
              run this before the stream fills: {}",
             chain(error),

@@ -62,7 +62,7 @@ pub(super) struct StreamPlan {
     /// The fields that an existing stream must have as well.
     pub(super) needed: &'static [&'static str],
     /// What to do where the server has no room for the stream.
-    pub(super) instead: &'static str,
+    pub(super) no_room_advice: &'static str,
 }
 
 impl StreamPlan {
@@ -91,7 +91,7 @@ impl StreamPlan {
             has_chosen_window: false,
             allow_direct: false,
             needed: &["retention", "sealed"],
-            instead: "name an existing stream in dead_letter.advisory_stream, or use --without-advisories",
+            no_room_advice: "name an existing stream in dead_letter.advisory_stream, or use --without-advisories",
         }
     }
 
@@ -268,7 +268,7 @@ mod tests {
             has_chosen_window: true,
             allow_direct: true,
             needed: &DEAD_LETTERS_NEED,
-            instead: "",
+            no_room_advice: "",
         }
     }
 

@@ -3,29 +3,32 @@
 use std::iter::successors;
 
 use super::parts::MAX_PART_GAP;
-use super::{Letters, SEARCH_RADIUS};
+use super::{LetterReader, SEARCH_RADIUS};
 use crate::dead_letter::{ParseError, is_newer, part_number, summarise};
 use crate::nats::StreamMessage;
 use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::letter::{Found, Letter};
-use crate::operations::dead_letters::selection::Selection;
-use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::letter::{FoundLetter, Letter};
+use crate::operations::dead_letters::selection::LetterSelection;
+use crate::operations::dead_letters::session::DlqSession;
 
 /// Messages that are read at a time in a search for parts.
 const SEARCH_PAGE_MESSAGES: usize = 16;
 
 /// The dead letter at a sequence. For a letter in several parts, `sequence` may be that of any part.
-pub(crate) async fn letter_at(session: &mut Session, sequence: u64) -> Result<Found, DlqError> {
+pub(crate) async fn letter_at(
+    session: &mut DlqSession,
+    sequence: u64,
+) -> Result<FoundLetter, DlqError> {
     let message = session.pages.get(sequence).await?;
     complete(session, sequence, message).await
 }
 
 /// As [`letter_at`], with what the stream has at that sequence.
 pub(super) async fn complete(
-    session: &mut Session,
+    session: &mut DlqSession,
     sequence: u64,
     message: Option<StreamMessage>,
-) -> Result<Found, DlqError> {
+) -> Result<FoundLetter, DlqError> {
     let Some(message) = message else {
         return Err(DlqError::refused(format!(
             "stream {} has no message {sequence}; if that is the sequence of the original, jetsink dlq ls --original-sequence \
@@ -55,13 +58,13 @@ pub(super) async fn complete(
         .unwrap_or(1);
     let max_radius = MAX_PART_GAP * (number - 1).max(1);
     drop(message);
-    let everything = Selection::default();
+    let everything = LetterSelection::default();
     for radius in successors(Some(SEARCH_RADIUS), |radius| {
         (*radius < max_radius).then(|| max_radius.min(radius * SEARCH_RADIUS))
     }) {
         let first = sequence.saturating_sub(radius).max(1);
         let last = sequence.saturating_add(radius);
-        let mut letters = Letters::between(&everything, (first, last), session);
+        let mut letters = LetterReader::between(&everything, (first, last), session);
         letters.ahead = SEARCH_PAGE_MESSAGES;
         while let Some((letter, _)) = letters.next(session).await? {
             if letter.sequence == sequence || letter.others.contains(&sequence) {

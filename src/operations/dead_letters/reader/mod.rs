@@ -12,13 +12,13 @@ use std::sync::Arc;
 use self::lookup::complete;
 pub(crate) use self::lookup::letter_at;
 pub(crate) use self::newest_first::newest_first;
-use self::parts::Assembler;
+use self::parts::LetterAssembler;
 use self::prefetch::Prefetch;
-pub(crate) use self::tally::{Tally, skipped_newer};
-use super::letter::{Found, Letter};
-use super::previewed::Previewed;
-use super::selection::{Chosen, Match, Selection};
-use super::session::Session;
+pub(crate) use self::tally::{ReadTally, skipped_newer};
+use super::letter::{FoundLetter, Letter};
+use super::previewed::PreviewedLetters;
+use super::selection::{ChosenLetters, LetterSelection, OriginalMatch};
+use super::session::DlqSession;
 use super::{DlqError, separate_kept};
 use crate::dead_letter::{Summary, summarise};
 use crate::nats::{NatsError, StreamMessage};
@@ -31,21 +31,21 @@ const MAX_NAMED_AHEAD: usize = 500;
 
 /// What the progress of a reader counts.
 #[derive(Clone, Copy, Debug)]
-enum Measure {
+enum ProgressUnit {
     MessagesRead,
     LettersReturned,
 }
 
 /// Reads selected dead letters, the oldest first.
 #[derive(Debug)]
-pub(crate) struct Letters {
-    selection: Selection,
+pub(crate) struct LetterReader {
+    selection: LetterSelection,
     /// Sequences that the operator has named. If there are any, the selection does not apply.
     named: VecDeque<u64>,
     /// Whether a named sequence without a message is skipped. Otherwise it is an error.
     skips_missing: bool,
     /// If set, no other dead letter is returned.
-    only: Option<Arc<Previewed>>,
+    only: Option<Arc<PreviewedLetters>>,
     /// The last sequence that a dead letter may begin at.
     pub(crate) last: u64,
     /// jetsink reads later parts up to this sequence.
@@ -60,26 +60,29 @@ pub(crate) struct Letters {
     total: u64,
     /// What the progress counts. `None` for a search on the side, which neither shows progress nor
     /// is stopped.
-    measure: Option<Measure>,
+    measure: Option<ProgressUnit>,
     /// Dead letters that were returned.
     returned: u64,
     read: VecDeque<StreamMessage>,
-    assembler: Assembler,
+    assembler: LetterAssembler,
     /// The end is not read yet, so the parts that unfinished letters wait for may still come.
     is_midway: bool,
 }
 
-impl Letters {
+impl LetterReader {
     /// The dead letters that the operator has chosen.
-    pub(crate) async fn chosen(chosen: &Chosen, session: &mut Session) -> Result<Self, DlqError> {
+    pub(crate) async fn chosen(
+        chosen: &ChosenLetters,
+        session: &mut DlqSession,
+    ) -> Result<Self, DlqError> {
         Ok(match chosen {
-            Chosen::Sequences(sequences) => Self {
+            ChosenLetters::Sequences(sequences) => Self {
                 named: sequences.iter().copied().collect(),
                 total: sequences.len() as u64,
-                ..Self::following(&Selection::default(), 0)
+                ..Self::following(&LetterSelection::default(), 0)
             },
-            Chosen::Selected(selection) => Self::selected(selection, session).await?,
-            Chosen::Previewed(previewed) => Self::only(previewed, session),
+            ChosenLetters::Selected(selection) => Self::selected(selection, session).await?,
+            ChosenLetters::Previewed(previewed) => Self::only(previewed, session),
         })
     }
 
@@ -89,21 +92,21 @@ impl Letters {
             total: sequences.len() as u64,
             named: sequences.into(),
             skips_missing: true,
-            ..Self::following(&Selection::default(), 0)
+            ..Self::following(&LetterSelection::default(), 0)
         }
     }
 
     /// All selected dead letters.
     pub(super) async fn selected(
-        selection: &Selection,
-        session: &mut Session,
+        selection: &LetterSelection,
+        session: &mut DlqSession,
     ) -> Result<Self, DlqError> {
         let range = selection.range(session).await?;
         Ok(Self::between(selection, range, session))
     }
 
     /// The dead letters of a preview that are still in the stream.
-    fn only(previewed: &Arc<Previewed>, session: &Session) -> Self {
+    fn only(previewed: &Arc<PreviewedLetters>, session: &DlqSession) -> Self {
         let (first, last) = previewed.range();
         let range = (
             first.saturating_sub(SEARCH_RADIUS).max(1),
@@ -112,30 +115,36 @@ impl Letters {
         Self {
             only: Some(Arc::clone(previewed)),
             total: previewed.len(),
-            ..Self::between(&Selection::default(), range, session)
+            ..Self::between(&LetterSelection::default(), range, session)
         }
     }
 
     /// Makes reading these dead letters a phase of the command, which takes at most `limit` of them.
-    pub(crate) fn begin_phase(&mut self, phase: &'static str, limit: u64, session: &Session) {
+    pub(crate) fn begin_phase(&mut self, phase: &'static str, limit: u64, session: &DlqSession) {
         self.measure = Some(if self.only.is_some() || limit < self.total {
-            Measure::LettersReturned
+            ProgressUnit::LettersReturned
         } else {
-            Measure::MessagesRead
+            ProgressUnit::MessagesRead
         });
         session.reporter.begin(phase, Some(self.total.min(limit)));
     }
 
-    fn report(&self, session: &Session) {
+    fn report(&self, session: &DlqSession) {
         match self.measure {
-            Some(Measure::MessagesRead) => session.reporter.advance(self.assembler.tally.messages),
-            Some(Measure::LettersReturned) => session.reporter.advance(self.returned),
+            Some(ProgressUnit::MessagesRead) => {
+                session.reporter.advance(self.assembler.tally.messages)
+            }
+            Some(ProgressUnit::LettersReturned) => session.reporter.advance(self.returned),
             None => {}
         }
     }
 
     /// The selected dead letters that begin between two sequences, both included.
-    fn between(selection: &Selection, (first, last): (u64, u64), session: &Session) -> Self {
+    fn between(
+        selection: &LetterSelection,
+        (first, last): (u64, u64),
+        session: &DlqSession,
+    ) -> Self {
         Self {
             next: (first <= last).then_some(first),
             parts_up_to: session.state.last,
@@ -147,8 +156,9 @@ impl Letters {
         }
     }
 
-    /// The dead letters that are stored after a sequence, up to the end that [`Letters::extend_to`] sets.
-    pub(crate) fn following(selection: &Selection, after: u64) -> Self {
+    /// The dead letters that are stored after a sequence, up to the end that
+    /// [`LetterReader::extend_to`] sets.
+    pub(crate) fn following(selection: &LetterSelection, after: u64) -> Self {
         Self {
             selection: selection.clone(),
             named: VecDeque::new(),
@@ -164,7 +174,7 @@ impl Letters {
             measure: None,
             returned: 0,
             read: VecDeque::new(),
-            assembler: Assembler::default(),
+            assembler: LetterAssembler::default(),
             is_midway: false,
         }
     }
@@ -189,7 +199,10 @@ impl Letters {
     }
 
     /// The next letter; `None` at the end. A named sequence without a dead letter is an error.
-    pub(crate) async fn next(&mut self, session: &mut Session) -> Result<Option<Found>, DlqError> {
+    pub(crate) async fn next(
+        &mut self,
+        session: &mut DlqSession,
+    ) -> Result<Option<FoundLetter>, DlqError> {
         while let Some(sequence) = self.named.pop_front() {
             if self.is_stopped(session) {
                 return Ok(None);
@@ -240,7 +253,7 @@ impl Letters {
             }
             if self.selection.needs_original()
                 && !self
-                    .fits_original(session, &letter, message.clone())
+                    .matches_original(session, &letter, message.clone())
                     .await?
             {
                 continue;
@@ -251,12 +264,12 @@ impl Letters {
         }
     }
 
-    fn is_stopped(&self, session: &Session) -> bool {
+    fn is_stopped(&self, session: &DlqSession) -> bool {
         self.measure.is_some() && session.stop.is_cancelled()
     }
 
     fn is_chosen(&self, letter: &Letter) -> bool {
-        self.selection.fits(&letter.summary, letter.stored_at)
+        self.selection.matches(&letter.summary, letter.stored_at)
             && self.only.as_ref().is_none_or(|only| only.contains(letter))
     }
 
@@ -271,7 +284,7 @@ impl Letters {
     /// Reads a named message. If it is not read yet, a page of the following ones comes with it.
     async fn read_named(
         &mut self,
-        session: &Session,
+        session: &DlqSession,
         sequence: u64,
     ) -> Result<Option<StreamMessage>, NatsError> {
         while let Some(message) = self.read.pop_front() {
@@ -290,9 +303,9 @@ impl Letters {
         Ok(is_there.then(|| self.read.pop_front()).flatten())
     }
 
-    async fn fits_original(
+    async fn matches_original(
         &mut self,
-        session: &mut Session,
+        session: &mut DlqSession,
         letter: &Letter,
         message: Option<StreamMessage>,
     ) -> Result<bool, DlqError> {
@@ -301,13 +314,13 @@ impl Letters {
         } else {
             letter.as_stored(session, message).await
         };
-        let found = separate_kept(original)?.map_or(Match::Unsearchable, |original| {
-            self.selection.fits_original(&original)
+        let found = separate_kept(original)?.map_or(OriginalMatch::Unsearchable, |original| {
+            self.selection.matches_original(&original)
         });
         let tally = &mut self.assembler.tally;
-        tally.unsearched += u64::from(found == Match::Unsearchable);
-        tally.without_result += u64::from(found == Match::NoResult);
-        Ok(found == Match::Yes)
+        tally.unsearched += u64::from(found == OriginalMatch::Unsearchable);
+        tally.without_result += u64::from(found == OriginalMatch::NoResult);
+        Ok(found == OriginalMatch::Yes)
     }
 
     /// Where the next page begins. After the range, jetsink reads on only while a letter of the range lacks a part.
@@ -329,7 +342,7 @@ impl Letters {
     }
 
     /// Counts of what was read.
-    pub(crate) fn tally(&self) -> Tally {
+    pub(crate) fn tally(&self) -> ReadTally {
         let mut tally = if self.is_midway {
             self.assembler.tally
         } else {

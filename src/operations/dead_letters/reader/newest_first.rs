@@ -4,11 +4,11 @@
 use std::cmp::Reverse;
 use std::io;
 
-use super::{Letters, Measure, Tally};
+use super::{LetterReader, ProgressUnit, ReadTally};
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::letter::Letter;
-use crate::operations::dead_letters::selection::Selection;
-use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::selection::LetterSelection;
+use crate::operations::dead_letters::session::DlqSession;
 
 /// Sequences in the first window. Later windows are larger where many sequences are missing.
 const FIRST_WINDOW_SEQUENCES: u64 = 500;
@@ -20,24 +20,24 @@ const WIDENING_FACTOR: u64 = 4;
 
 /// Calls `on_letter` for at most `limit` selected dead letters, the newest first.
 pub(crate) async fn newest_first(
-    session: &mut Session,
-    selection: &Selection,
+    session: &mut DlqSession,
+    selection: &LetterSelection,
     limit: u64,
     mut on_letter: impl FnMut(Letter) -> io::Result<()>,
-) -> Result<Tally, DlqError> {
+) -> Result<ReadTally, DlqError> {
     let (first, mut high) = selection.range(session).await?;
     let total = high
         .saturating_add(1)
         .saturating_sub(first)
         .min(session.state.messages);
     session.reporter.begin("reading", Some(total));
-    let mut tally = Tally::default();
+    let mut tally = ReadTally::default();
     let mut remaining = limit;
     let mut width = FIRST_WINDOW_SEQUENCES;
     while high >= first && high > 0 && remaining > 0 && !session.stop.is_cancelled() {
         let low = first.max((high + 1).saturating_sub(width));
-        let mut letters = Letters::between(selection, (low, high), session);
-        letters.measure = Some(Measure::MessagesRead);
+        let mut letters = LetterReader::between(selection, (low, high), session);
+        letters.measure = Some(ProgressUnit::MessagesRead);
         letters.assembler.tally = tally;
         let mut window = Vec::new();
         let mut bytes = 0;

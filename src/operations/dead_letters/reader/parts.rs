@@ -2,10 +2,10 @@
 
 use std::collections::VecDeque;
 
-use super::Tally;
+use super::ReadTally;
 use crate::dead_letter::{Form, PartId, is_newer, summarise};
 use crate::nats::StreamMessage;
-use crate::operations::dead_letters::letter::{Found, Letter};
+use crate::operations::dead_letters::letter::{FoundLetter, Letter};
 
 /// How many dead letters may wait for their next part. A daemon publishes 256 letters side by side. jetsink gives up the letter
 /// that has waited longest.
@@ -15,17 +15,17 @@ pub(super) const MAX_PART_GAP: u64 = 1024;
 
 /// Makes dead letters of stored messages, which it gets in the order of the stream.
 #[derive(Debug, Default)]
-pub(super) struct Assembler {
+pub(super) struct LetterAssembler {
     unfinished: Vec<Letter>,
     /// Dead letters in several parts that are complete.
     whole: VecDeque<Letter>,
-    pub(super) tally: Tally,
+    pub(super) tally: ReadTally,
 }
 
-impl Assembler {
+impl LetterAssembler {
     /// Takes the next stored message, and returns it if it is a whole dead letter. Dead letters that
     /// begin after the sequence `last` are never returned.
-    pub(super) fn take(&mut self, message: StreamMessage, last: u64) -> Option<Found> {
+    pub(super) fn take(&mut self, message: StreamMessage, last: u64) -> Option<FoundLetter> {
         let is_in_range = message.sequence <= last;
         self.tally.messages += u64::from(is_in_range);
         let Some(summary) = summarise(&message.headers, &message.body) else {
@@ -106,7 +106,7 @@ impl Assembler {
     }
 
     /// The counts when no further part will come.
-    pub(super) fn tally_at_end(&self, last: u64) -> Tally {
+    pub(super) fn tally_at_end(&self, last: u64) -> ReadTally {
         let unfinished = self
             .unfinished
             .iter()
@@ -160,8 +160,8 @@ mod tests {
         (first..).zip(parts).map(stored).collect()
     }
 
-    fn read(messages: impl IntoIterator<Item = StreamMessage>) -> Assembler {
-        let mut assembler = Assembler::default();
+    fn read(messages: impl IntoIterator<Item = StreamMessage>) -> LetterAssembler {
+        let mut assembler = LetterAssembler::default();
         for message in messages {
             assert!(
                 assembler.take(message, u64::MAX).is_none(),

@@ -4,7 +4,7 @@ use crate::base::text::counted;
 
 /// Counts of what was read.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Tally {
+pub(crate) struct ReadTally {
     /// Stored messages.
     pub(crate) messages: u64,
     /// Messages that are not dead letters.
@@ -24,7 +24,7 @@ pub(crate) struct Tally {
     pub(super) orphans: i64,
 }
 
-impl Tally {
+impl ReadTally {
     /// Dead letters that lack a part, and later parts whose letter was not found.
     pub(crate) fn incomplete(&self) -> u64 {
         self.unfinished.saturating_add_signed(self.orphans.max(0))

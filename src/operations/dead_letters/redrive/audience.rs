@@ -12,8 +12,8 @@ use crate::dead_letter::Summary;
 use crate::jetstream::api::{ConsumerInfo, nanoseconds};
 use crate::jetstream::preflight::FetchResult;
 use crate::nats::FactsReader;
-use crate::operations::dead_letters::pipelines::Pipeline;
-use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::pipelines::KnownPipeline;
+use crate::operations::dead_letters::session::DlqSession;
 
 /// The most streams whose consumers are listed.
 const MAX_STREAMS: usize = 64;
@@ -31,7 +31,7 @@ const NEEDS_FILE: &str = ". It needs -c FILE; for a pipeline of jetsink run --to
 pub(super) struct Audience {
     reader: FactsReader,
     /// By stream; `None` if its consumers cannot be listed.
-    streams: BTreeMap<String, Option<Vec<Receiver>>>,
+    streams: BTreeMap<String, Option<Vec<ReceivingConsumer>>>,
     has_recommended: bool,
     /// Whether the operator has chosen `--keep-message-id`, or was told of it.
     knows_of_kept_ids: bool,
@@ -40,7 +40,7 @@ pub(super) struct Audience {
 
 /// A consumer. The sets have the sequences of originals in its stream.
 #[derive(Debug)]
-struct Receiver {
+struct ReceivingConsumer {
     info: ConsumerInfo,
     is_named: bool,
     /// The originals whose copies the consumer gets.
@@ -50,7 +50,7 @@ struct Receiver {
 }
 
 impl Audience {
-    pub(super) fn new(session: &Session, keeps_ids: bool) -> Self {
+    pub(super) fn new(session: &DlqSession, keeps_ids: bool) -> Self {
         Self {
             reader: FactsReader::new(&session.connection, session.request_timeout),
             streams: BTreeMap::new(),
@@ -64,7 +64,7 @@ impl Audience {
     /// consumers that get it, but for the durable of the letter, and names each consumer once.
     pub(super) async fn add(
         &mut self,
-        session: &Session,
+        session: &DlqSession,
         letter: &Summary,
         stream: &str,
         subject: &str,
@@ -127,7 +127,7 @@ impl Audience {
 
     /// Whether a copy may reach another durable than that of its letter.
     pub(super) fn may_have_others(&self) -> bool {
-        let has_others = |receivers: &Vec<Receiver>| {
+        let has_others = |receivers: &Vec<ReceivingConsumer>| {
             receivers.iter().any(|receiver| !receiver.copied.is_empty())
         };
         self.streams
@@ -156,14 +156,14 @@ impl Audience {
     /// Whether a durable can have missed copies of this redrive, since it was created later.
     pub(super) fn was_created_during_redrive(&self, stream: &str, durable: &ConsumerInfo) -> bool {
         let receivers = self.streams.get(stream).and_then(Option::as_ref);
-        let is_same = |receiver: &Receiver| {
+        let is_same = |receiver: &ReceivingConsumer| {
             receiver.info.name == durable.name && receiver.info.created == durable.created
         };
         receivers.is_some_and(|receivers| !receivers.iter().any(is_same))
     }
 
     /// Names, once, the consumers that get copies of originals which they have not rejected.
-    pub(super) fn warn_of_repeats(&mut self, session: &Session, is_sent: bool) {
+    pub(super) fn warn_of_repeats(&mut self, session: &DlqSession, is_sent: bool) {
         if self.has_warned_of_repeats {
             return;
         }
@@ -192,14 +192,14 @@ impl Audience {
     /// time, perhaps for the letter of another pipeline.
     pub(super) fn doubts_earlier_copy(
         &self,
-        session: &Session,
+        session: &DlqSession,
         letter: &Summary,
         stream: &str,
         copied_at: Timestamp,
     ) -> Option<&'static str> {
         let receivers = self.streams.get(stream).and_then(Option::as_ref);
         let is_of_letter =
-            |receiver: &&Receiver| Some(&receiver.info.name) == letter.consumer.as_ref();
+            |receiver: &&ReceivingConsumer| Some(&receiver.info.name) == letter.consumer.as_ref();
         let durable = receivers.and_then(|receivers| receivers.iter().find(is_of_letter));
         if durable.is_some_and(|durable| nanoseconds(&durable.info.created) > copied_at.0) {
             return Some("its durable was created after that");
@@ -213,7 +213,7 @@ impl Audience {
             .then_some("the keep condition of its pipeline may have skipped that copy")
     }
 
-    fn warn(&mut self, session: &Session, warning: &str) {
+    fn warn(&mut self, session: &DlqSession, warning: &str) {
         let mut line = format!("warning: {}", on_one_line(warning));
         if !self.has_recommended {
             self.has_recommended = true;
@@ -229,7 +229,7 @@ impl Audience {
         }
     }
 
-    async fn list(&mut self, session: &Session, stream: &str) -> Option<Vec<Receiver>> {
+    async fn list(&mut self, session: &DlqSession, stream: &str) -> Option<Vec<ReceivingConsumer>> {
         let consumers = match self.reader.consumers(stream).await {
             FetchResult::Found(consumers) => consumers,
             FetchResult::Missing | FetchResult::NotAsked => Vec::new(),
@@ -243,7 +243,7 @@ impl Audience {
                 return None;
             }
         };
-        let receivers = consumers.into_iter().map(|info| Receiver {
+        let receivers = consumers.into_iter().map(|info| ReceivingConsumer {
             info,
             is_named: false,
             copied: RoaringTreemap::new(),
@@ -253,7 +253,12 @@ impl Audience {
     }
 }
 
-fn repeat_warning(durable: &str, pipeline: Option<&Pipeline>, count: u64, is_sent: bool) -> String {
+fn repeat_warning(
+    durable: &str,
+    pipeline: Option<&KnownPipeline>,
+    count: u64,
+    is_sent: bool,
+) -> String {
     let pipeline = pipeline.filter(|pipeline| !pipeline.settings().consumer.watches());
     let name = pipeline.and_then(|pipeline| pipeline.name.as_ref());
     let who = name.map_or_else(

@@ -62,11 +62,11 @@ impl KnownCopy {
 
 /// Where the copies are stored.
 #[derive(Debug, Default)]
-pub(super) struct Copies {
+pub(super) struct PublishedCopies {
     by_original: HashMap<OriginalId, KnownCopy>,
 }
 
-impl Copies {
+impl PublishedCopies {
     pub(super) fn insert(&mut self, original: OriginalId, copy: KnownCopy) {
         if self.by_original.len() < MAX_COPIES {
             self.by_original.insert(original, copy);
@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn only_the_same_message_from_the_same_place_has_a_copy() {
-        let mut copies = Copies::default();
+        let mut copies = PublishedCopies::default();
         let copy = KnownCopy::Planned(Some("S".into()));
         copies.insert(id(1, 1, "a", &["A", "B"]), copy.clone());
         assert_eq!(copies.find(id(1, 1, "a", &["B", "A"])), Some(&copy));

@@ -7,7 +7,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::Safety;
-use super::message::{COUNT, MESSAGE_ID, PublishOptions};
+use super::message::{COUNT_HEADER, MESSAGE_ID, PublishOptions};
 use crate::base::subject::{SubjectPattern, partition_of};
 use crate::base::text::on_one_line;
 use crate::dead_letter::Summary;
@@ -17,7 +17,7 @@ use crate::nats::{
     ApiError, Confirmed, Connection, FactsReader, PublishTarget, Stored, StreamMessage,
     StreamReader, WrongStream, stream_configuration,
 };
-use crate::operations::dead_letters::Kept;
+use crate::operations::dead_letters::KeepReason;
 use crate::operations::message::OperationMessage;
 
 /// jetsink reads a stream and its consumers again after this time, since they can change.
@@ -29,7 +29,7 @@ const EXPECTED_NEWEST: &str = "Nats-Expected-Last-Subject-Sequence";
 
 /// What is known about the streams.
 #[derive(Debug)]
-pub(in crate::operations::dead_letters) struct Destinations {
+pub(in crate::operations::dead_letters) struct DestinationStreams {
     connection: Connection,
     reader: FactsReader,
     streams: BTreeMap<String, StreamFacts>,
@@ -47,7 +47,7 @@ struct StreamFacts {
 
 /// A message that may be sent.
 #[derive(Debug)]
-pub(super) struct Addressed {
+pub(super) struct AddressedMessage {
     pub(super) message: OperationMessage,
     /// The stream that must confirm it; `None` for any. jetsink compares the PubAck, and sends no `Nats-Expected-Stream`: a stream
     /// that captures a `republish` would drop the message.
@@ -84,7 +84,7 @@ pub(super) fn keeps_current_values(config: &StreamConfig) -> bool {
 
 /// Why a PubAck does not prove that a message is kept.
 #[derive(Debug, thiserror::Error)]
-pub(in crate::operations::dead_letters) enum Unconfirmed {
+pub(in crate::operations::dead_letters) enum InvalidConfirmation {
     #[error(transparent)]
     Elsewhere(#[from] WrongStream),
     #[error("{0}")]
@@ -100,7 +100,7 @@ pub(super) enum Captured {
     Unknown,
 }
 
-impl Destinations {
+impl DestinationStreams {
     pub(in crate::operations::dead_letters) fn new(
         connection: &Connection,
         timeout: Duration,
@@ -179,19 +179,19 @@ impl Destinations {
         original: &Summary,
         message: OperationMessage,
         options: &PublishOptions,
-    ) -> Result<Addressed, Kept> {
+    ) -> Result<AddressedMessage, KeepReason> {
         let captured = self.capturing(&message.subject).await;
         let Some(stream) = self
             .stream_for(original, &message.subject, &captured, options)
             .await?
         else {
-            return Ok(Addressed {
+            return Ok(AddressedMessage {
                 message,
                 stream: None,
             });
         };
         let Some(facts) = self.facts_of(&stream).await else {
-            return Ok(Addressed {
+            return Ok(AddressedMessage {
                 message,
                 stream: Some(stream),
             });
@@ -206,7 +206,7 @@ impl Destinations {
         {
             let name = on_one_line(&stream);
             let shown = on_one_line(&message.subject);
-            return Err(Kept(format!(
+            return Err(KeepReason(format!(
                 "stream {name} does not capture {shown}; name one of its subjects with --to"
             )));
         }
@@ -218,9 +218,12 @@ impl Destinations {
                 message.wire_bytes(),
             )
         {
-            return Err(Kept(format!("{}: {why}", on_one_line(&message.subject))));
+            return Err(KeepReason(format!(
+                "{}: {why}",
+                on_one_line(&message.subject)
+            )));
         }
-        Ok(Addressed {
+        Ok(AddressedMessage {
             message,
             stream: Some(stream),
         })
@@ -270,7 +273,7 @@ impl Destinations {
         subject: &str,
         captured: &Captured,
         options: &PublishOptions,
-    ) -> Result<Option<String>, Kept> {
+    ) -> Result<Option<String>, KeepReason> {
         let stream = match (&options.to_stream, &original.stream) {
             (Some(named), _) => named,
             (None, _) if *subject != original.subject => {
@@ -282,7 +285,7 @@ impl Destinations {
             }
             (None, Some(source)) => source,
             (None, None) => {
-                return Err(Kept(
+                return Err(KeepReason(
                     "it does not say which stream it is from; name the stream with --to-stream"
                         .into(),
                 ));
@@ -308,7 +311,7 @@ impl Destinations {
             let to = transform.destination;
             let is_renamed = SubjectPattern::parse(from).is_ok_and(|from| from.matches(subject));
             if is_renamed || other.is_some() || *captured == Captured::ByNone {
-                return Err(Kept(format!(
+                return Err(KeepReason(format!(
                     "stream {name} renames subjects ({from} to {to}), and {shown} is the new name; pass the published subject with \
                      --to"
                 )));
@@ -321,13 +324,13 @@ impl Destinations {
         let feeds = found
             .into_iter()
             .flat_map(|found| found.config.mirror.iter().chain(&found.config.sources));
-        let is_fed = feeds.into_iter().any(|feed| {
+        let is_replicated = feeds.into_iter().any(|feed| {
             feed.name == *other && feed.external.is_none() && feed.subject_transforms.is_empty()
         });
-        if is_fed {
+        if is_replicated {
             return Ok(Some(other.clone()));
         }
-        Err(Kept(format!(
+        Err(KeepReason(format!(
             "stream {other} captures {shown}, and the dead letter is from stream {name}; --to-stream {other} sends it there anyway"
         )))
     }
@@ -339,7 +342,7 @@ impl Destinations {
         expected: Option<&str>,
         subject: &str,
         stored: Stored,
-    ) -> Result<Confirmed, Unconfirmed> {
+    ) -> Result<Confirmed, InvalidConfirmation> {
         let mut target = PublishTarget::new(expected, None);
         if let Some(expected) = expected
             && let Some(facts) = self.facts_of(expected).await
@@ -349,7 +352,7 @@ impl Destinations {
         }
         let confirmed = target.verify(stored)?;
         match self.forgets(confirmed.stream(), subject).await {
-            Some(why) => Err(Unconfirmed::Forgotten(why)),
+            Some(why) => Err(InvalidConfirmation::Forgotten(why)),
             None => Ok(confirmed),
         }
     }
@@ -437,7 +440,7 @@ impl StreamFacts {
             )));
         }
         match reader.last(&message.subject).await {
-            Ok(last) if is_original(&last, original) || is_successor(&last, message) => {
+            Ok(last) if is_original(&last, original) || is_earlier_copy(&last, message) => {
                 Ok(Some(last.sequence))
             }
             Ok(last)
@@ -483,12 +486,12 @@ fn is_original(last: &StreamMessage, original: &Summary) -> bool {
 }
 
 /// Whether the newest message comes from an earlier redrive of the same dead letter.
-fn is_successor(last: &StreamMessage, message: &OperationMessage) -> bool {
+fn is_earlier_copy(last: &StreamMessage, message: &OperationMessage) -> bool {
     let is_same = |name| {
         message
             .headers
             .get(name)
             .is_some_and(|value| last.headers.get(name) == Some(value))
     };
-    is_same(MESSAGE_ID) && is_same(COUNT)
+    is_same(MESSAGE_ID) && is_same(COUNT_HEADER)
 }

@@ -6,38 +6,38 @@ use bytes::Bytes;
 use serde::de::IgnoredAny;
 
 use super::destinations::keeps_current_values;
-use super::pass::Pass;
+use super::pass::RedrivePass;
 use super::recipients::is_from_watcher;
-use super::{Prediction, Route};
+use super::{Prediction, RedriveRoute};
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::dead_letter::{Recovered, Summary};
 use crate::message::envelope::{EDITED_HEADER, Headers};
-use crate::operations::dead_letters::Kept;
-use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::KeepReason;
+use crate::operations::dead_letters::session::DlqSession;
 use crate::operations::discards::DiscardRecorder;
 
 #[derive(Clone)]
-pub(crate) struct Edit {
+pub(crate) struct PayloadEdit {
     pub(crate) payload: Bytes,
     /// Send the payload even if it looks like an accident, and no copy of the original remains.
     pub(crate) is_forced: bool,
 }
 
 /// Shows the size only.
-impl fmt::Debug for Edit {
+impl fmt::Debug for PayloadEdit {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "Edit({} bytes)", self.payload.len())
     }
 }
 
-impl Edit {
+impl PayloadEdit {
     /// Puts the new payload into the letter, so an edit needs no original payload. Fails if that
     /// looks like an accident that would destroy the only copy of the original.
     pub(super) async fn complete(
         &self,
-        pass: &mut Pass<'_>,
+        pass: &mut RedrivePass<'_>,
         letter: &mut Recovered,
-    ) -> Result<(), Kept> {
+    ) -> Result<(), KeepReason> {
         if !self.is_forced
             && let Some(flaw) = letter
                 .body
@@ -45,7 +45,7 @@ impl Edit {
                 .and_then(|original| self.flaw(original))
             && !outlasts_redrive(pass, letter).await
         {
-            return Err(Kept(format!(
+            return Err(KeepReason(format!(
                 "the new payload {flaw}, and the dead letter may be the last copy of the original; \
                  correct the payload, or pass --force-payload to give up the original"
             )));
@@ -80,8 +80,9 @@ impl Edit {
 }
 
 /// Whether the source stream will still have the original after the redrive.
-async fn outlasts_redrive(pass: &mut Pass<'_>, letter: &Recovered) -> bool {
-    if let (Route::Publish { .. }, Some(name)) = (&pass.request.route, &letter.summary.stream)
+async fn outlasts_redrive(pass: &mut RedrivePass<'_>, letter: &Recovered) -> bool {
+    if let (RedriveRoute::Publish { .. }, Some(name)) =
+        (&pass.request.route, &letter.summary.stream)
         && let Ok(stream) = pass.session.connection.stream(name).await
         && keeps_current_values(&stream.config)
     {
@@ -104,18 +105,18 @@ fn lacks_encoding(payload: &[u8], encoding: &[u8]) -> bool {
 
 /// An edit that is rejected again would take the place of the only letter with the real payload.
 pub(super) fn require_accepted(
-    session: &Session,
+    session: &DlqSession,
     letter: &Summary,
     prediction: &Prediction,
-) -> Result<(), Kept> {
+) -> Result<(), KeepReason> {
     match prediction {
         Prediction::Passes | Prediction::Watched => Ok(()),
         Prediction::Unchecked if is_from_watcher(session, letter) => Ok(()),
-        Prediction::Unchecked => Err(Kept(
+        Prediction::Unchecked => Err(KeepReason(
             "the new payload cannot be checked without the configuration of its pipeline (-c FILE)"
                 .into(),
         )),
-        Prediction::Rejected(rejection) => Err(Kept(format!(
+        Prediction::Rejected(rejection) => Err(KeepReason(format!(
             "the new payload would be rejected: {}: {}",
             rejection.reason, rejection.detail
         ))),
@@ -123,7 +124,7 @@ pub(super) fn require_accepted(
 }
 
 /// Records who has replaced the original, before its dead letter is deleted.
-pub(super) async fn record(session: &Session, letter: &Summary) {
+pub(super) async fn record(session: &DlqSession, letter: &Summary) {
     let user = ["SUDO_USER", "USER", "LOGNAME"]
         .into_iter()
         .find_map(|name| std::env::var(name).ok());
@@ -149,8 +150,8 @@ pub(super) async fn record(session: &Session, letter: &Summary) {
 mod tests {
     use super::*;
 
-    const fn edit(payload: &'static [u8]) -> Edit {
-        Edit {
+    const fn edit(payload: &'static [u8]) -> PayloadEdit {
+        PayloadEdit {
             payload: Bytes::from_static(payload),
             is_forced: false,
         }

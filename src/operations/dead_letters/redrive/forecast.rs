@@ -3,16 +3,16 @@
 
 use std::collections::BTreeMap;
 
-use super::lane::envelope;
+use super::pipeline_redrive::envelope;
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::error::chain;
 use crate::config::Settings;
 use crate::dead_letter::{Recovered, Summary};
 use crate::delivery::Rejection;
 use crate::message::envelope::{Envelope, SourceNames};
-use crate::operations::dead_letters::Kept;
-use crate::operations::dead_letters::original::Originals;
-use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::KeepReason;
+use crate::operations::dead_letters::original::OriginalFinder;
+use crate::operations::dead_letters::session::DlqSession;
 use crate::operations::message::OperationMessage;
 use crate::operations::preview::{
     PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
@@ -49,7 +49,7 @@ impl Forecasts {
     /// The copy is checked with the headers that the redrive adds, since these count too.
     pub(super) fn predict(
         &mut self,
-        session: &Session,
+        session: &DlqSession,
         letter: &Summary,
         copy: &OperationMessage,
     ) -> Prediction {
@@ -98,12 +98,12 @@ impl Forecasts {
 /// the letter's subject.
 pub(crate) async fn forecast(
     letter: &Recovered,
-    originals: &mut Originals,
+    originals: &mut OriginalFinder,
     settings: &Settings,
-) -> Result<PreviewOutcome, Kept> {
+) -> Result<PreviewOutcome, KeepReason> {
     settings
         .require_sink("a forecast")
-        .map_err(|error| Kept(error.to_string()))?;
+        .map_err(|error| KeepReason(error.to_string()))?;
     let envelope = envelope(originals, letter, settings).await?;
     let previewer = Previewer::for_subject(
         settings,
@@ -111,7 +111,7 @@ pub(crate) async fn forecast(
         PreviewStages::All,
         PreviewKeys::ExceptEncryption,
     );
-    let previewer = previewer.map_err(|error| Kept(chain(&error)))?;
+    let previewer = previewer.map_err(|error| KeepReason(chain(&error)))?;
     Ok(previewer
         .preview(envelope, SinkCheck::DeclaredTypes)
         .outcome)

@@ -22,12 +22,12 @@ use crate::message::envelope::{
     EDITED_HEADER, Headers, ORIGIN_HEADERS, ORIGINAL_ID_HEADER, Origin, REDRIVE_COUNT_HEADER,
     REDRIVE_ID, is_command, is_id_of_jetsink,
 };
-use crate::operations::dead_letters::Kept;
+use crate::operations::dead_letters::KeepReason;
 use crate::operations::message::OperationMessage;
 
 pub(crate) const DEFAULT_MAX_REDRIVES: u64 = 3;
 /// How often a message was redriven.
-pub(super) const COUNT: &str = REDRIVE_COUNT_HEADER;
+pub(super) const COUNT_HEADER: &str = REDRIVE_COUNT_HEADER;
 /// The subject of the original, in a copy that has another subject.
 const ORIGINAL_SUBJECT: &str = "Jetsink-Original-Subject";
 const RENAMED_PREFIX: &str = "Jetsink-Original-";
@@ -62,7 +62,7 @@ const MEANINGS: [(&str, &str); 5] = [
 
 /// What the message needs from its dead letter.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Source<'a> {
+pub(super) struct CopyContext<'a> {
     /// Where the dead letter is stored. Its place gives the id if that of the original is not known.
     pub(super) stream: &'a str,
     pub(super) sequence: u64,
@@ -107,9 +107,9 @@ impl Default for PublishOptions {
 /// Makes the message, or says why the dead letter has to stay.
 pub(super) fn rebuild(
     original: OperationMessage,
-    letter: Source<'_>,
+    letter: CopyContext<'_>,
     options: &PublishOptions,
-) -> Result<OperationMessage, Kept> {
+) -> Result<OperationMessage, KeepReason> {
     let OperationMessage {
         subject,
         headers: received,
@@ -118,13 +118,13 @@ pub(super) fn rebuild(
         stream_sequence,
     } = original;
     if options.to.is_none() && is_service(&subject) {
-        return Err(Kept(
+        return Err(KeepReason(
             "messages on its subject are commands to the server; name another subject with --to"
                 .into(),
         ));
     }
     if options.to.is_none() && subject.starts_with("$O.") {
-        return Err(Kept("it is a part of a file in an object store, and sent again it would damage the file; put the whole file \
+        return Err(KeepReason("it is a part of a file in an object store, and sent again it would damage the file; put the whole file \
                     again (nats object put)"
             .into()));
     }
@@ -135,31 +135,31 @@ pub(super) fn rebuild(
         sign.is_whitespace() || sign.is_control() || sign == char::REPLACEMENT_CHARACTER
     };
     if subject.is_empty() || subject.contains(is_invalid) {
-        return Err(Kept(
+        return Err(KeepReason(
             "its subject cannot be published to; name another subject with --to".into(),
         ));
     }
     if subject.len() > LONGEST_SUBJECT {
-        return Err(Kept(
+        return Err(KeepReason(
             "its subject is too long for the server's control line; name another subject with --to"
                 .into(),
         ));
     }
     let redriven = received
-        .get(COUNT)
+        .get(COUNT_HEADER)
         .and_then(|value| std::str::from_utf8(value).ok()?.trim().parse().ok());
     // Only 32 bits: a publisher can set the header too, and `--max-redrives` must be able to go above every value.
     let redriven = redriven.map_or(0, |count: u32| u64::from(count));
     if redriven >= options.max_redrives {
-        return Err(Kept(format!(
-            "its header {COUNT} says that it was sent again {redriven} times already; --max-redrives {} sends it anyway",
+        return Err(KeepReason(format!(
+            "its header {COUNT_HEADER} says that it was sent again {redriven} times already; --max-redrives {} sends it anyway",
             redriven + 1
         )));
     }
     // The body of a schedule alone would also end the schedule.
     let ends_schedule = options.to.is_none() && received.get(SCHEDULE).is_some();
     if !options.without_headers || ends_schedule {
-        keeps_its_meaning(&received)?;
+        require_same_meaning(&received)?;
     }
     let received = if options.without_headers {
         Headers::new()
@@ -187,7 +187,7 @@ pub(super) fn rebuild(
         .filter(|_| redriven > 0)
         .or(letter.origin);
     let build = |with_optional: bool| {
-        let mut headers = restored(&received, options.keep_message_id, with_optional);
+        let mut headers = repeated_headers(&received, options.keep_message_id, with_optional);
         for (name, value) in origin
             .filter(|_| with_optional)
             .iter()
@@ -203,7 +203,7 @@ pub(super) fn rebuild(
             headers.append(TTL, ttl.clone());
         }
         headers.append(MESSAGE_ID, id.clone());
-        headers.append(COUNT, count.to_string());
+        headers.append(COUNT_HEADER, count.to_string());
         message(headers)
     };
     // If the message is too large, headers that only inform are left out. An original that fills `max_payload` has no headers, so
@@ -214,7 +214,7 @@ pub(super) fn rebuild(
         .map(build)
         .chain(received.is_empty().then(bare));
     candidates.find(|message| message.wire_bytes() <= letter.max_payload).ok_or_else(|| {
-        Kept("the headers that a redrive adds would take it above the server's max_payload; use --through-pipeline".into())
+        KeepReason("the headers that a redrive adds would take it above the server's max_payload; use --through-pipeline".into())
     })
 }
 
@@ -226,9 +226,9 @@ pub(super) fn original_id(
     options: &PublishOptions,
 ) -> OriginalId {
     let received = &message.headers;
-    let first = Origin::of(received).filter(|_| received.get(COUNT).is_some());
+    let first = Origin::of(received).filter(|_| received.get(COUNT_HEADER).is_some());
     let mut headers = Headers::new();
-    for (name, value) in restored(received, false, false).iter() {
+    for (name, value) in repeated_headers(received, false, false).iter() {
         if name == ORIGINAL_ID_HEADER || !name.starts_with(RENAMED_PREFIX) {
             headers.append(name, value.clone());
         }
@@ -245,9 +245,9 @@ pub(super) fn original_id(
 /// The same for all dead letters of one original, so that the stream stores one copy. A copy with
 /// another subject or without headers cannot stand for this one, and has another id. Body and
 /// headers are not part of it, since their digest would confirm a guess of a masked value.
-fn copy_id(letter: Source<'_>, count: u64, subject: &str, options: &PublishOptions) -> String {
+fn copy_id(letter: CopyContext<'_>, count: u64, subject: &str, options: &PublishOptions) -> String {
     let Some(origin) = letter.origin else {
-        let Source {
+        let CopyContext {
             stream, sequence, ..
         } = letter;
         return format!(
@@ -310,7 +310,7 @@ impl OperationMessage {
 }
 
 /// Refuses a message that has another meaning without its commands.
-fn keeps_its_meaning(headers: &Headers) -> Result<(), Kept> {
+fn require_same_meaning(headers: &Headers) -> Result<(), KeepReason> {
     let Some((name, why)) = MEANINGS
         .into_iter()
         .find(|(name, _)| headers.get(name).is_some())
@@ -322,7 +322,7 @@ fn keeps_its_meaning(headers: &Headers) -> Result<(), Kept> {
     } else {
         format!("; {BODY_ONLY}")
     };
-    Err(Kept(format!(
+    Err(KeepReason(format!(
         "it has the header {name}: {why}; {PIPELINE_ADVICE}{or}"
     )))
 }
@@ -335,7 +335,7 @@ fn time_left(
     headers: &Headers,
     stored_at: Option<Timestamp>,
     now: Timestamp,
-) -> Result<Option<String>, Kept> {
+) -> Result<Option<String>, KeepReason> {
     let Some(value) = headers.get(TTL) else {
         return Ok(None);
     };
@@ -343,7 +343,7 @@ fn time_left(
     if text == "never" {
         return Ok(Some(text.to_owned()));
     }
-    let refused = |why: &str| Err(Kept(format!("{why}; {PIPELINE_ADVICE}; {BODY_ONLY}")));
+    let refused = |why: &str| Err(KeepReason(format!("{why}; {PIPELINE_ADVICE}; {BODY_ONLY}")));
     let seconds = text.parse().map(Duration::from_secs).ok();
     let (Some(ttl), Some(stored_at)) = (seconds.or_else(|| parse_duration(text).ok()), stored_at)
     else {
@@ -381,15 +381,16 @@ fn is_redriven(received: &Headers) -> bool {
 
 /// The headers to repeat. Commands to the server get another name, or are left out where `with_commands` is false. The message id
 /// always stays, since signatures cover it and records have it.
-fn restored(received: &Headers, keep_message_id: bool, with_commands: bool) -> Headers {
+fn repeated_headers(received: &Headers, keep_message_id: bool, with_commands: bool) -> Headers {
     let is_redriven = is_redriven(received);
     let mut headers = Headers::new();
     for (name, value) in received.iter() {
         let is_id = name.eq_ignore_ascii_case(MESSAGE_ID);
         // The `Nats-Expected-*` headers belong to the first publish.
         let is_condition = name.starts_with("Nats-Expected-");
-        let is_replaced =
-            is_condition || name.eq_ignore_ascii_case(COUNT) || ORIGIN_HEADERS.contains(&name);
+        let is_replaced = is_condition
+            || name.eq_ignore_ascii_case(COUNT_HEADER)
+            || ORIGIN_HEADERS.contains(&name);
         if is_replaced || (is_id && (keep_message_id || is_id_of_jetsink(value))) {
             continue;
         }
@@ -415,7 +416,7 @@ fn restored(received: &Headers, keep_message_id: bool, with_commands: bool) -> H
 mod tests {
     use super::*;
 
-    const LETTER: Source<'_> = Source {
+    const LETTER: CopyContext<'_> = CopyContext {
         stream: "DLQ",
         sequence: 7,
         stored_at: Timestamp(9),
@@ -487,13 +488,13 @@ mod tests {
         let received = [
             ("Jetsink-Original-Nats-Msg-Id", "order-17"),
             ("Nats-Msg-Id", "jetsink.redrive.DLQ.3.1.1"),
-            (COUNT, "1"),
+            (COUNT_HEADER, "1"),
         ];
         let message = rebuild(original(&received, 10), LETTER, &options()).unwrap();
         let wanted = [
             ("Jetsink-Original-Nats-Msg-Id", "order-17"),
             ("Nats-Msg-Id", "jetsink.redrive.DLQ.7.9.2"),
-            (COUNT, "2"),
+            (COUNT_HEADER, "2"),
         ];
         assert_eq!(lines(&message), expected(&wanted));
         let kept = PublishOptions {
@@ -518,7 +519,7 @@ mod tests {
         };
         let first = rebuild(
             original(&[], 10),
-            Source {
+            CopyContext {
                 origin: origin("A", 3),
                 ..LETTER
             },
@@ -532,7 +533,7 @@ mod tests {
         };
         let second = rebuild(
             again,
-            Source {
+            CopyContext {
                 origin: origin("A", 9),
                 ..LETTER
             },
@@ -554,7 +555,7 @@ mod tests {
                 sequence: 3,
                 stored_at: Timestamp(1),
             };
-            let letter = Source {
+            let letter = CopyContext {
                 sequence: letter,
                 origin: Some(origin),
                 ..LETTER
@@ -667,13 +668,14 @@ mod tests {
 
     #[test]
     fn unsendable_letter_stays() {
-        let too_often = rebuild(original(&[(COUNT, "3")], 10), LETTER, &options()).unwrap_err();
+        let too_often =
+            rebuild(original(&[(COUNT_HEADER, "3")], 10), LETTER, &options()).unwrap_err();
         assert!(
             too_often.0.contains("3 times already; --max-redrives 4"),
             "{too_often}"
         );
         // A publisher can write any number.
-        let forged = || original(&[(COUNT, "4294967295")], 10);
+        let forged = || original(&[(COUNT_HEADER, "4294967295")], 10);
         let most = PublishOptions {
             max_redrives: 4_294_967_296,
             ..options()
@@ -735,7 +737,7 @@ mod tests {
     #[test]
     fn only_what_the_server_would_have_obeyed_is_lost() {
         assert!(
-            keeps_its_meaning(&headers("Nats-Schedule", "@every 2s"))
+            require_same_meaning(&headers("Nats-Schedule", "@every 2s"))
                 .unwrap_err()
                 .0
                 .contains("Nats-Schedule")
@@ -746,7 +748,7 @@ mod tests {
             "nats-schedule",
             "Tenant",
         ] {
-            assert_eq!(keeps_its_meaning(&headers(name, "x")), Ok(()), "{name}");
+            assert_eq!(require_same_meaning(&headers(name, "x")), Ok(()), "{name}");
         }
     }
 

@@ -2,7 +2,7 @@
 //! sink.
 //!
 //! One pass reads the dead letters in their order, or in that of their originals where the last write wins.
-//! For each, [`Originals`] finds the complete
+//! For each, [`OriginalFinder`] finds the complete
 //! message. Then `publish` sends it to a stream, or `pipeline` writes it into the sink. jetsink deletes a letter only when its
 //! message is confirmed. If the command is killed and run again, it publishes the originals of the remaining letters again with
 //! the same message ids, and the stream recognises the repeats. An id comes from the original, so the letters of
@@ -13,7 +13,6 @@ mod copies;
 pub(super) mod destinations;
 mod edit;
 mod forecast;
-mod lane;
 mod message;
 #[cfg(test)]
 mod model_test;
@@ -21,6 +20,7 @@ mod overwrites;
 mod pacing;
 mod pass;
 mod pipeline;
+mod pipeline_redrive;
 mod publish;
 mod recipients;
 mod safety;
@@ -33,23 +33,23 @@ use std::time::Duration;
 use roaring::RoaringTreemap;
 use tokio::time::Instant;
 
-pub(crate) use self::edit::Edit;
+pub(crate) use self::edit::PayloadEdit;
 pub(crate) use self::forecast::{Prediction, forecast};
 pub(crate) use self::message::{DEFAULT_MAX_REDRIVES, PublishOptions};
-use self::overwrites::{Overwrites, survey};
-pub(crate) use self::pass::Outcome;
-use self::pass::Pass;
+use self::overwrites::{OverwriteChecks, survey};
+pub(crate) use self::pass::RedriveCounts;
+use self::pass::RedrivePass;
 use self::pipeline::ThroughPipeline;
-use self::publish::Publisher;
+use self::publish::CopyPublisher;
 pub(crate) use self::safety::{Safety, SafetyCounts};
-pub(crate) use self::verdicts::Counts;
-use super::durables::Durables;
-use super::letter::{Found, Letter};
-use super::original::Originals;
-use super::reader::{Letters, Tally};
-use super::selection::Chosen;
-use super::session::Session;
-use super::{DlqError, Kept, separate_kept};
+pub(crate) use self::verdicts::VerdictCounts;
+use super::durables::CountsByDurable;
+use super::letter::{FoundLetter, Letter};
+use super::original::OriginalFinder;
+use super::reader::{LetterReader, ReadTally};
+use super::selection::ChosenLetters;
+use super::session::DlqSession;
+use super::{DlqError, KeepReason, separate_kept};
 use crate::base::text::counted;
 use crate::delivery::Rejection;
 use crate::nats::Requests;
@@ -60,15 +60,15 @@ const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Which dead letters to redrive, and how.
 #[derive(Clone, Debug)]
-pub(crate) struct Request {
-    pub(crate) chosen: Chosen,
+pub(crate) struct RedriveRequest {
+    pub(crate) chosen: ChosenLetters,
     /// The most messages to send.
     pub(crate) limit: u64,
-    pub(crate) route: Route,
+    pub(crate) route: RedriveRoute,
     /// The worst class of letters to send. With `Outdated`, no letter is checked.
     pub(crate) accepted: Safety,
     /// Needs exactly one chosen dead letter.
-    pub(crate) edit: Option<Edit>,
+    pub(crate) edit: Option<PayloadEdit>,
     /// The most messages to send in a second. Not zero.
     pub(crate) rate: Option<u32>,
     /// Only report what would be done.
@@ -77,7 +77,7 @@ pub(crate) struct Request {
 
 /// Where the messages go.
 #[derive(Clone, Debug)]
-pub(crate) enum Route {
+pub(crate) enum RedriveRoute {
     Publish {
         options: PublishOptions,
         /// How long to wait until the pipeline has accepted or rejected the messages.
@@ -88,18 +88,18 @@ pub(crate) enum Route {
 }
 
 /// A redrive that can begin. Nothing is sent yet, and no sink is open, since it may take a lock.
-pub(crate) struct Plan {
-    request: Request,
+pub(crate) struct RedrivePlan {
+    request: RedriveRequest,
     /// `None` for the route through the pipeline.
-    publisher: Option<Box<Publisher>>,
+    publisher: Option<Box<CopyPublisher>>,
 }
 
 /// How a redrive ended.
-pub(crate) struct Report {
-    pub(crate) outcome: Outcome,
+pub(crate) struct RedriveReport {
+    pub(crate) outcome: RedriveCounts,
     /// Of the confirmed messages, or of those that a dry run would send.
-    pub(crate) durables: Durables,
-    pub(crate) tally: Tally,
+    pub(crate) durables: CountsByDurable,
+    pub(crate) tally: ReadTally,
     /// The sink writes to standard output, so nothing else should be written there.
     pub(crate) uses_stdout: bool,
     /// The error that ended it early. The counts are correct all the same.
@@ -108,11 +108,12 @@ pub(crate) struct Report {
 
 /// Receives each dead letter of a dry run, with its class, and where its message would go or why it
 /// would stay.
-pub(crate) type Planned<'a> =
-    dyn FnMut(&Letter, Safety, &Result<Destination, Kept>) -> io::Result<()> + Send + 'a;
+pub(crate) type DryRunCallback<'a> = dyn FnMut(&Letter, Safety, &Result<RedriveDestination, KeepReason>) -> io::Result<()>
+    + Send
+    + 'a;
 
 /// Where a message goes, for the dry run.
-pub(crate) struct Destination {
+pub(crate) struct RedriveDestination {
     /// `None`: it goes through the pipeline.
     pub(crate) subject: Option<String>,
     /// The stream that has to confirm, if it is known.
@@ -124,7 +125,7 @@ pub(crate) struct Destination {
     pub(crate) prediction: Prediction,
 }
 
-impl Destination {
+impl RedriveDestination {
     /// Why the dead letter would stay: a pipeline deletes it only when its sink has the message.
     pub(crate) fn expected_refusal(&self) -> Option<&Rejection> {
         self.prediction
@@ -134,18 +135,18 @@ impl Destination {
 }
 
 /// How the messages are sent again.
-enum Sender {
-    Publish(Box<Publisher>),
+enum RedriveSender {
+    Publish(Box<CopyPublisher>),
     Pipeline(Box<ThroughPipeline>),
 }
 
-impl Sender {
+impl RedriveSender {
     /// Sends the message of a dead letter. A dry run stops before the message is sent.
     async fn redrive(
         &mut self,
-        pass: &mut Pass<'_>,
-        found: Found,
-    ) -> Result<Destination, DlqError> {
+        pass: &mut RedrivePass<'_>,
+        found: FoundLetter,
+    ) -> Result<RedriveDestination, DlqError> {
         match self {
             Self::Publish(publisher) => publisher.redrive(pass, found).await,
             Self::Pipeline(pipeline) => pipeline.redrive(pass, found).await,
@@ -153,7 +154,7 @@ impl Sender {
     }
 
     /// Awaits the confirmation of everything that was sent, and deletes its dead letters.
-    async fn confirm(&mut self, pass: &mut Pass<'_>) -> Result<(), DlqError> {
+    async fn confirm(&mut self, pass: &mut RedrivePass<'_>) -> Result<(), DlqError> {
         match self {
             Self::Publish(publisher) => publisher.confirm(pass).await,
             Self::Pipeline(pipeline) => pipeline.write(pass).await,
@@ -163,7 +164,7 @@ impl Sender {
     /// Confirms what is left. Then awaits the verdicts (`--wait`), or closes the sink.
     async fn end(
         &mut self,
-        pass: &mut Pass<'_>,
+        pass: &mut RedrivePass<'_>,
         selected: &RoaringTreemap,
     ) -> Result<(), DlqError> {
         let mut confirmed = self.confirm(pass).await;
@@ -184,7 +185,7 @@ impl Sender {
     }
 }
 
-impl Route {
+impl RedriveRoute {
     /// Where the messages go, such as `to their original subjects`.
     pub(crate) fn in_words(&self) -> String {
         match self {
@@ -197,14 +198,17 @@ impl Route {
     }
 }
 
-impl Plan {
+impl RedrivePlan {
     /// Counts the dead letters that the redrive would take, and warns of other consumers that their
     /// messages would reach.
-    pub(crate) async fn inspect(&mut self, session: &mut Session) -> Result<Durables, DlqError> {
+    pub(crate) async fn inspect(
+        &mut self,
+        session: &mut DlqSession,
+    ) -> Result<CountsByDurable, DlqError> {
         let limit = self.request.limit;
-        let mut letters = Letters::chosen(&self.request.chosen, session).await?;
+        let mut letters = LetterReader::chosen(&self.request.chosen, session).await?;
         letters.begin_phase("counting", limit, session);
-        let mut durables = Durables::default();
+        let mut durables = CountsByDurable::default();
         while durables.letters() < limit
             && let Some((letter, _)) = letters.next(session).await?
         {
@@ -229,22 +233,22 @@ impl Plan {
     /// Sends the messages. An error means that nothing was sent.
     pub(crate) async fn run(
         self,
-        session: &mut Session,
-        planned: &mut Planned<'_>,
-    ) -> Result<Report, DlqError> {
+        session: &mut DlqSession,
+        planned: &mut DryRunCallback<'_>,
+    ) -> Result<RedriveReport, DlqError> {
         let Self { request, publisher } = self;
-        let mut letters = Letters::chosen(&request.chosen, session).await?;
-        let mut pass = Pass {
-            originals: Originals::new(&session.connection),
-            overwrites: Box::pin(Overwrites::open(session, &request)).await?,
+        let mut letters = LetterReader::chosen(&request.chosen, session).await?;
+        let mut pass = RedrivePass {
+            originals: OriginalFinder::new(&session.connection),
+            overwrites: Box::pin(OverwriteChecks::open(session, &request)).await?,
             requests: Requests::open(&session.connection).await?,
             session,
             request: &request,
             is_dry_run: request.is_dry_run,
-            outcome: Outcome::default(),
+            outcome: RedriveCounts::default(),
             safety: Safety::Safe,
             safety_counts: SafetyCounts::default(),
-            durables: Durables::default(),
+            durables: CountsByDurable::default(),
         };
         let mut survey_tally = None;
         if pass.overwrites.needs_order() {
@@ -252,11 +256,11 @@ impl Plan {
             letters = sorted;
             survey_tally = Some(tally);
             // What the survey has read ahead is in another order, and can be out of date.
-            pass.originals = Originals::new(&pass.session.connection);
+            pass.originals = OriginalFinder::new(&pass.session.connection);
         }
         let mut sender = match publisher {
-            Some(publisher) => Sender::Publish(publisher),
-            None => Sender::Pipeline(Box::new(
+            Some(publisher) => RedriveSender::Publish(publisher),
+            None => RedriveSender::Pipeline(Box::new(
                 ThroughPipeline::open(pass.session, request.is_dry_run).await?,
             )),
         };
@@ -275,20 +279,20 @@ impl Plan {
         // are confirmed.
         let confirmed = sender.end(&mut pass, &selected).await;
         pass.finish();
-        Ok(Report {
+        Ok(RedriveReport {
             outcome: pass.outcome,
             durables: pass.durables,
             tally: survey_tally.unwrap_or_else(|| letters.tally()),
-            uses_stdout: matches!(&sender, Sender::Pipeline(pipeline) if pipeline.writes_to_stdout()),
+            uses_stdout: matches!(&sender, RedriveSender::Pipeline(pipeline) if pipeline.writes_to_stdout()),
             ended: sent.and(confirmed),
         })
     }
 }
 
-impl Request {
+impl RedriveRequest {
     /// Whether a copy also replaces the dead letters of its original that are not selected.
     fn replaces_unselected(&self) -> bool {
-        let Route::Publish { options, .. } = &self.route else {
+        let RedriveRoute::Publish { options, .. } = &self.route else {
             return false;
         };
         self.edit.is_none()
@@ -298,11 +302,11 @@ impl Request {
     }
 
     /// Checks that the redrive is possible.
-    pub(crate) async fn plan(self, session: &Session) -> Result<Plan, DlqError> {
+    pub(crate) async fn plan(self, session: &DlqSession) -> Result<RedrivePlan, DlqError> {
         let is_single = match &self.chosen {
-            Chosen::Sequences(sequences) => sequences.len() == 1,
-            Chosen::Previewed(letters) => letters.len() <= 1,
-            Chosen::Selected(_) => false,
+            ChosenLetters::Sequences(sequences) => sequences.len() == 1,
+            ChosenLetters::Previewed(letters) => letters.len() <= 1,
+            ChosenLetters::Selected(_) => false,
         };
         if self.edit.is_some() && !is_single {
             return Err(DlqError::refused(
@@ -312,7 +316,7 @@ impl Request {
         if !self.is_dry_run {
             session.require_deletable()?;
         }
-        if let Route::Publish { wait: Some(_), .. } = self.route {
+        if let RedriveRoute::Publish { wait: Some(_), .. } = self.route {
             // An application's dead letter comes after its settlement, so a settled copy proves nothing.
             for pipeline in session.pipelines.all() {
                 let allowed = pipeline.settings().require_sink("--wait");
@@ -320,12 +324,12 @@ impl Request {
             }
         }
         let publisher = match &self.route {
-            Route::Publish { options, wait } => Some(Box::new(
-                Publisher::open(session, options.clone(), *wait).await?,
+            RedriveRoute::Publish { options, wait } => Some(Box::new(
+                CopyPublisher::open(session, options.clone(), *wait).await?,
             )),
-            Route::ThroughPipeline => None,
+            RedriveRoute::ThroughPipeline => None,
         };
-        Ok(Plan {
+        Ok(RedrivePlan {
             request: self,
             publisher,
         })
@@ -333,11 +337,11 @@ impl Request {
 
     async fn redrive_all(
         &self,
-        pass: &mut Pass<'_>,
-        sender: &mut Sender,
-        letters: &mut Letters,
+        pass: &mut RedrivePass<'_>,
+        sender: &mut RedriveSender,
+        letters: &mut LetterReader,
         selected: &mut RoaringTreemap,
-        planned: &mut Planned<'_>,
+        planned: &mut DryRunCallback<'_>,
     ) -> Result<(), DlqError> {
         let mut pacer = Pacer::new(self.rate.filter(|_| !pass.is_dry_run));
         let mut confirmed_at = Instant::now();
@@ -383,8 +387,8 @@ impl Request {
 
 /// Counts the current letter and the remaining ones, up to a limit.
 async fn count_unsent(
-    session: &mut Session,
-    letters: &mut Letters,
+    session: &mut DlqSession,
+    letters: &mut LetterReader,
     limit: u64,
 ) -> Result<u64, DlqError> {
     let mut count = 1;

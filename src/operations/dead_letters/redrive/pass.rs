@@ -4,22 +4,22 @@
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::overwrites::{Checked, Overwrites};
-use super::verdicts::Counts;
-use super::{Destination, Prediction, Request, Safety, SafetyCounts, edit};
+use super::overwrites::{OverwriteChecks, OverwriteVerdict};
+use super::verdicts::VerdictCounts;
+use super::{Prediction, RedriveDestination, RedriveRequest, Safety, SafetyCounts, edit};
 use crate::dead_letter::Recovered;
 use crate::delivery::Committed;
 use crate::nats::{Confirmed, Requests, StreamMessage};
 use crate::operations::dead_letters::delete::{Deletion, delete};
-use crate::operations::dead_letters::durables::Durables;
+use crate::operations::dead_letters::durables::CountsByDurable;
 use crate::operations::dead_letters::letter::Letter;
-use crate::operations::dead_letters::original::Originals;
-use crate::operations::dead_letters::session::Session;
-use crate::operations::dead_letters::{DlqError, Kept};
+use crate::operations::dead_letters::original::OriginalFinder;
+use crate::operations::dead_letters::session::DlqSession;
+use crate::operations::dead_letters::{DlqError, KeepReason};
 
 /// Counts of what was done.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
-pub(crate) struct Outcome {
+pub(crate) struct RedriveCounts {
     /// Confirmed, and the dead letter deleted.
     pub(crate) redriven: u64,
     /// How many of these the stream or the sink had already.
@@ -47,78 +47,78 @@ pub(crate) struct Outcome {
     pub(crate) safety: Option<SafetyCounts>,
     /// What the pipeline did with them, with `--wait`.
     #[serde(flatten)]
-    pub(crate) verdicts: Option<Counts>,
+    pub(crate) verdicts: Option<VerdictCounts>,
 }
 
 /// What one pass over the dead letters works with.
-pub(super) struct Pass<'a> {
-    pub(super) session: &'a mut Session,
-    pub(super) request: &'a Request,
-    pub(super) originals: Originals,
-    pub(super) overwrites: Overwrites,
+pub(super) struct RedrivePass<'a> {
+    pub(super) session: &'a mut DlqSession,
+    pub(super) request: &'a RedriveRequest,
+    pub(super) originals: OriginalFinder,
+    pub(super) overwrites: OverwriteChecks,
     pub(super) requests: Requests,
     pub(super) is_dry_run: bool,
-    pub(super) outcome: Outcome,
+    pub(super) outcome: RedriveCounts,
     /// The class of the letter that is being sent.
     pub(super) safety: Safety,
     pub(super) safety_counts: SafetyCounts,
     /// Of the confirmed messages, or of those that a dry run would send.
-    pub(super) durables: Durables,
+    pub(super) durables: CountsByDurable,
 }
 
 /// A dead letter whose message is on its way.
-pub(super) struct Taken {
+pub(super) struct PendingLetter {
     pub(super) letter: Letter,
     /// The letter lacks something, so the message came from the source stream.
     pub(super) from_source_stream: bool,
-    pub(super) checked: Checked,
+    pub(super) verdict: OverwriteVerdict,
 }
 
 /// A dead letter that may be deleted. Each way to make one takes the proof that a stream or the sink
 /// has its message.
-pub(super) struct Redriven {
-    taken: Taken,
+pub(super) struct RedrivenLetter {
+    pending: PendingLetter,
     receipt: Receipt,
 }
 
-impl Redriven {
-    pub(super) const fn published(taken: Taken, proof: &Confirmed) -> Self {
+impl RedrivenLetter {
+    pub(super) const fn published(pending: PendingLetter, proof: &Confirmed) -> Self {
         let receipt = if proof.is_duplicate() {
             Receipt::AlreadyThere
         } else {
             Receipt::Published(proof.sequence())
         };
-        Self { taken, receipt }
+        Self { pending, receipt }
     }
 
-    pub(super) const fn with_shared_copy(taken: Taken, _proof: &Confirmed) -> Self {
+    pub(super) const fn with_shared_copy(pending: PendingLetter, _proof: &Confirmed) -> Self {
         Self {
-            taken,
+            pending,
             receipt: Receipt::SharedCopy,
         }
     }
 
     pub(super) fn unselected(letter: Letter, _proof: &Confirmed) -> Self {
         Self {
-            taken: Taken {
+            pending: PendingLetter {
                 letter,
                 from_source_stream: false,
-                checked: Checked::default(),
+                verdict: OverwriteVerdict::default(),
             },
             receipt: Receipt::Unselected,
         }
     }
 
-    pub(super) const fn written(taken: Taken, _proof: &Committed) -> Self {
+    pub(super) const fn written(pending: PendingLetter, _proof: &Committed) -> Self {
         Self {
-            taken,
+            pending,
             receipt: Receipt::Written,
         }
     }
 
-    pub(super) const fn found_in_sink(taken: Taken, _proof: &Committed) -> Self {
+    pub(super) const fn found_in_sink(pending: PendingLetter, _proof: &Committed) -> Self {
         Self {
-            taken,
+            pending,
             receipt: Receipt::AlreadyThere,
         }
     }
@@ -137,7 +137,7 @@ enum Receipt {
     Unselected,
 }
 
-impl Pass<'_> {
+impl RedrivePass<'_> {
     /// What the dead letter and the operator's edit have of the message.
     pub(super) async fn recover(
         &mut self,
@@ -157,9 +157,12 @@ impl Pass<'_> {
     }
 
     /// Classifies the current letter, and fails if a guard keeps it.
-    pub(super) fn require_sendable(&mut self, mut checked: Checked) -> Result<Checked, Kept> {
-        self.classify(checked.safety);
-        checked.kept.take().map_or(Ok(checked), Err)
+    pub(super) fn require_sendable(
+        &mut self,
+        mut verdict: OverwriteVerdict,
+    ) -> Result<OverwriteVerdict, KeepReason> {
+        self.classify(verdict.safety);
+        verdict.kept.take().map_or(Ok(verdict), Err)
     }
 
     /// Completes the counts, and warns of each target that the redrive has left at an older value.
@@ -182,7 +185,11 @@ impl Pass<'_> {
     }
 
     /// Counts a dead letter of a dry run. Without a destination it would stay.
-    pub(super) fn count_planned(&mut self, letter: &Letter, destination: Option<&Destination>) {
+    pub(super) fn count_planned(
+        &mut self,
+        letter: &Letter,
+        destination: Option<&RedriveDestination>,
+    ) {
         let Some(destination) = destination.filter(|planned| planned.expected_refusal().is_none())
         else {
             self.outcome.kept += 1;
@@ -198,10 +205,10 @@ impl Pass<'_> {
         }
     }
 
-    async fn report_races(&mut self, confirmed: &[Redriven]) {
+    async fn report_races(&mut self, confirmed: &[RedrivenLetter]) {
         let confirmed_at = Instant::now();
-        for Redriven { taken, receipt } in confirmed {
-            self.overwrites.note_confirmed(&taken.checked);
+        for RedrivenLetter { pending, receipt } in confirmed {
+            self.overwrites.note_confirmed(&pending.verdict);
             let copy = match receipt {
                 Receipt::Published(sequence) => Some(*sequence),
                 Receipt::Written => None,
@@ -209,31 +216,31 @@ impl Pass<'_> {
             };
             if let Some(text) = self
                 .overwrites
-                .find_race(self.session, &taken.checked, copy, confirmed_at)
+                .find_race(self.session, &pending.verdict, copy, confirmed_at)
                 .await
             {
                 self.outcome.raced += 1;
                 // Notes can be cut off after the first few.
                 self.session
                     .reporter
-                    .say(&format!("warning: {}: {text}", taken.letter.sequence));
+                    .say(&format!("warning: {}: {text}", pending.letter.sequence));
             }
         }
     }
 
-    pub(super) async fn delete(&mut self, confirmed: &[Redriven]) -> Result<(), DlqError> {
-        let letters = confirmed.iter().map(|message| &message.taken.letter);
+    pub(super) async fn delete(&mut self, confirmed: &[RedrivenLetter]) -> Result<(), DlqError> {
+        let letters = confirmed.iter().map(|message| &message.pending.letter);
         if let (Some(_), Some(edited)) = (&self.request.edit, confirmed.first()) {
-            Box::pin(edit::record(self.session, &edited.taken.letter.summary)).await;
+            Box::pin(edit::record(self.session, &edited.pending.letter.summary)).await;
         }
         self.report_races(confirmed).await;
         let (deletions, ended) = delete(self.session, &mut self.requests, letters).await;
         let failed_before = self.outcome.not_deleted;
         for (message, deletion) in confirmed.iter().zip(deletions) {
-            let taken = &message.taken;
-            let sequence = taken.letter.sequence;
-            self.durables.add(&taken.letter.summary);
-            self.outcome.from_source_stream += u64::from(taken.from_source_stream);
+            let pending = &message.pending;
+            let sequence = pending.letter.sequence;
+            self.durables.add(&pending.letter.summary);
+            self.outcome.from_source_stream += u64::from(pending.from_source_stream);
             match deletion {
                 Deletion::Deleted => {}
                 Deletion::GoneAlready => {

@@ -11,7 +11,7 @@ use crate::dead_letter::Summary;
 use crate::jetstream::api::ConsumerInfo;
 use crate::jetstream::preflight::FetchResult;
 use crate::nats::FactsReader;
-use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::session::DlqSession;
 
 /// An application can delete its durable during a redrive.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
@@ -19,7 +19,7 @@ const MAX_CACHED: usize = 4096;
 
 /// Why a durable would not receive a copy.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Miss {
+pub(super) enum MissReason {
     #[error("does not exist")]
     Absent,
     #[error("has a filter that excludes the subject")]
@@ -39,7 +39,7 @@ pub(super) struct Recipients {
 }
 
 impl Recipients {
-    pub(super) fn new(session: &Session) -> Self {
+    pub(super) fn new(session: &DlqSession) -> Self {
         Self {
             reader: FactsReader::new(&session.connection, session.request_timeout),
             cached: BTreeMap::new(),
@@ -52,7 +52,7 @@ impl Recipients {
         stream: &str,
         durable: &str,
         subject: &str,
-    ) -> Result<&ConsumerInfo, Miss> {
+    ) -> Result<&ConsumerInfo, MissReason> {
         let key = (stream.to_owned(), durable.to_owned());
         if self
             .cached
@@ -67,15 +67,17 @@ impl Recipients {
         }
         let info = match self.cached.get(&key).map(|(_, response)| response) {
             Some(FetchResult::Found(info)) => info,
-            Some(FetchResult::Unseen(why)) => return Err(Miss::Unseen(why.clone())),
-            Some(FetchResult::Missing | FetchResult::NotAsked) | None => return Err(Miss::Absent),
+            Some(FetchResult::Unseen(why)) => return Err(MissReason::Unseen(why.clone())),
+            Some(FetchResult::Missing | FetchResult::NotAsked) | None => {
+                return Err(MissReason::Absent);
+            }
         };
         let in_partition = super::partition_of_durable(durable)
             .is_some_and(|partition| info.config.delivers(&format!("{partition}.{subject}")));
         if info.config.delivers(subject) || in_partition {
             Ok(info)
         } else {
-            Err(Miss::Filtered)
+            Err(MissReason::Filtered)
         }
     }
 
@@ -93,7 +95,7 @@ impl Recipients {
 }
 
 /// Whether a watcher has made the letter. Without its configuration, the reason decides.
-pub(super) fn is_from_watcher(session: &Session, letter: &Summary) -> bool {
+pub(super) fn is_from_watcher(session: &DlqSession, letter: &Summary) -> bool {
     let reasons = [
         ReasonCode::DeliveriesExhausted,
         ReasonCode::TerminatedElsewhere,
@@ -107,7 +109,11 @@ pub(super) fn is_from_watcher(session: &Session, letter: &Summary) -> bool {
 }
 
 /// What to do with a letter whose published copy could replace a newer value elsewhere.
-pub(super) fn advice_against_copy(session: &Session, letter: &Summary, safety: Safety) -> String {
+pub(super) fn advice_against_copy(
+    session: &DlqSession,
+    letter: &Summary,
+    safety: Safety,
+) -> String {
     const DIRECT: &str = "--through-pipeline writes it only into the sink of its own pipeline";
     if is_from_watcher(session, letter) {
         return safety.override_advice().to_owned();

@@ -7,7 +7,7 @@ use crate::base::error::chain;
 use crate::dead_letter::Summary;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::pipelines::Pipelines;
+use crate::operations::dead_letters::pipelines::KnownPipelines;
 use crate::operations::message::OperationMessage;
 use crate::operations::preview::{
     PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
@@ -15,13 +15,13 @@ use crate::operations::preview::{
 
 /// Predicts the skips of the configured pipelines, for a redrive that publishes.
 #[derive(Default)]
-pub(super) struct Skips {
+pub(super) struct SkipPredictor {
     /// By the index of each pipeline that can skip. They need no key.
     previewers: BTreeMap<usize, Previewer>,
 }
 
-impl Skips {
-    pub(super) fn open(pipelines: &Pipelines) -> Result<Self, DlqError> {
+impl SkipPredictor {
+    pub(super) fn open(pipelines: &KnownPipelines) -> Result<Self, DlqError> {
         let mut previewers = BTreeMap::new();
         for (index, pipeline) in pipelines.all().iter().enumerate() {
             let settings = pipeline.settings();
@@ -43,7 +43,7 @@ impl Skips {
     /// Fails if the pipeline of the letter would skip its message.
     pub(super) fn check(
         &self,
-        pipelines: &Pipelines,
+        pipelines: &KnownPipelines,
         letter: &Summary,
         original: &OperationMessage,
     ) -> Result<(), DlqError> {

@@ -16,10 +16,10 @@ use crate::jetstream::api::ConsumerConfig;
 use crate::jetstream::preflight::FetchResult;
 use crate::nats::{Confirmed, FactsReader};
 use crate::operations::dead_letters::letter::Letter;
-use crate::operations::dead_letters::reader::Letters;
-use crate::operations::dead_letters::selection::Selection;
-use crate::operations::dead_letters::session::{LetterNote, Session};
-use crate::operations::dead_letters::{DlqError, Kept};
+use crate::operations::dead_letters::reader::LetterReader;
+use crate::operations::dead_letters::selection::LetterSelection;
+use crate::operations::dead_letters::session::{DlqSession, LetterNote};
+use crate::operations::dead_letters::{DlqError, KeepReason};
 
 /// How often the durable is read.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -32,7 +32,7 @@ const NEEDS_DEAD_LETTERS: &str =
 
 /// What the pipeline did with the messages.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
-pub(crate) struct Counts {
+pub(crate) struct VerdictCounts {
     pub(crate) accepted: u64,
     pub(crate) rejected_again: u64,
     /// The pipeline does not read them, or did not settle them in time.
@@ -42,25 +42,25 @@ pub(crate) struct Counts {
 /// Follows the messages of a redrive at the durables of the configured pipelines.
 #[derive(Debug)]
 pub(super) struct Verdicts {
-    /// By the index of the pipeline, or why its durable cannot be followed. `Kept` is the error
-    /// that concerns only some dead letters, and does not end the redrive.
-    durables: Vec<Result<Awaited, Kept>>,
+    /// By the index of the pipeline, or why its durable cannot be followed. `KeepReason` is the
+    /// error that concerns only some dead letters, and does not end the redrive.
+    durables: Vec<Result<AwaitedDurable, KeepReason>>,
     /// Messages that no durable is followed for.
     unfollowed: u64,
 }
 
 impl Verdicts {
     /// Reads the durables first. If that of a single file cannot be read, nothing is sent.
-    pub(super) async fn open(session: &Session, max_wait: Duration) -> Result<Self, DlqError> {
+    pub(super) async fn open(session: &DlqSession, max_wait: Duration) -> Result<Self, DlqError> {
         if session.pipelines.is_absent() {
             return Err(DlqError::refused(NEEDS_DEAD_LETTERS));
         }
         let mut durables = Vec::new();
         for pipeline in session.pipelines.all() {
             durables.push(
-                match Awaited::open(session, pipeline.settings(), max_wait).await {
+                match AwaitedDurable::open(session, pipeline.settings(), max_wait).await {
                     Err(error) if pipeline.name.is_none() => return Err(error),
-                    opened => opened.map_err(|error| Kept(chain(&error))),
+                    opened => opened.map_err(|error| KeepReason(chain(&error))),
                 },
             );
         }
@@ -76,7 +76,7 @@ impl Verdicts {
     /// `reuses_earlier_copy`: an earlier dead letter has the same original, so one copy serves both.
     pub(super) async fn sent(
         &mut self,
-        session: &Session,
+        session: &DlqSession,
         letter: &Letter,
         subject: &str,
         stored: &Confirmed,
@@ -115,23 +115,26 @@ impl Verdicts {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.durables.iter().flatten().any(Awaited::is_full)
+        self.durables.iter().flatten().any(AwaitedDurable::is_full)
     }
 
     /// Waits until the durables have settled the messages, and reports those that were rejected again.
-    pub(super) async fn await_verdicts(&mut self, session: &mut Session) -> Result<(), DlqError> {
+    pub(super) async fn await_verdicts(
+        &mut self,
+        session: &mut DlqSession,
+    ) -> Result<(), DlqError> {
         for awaited in self.durables.iter_mut().flatten() {
             awaited.await_verdicts(session).await?;
         }
         Ok(())
     }
 
-    pub(super) fn counts(&self) -> Counts {
-        let mut total = Counts {
+    pub(super) fn counts(&self) -> VerdictCounts {
+        let mut total = VerdictCounts {
             undecided: self.unfollowed,
-            ..Counts::default()
+            ..VerdictCounts::default()
         };
-        for Awaited { counts, .. } in self.durables.iter().flatten() {
+        for AwaitedDurable { counts, .. } in self.durables.iter().flatten() {
             total.accepted += counts.accepted;
             total.rejected_again += counts.rejected_again;
             total.undecided += counts.undecided;
@@ -142,7 +145,7 @@ impl Verdicts {
 
 /// Messages that one durable has not settled yet.
 #[derive(Debug)]
-struct Awaited {
+struct AwaitedDurable {
     reader: FactsReader,
     stream: String,
     durable: String,
@@ -152,12 +155,12 @@ struct Awaited {
     sent: BTreeMap<u64, u64>,
     /// New dead letters are searched from this sequence on.
     search_from: u64,
-    counts: Counts,
+    counts: VerdictCounts,
 }
 
-impl Awaited {
+impl AwaitedDurable {
     async fn open(
-        session: &Session,
+        session: &DlqSession,
         settings: &Settings,
         max_wait: Duration,
     ) -> Result<Self, DlqError> {
@@ -212,12 +215,12 @@ impl Awaited {
             max_wait,
             sent: BTreeMap::new(),
             search_from,
-            counts: Counts::default(),
+            counts: VerdictCounts::default(),
         })
     }
 
     /// Notes a message that a stream has confirmed.
-    async fn sent(&mut self, session: &Session, letter: u64, subject: &str, stored: &Confirmed) {
+    async fn sent(&mut self, session: &DlqSession, letter: u64, subject: &str, stored: &Confirmed) {
         if stored.stream() != self.stream {
             self.counts.undecided += 1;
             session.note(
@@ -251,7 +254,12 @@ impl Awaited {
         self.sent.insert(stored.sequence(), letter);
     }
 
-    async fn is_filtered_out(&self, session: &Session, subject: &str, stored: &Confirmed) -> bool {
+    async fn is_filtered_out(
+        &self,
+        session: &DlqSession,
+        subject: &str,
+        stored: &Confirmed,
+    ) -> bool {
         if self.config.delivers(subject) {
             return false;
         }
@@ -268,7 +276,7 @@ impl Awaited {
     }
 
     /// Waits until the durable has settled the messages, and reports those that were rejected again.
-    async fn await_verdicts(&mut self, session: &mut Session) -> Result<(), DlqError> {
+    async fn await_verdicts(&mut self, session: &mut DlqSession) -> Result<(), DlqError> {
         let Some(last) = self.sent.last_key_value().map(|(last, _)| *last) else {
             return Ok(());
         };
@@ -305,10 +313,10 @@ impl Awaited {
         Ok(())
     }
 
-    async fn find_rejected(&mut self, session: &mut Session) -> Result<(), DlqError> {
+    async fn find_rejected(&mut self, session: &mut DlqSession) -> Result<(), DlqError> {
         let newest = session.pages.state().await?.last;
-        let everything = Selection::default();
-        let mut letters = Letters::following(&everything, self.search_from - 1);
+        let everything = LetterSelection::default();
+        let mut letters = LetterReader::following(&everything, self.search_from - 1);
         letters.extend_to(newest);
         while let Some((found, _)) = letters.next(session).await? {
             let summary = &found.summary;

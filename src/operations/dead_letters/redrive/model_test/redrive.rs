@@ -14,10 +14,10 @@ use crate::operations::dead_letters::redrive::destinations::keeps_current_values
 use crate::operations::dead_letters::redrive::overwrites::conflict::Remedy;
 use crate::operations::dead_letters::redrive::overwrites::order::interleave;
 use crate::operations::dead_letters::redrive::overwrites::versions::{
-    LetterFacts, MessageFacts, TargetWrite, VersionRules, Versions, WritePath,
+    LetterFacts, MessageFacts, TargetVersions, TargetWrite, VersionRules, WritePath,
 };
 use crate::operations::dead_letters::redrive::pacing::budget::CopyBudget;
-use crate::operations::dead_letters::redrive::pacing::demand::Demand;
+use crate::operations::dead_letters::redrive::pacing::demand::CopyDemand;
 
 const STALL_SECONDS: u64 = 60;
 
@@ -55,7 +55,7 @@ pub(super) struct ModelRedrive<'a> {
     world: &'a mut ModelWorld,
     plan: RunPlan,
     rules: GuideRules,
-    versions: Versions,
+    versions: TargetVersions,
     budget: CopyBudget,
     read_up_to: u64,
     began: Instant,
@@ -99,7 +99,7 @@ impl<'a> ModelRedrive<'a> {
     }
 
     fn open(world: &'a mut ModelWorld, plan: RunPlan) -> (Self, Vec<ModelMessage>) {
-        let mut versions = Versions::new(VersionRules {
+        let mut versions = TargetVersions::new(VersionRules {
             path: plan.path,
             accepted: Safety::Safe,
             is_partial: world.is_patch,
@@ -108,7 +108,7 @@ impl<'a> ModelRedrive<'a> {
                 && world.config.evicts_per_subject()
                 && world.layout != SubjectLayout::OneForAll,
         });
-        let mut demand = Demand::default();
+        let mut demand = CopyDemand::default();
         demand.durables.insert(DURABLE.into());
         let mut letters = Vec::new();
         let mut chosen = Vec::new();

@@ -4,7 +4,7 @@ use crate::operations::dead_letters::redrive::Safety;
 
 /// Why a message must not be written now. The numbers are sequences of the source stream.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Conflict {
+pub(crate) enum OverwriteConflict {
     #[error("message {0} is newer and has the same target")]
     Newer(u64),
     #[error("the stream has removed newer messages, which may have had the same target")]
@@ -35,7 +35,7 @@ pub(crate) enum Remedy {
     AcceptUncertainty,
 }
 
-impl Conflict {
+impl OverwriteConflict {
     pub(crate) const fn safety(&self) -> Safety {
         match self {
             Self::Newer(_) => Safety::Outdated,

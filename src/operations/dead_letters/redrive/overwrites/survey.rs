@@ -1,4 +1,4 @@
-//! Reads the dead letters before anything is sent: the guards need all letters of their durables,
+//! Reads the dead letters before anything is sent: the checks need all letters of their durables,
 //! and the chosen letters go in the order of their originals.
 
 use roaring::RoaringTreemap;
@@ -6,10 +6,10 @@ use roaring::RoaringTreemap;
 use super::order::interleave;
 use super::versions::LetterFacts;
 use crate::message::envelope::Identity;
-use crate::operations::dead_letters::letter::Found;
-use crate::operations::dead_letters::reader::{Letters, Tally};
-use crate::operations::dead_letters::redrive::pass::Pass;
-use crate::operations::dead_letters::selection::Selection;
+use crate::operations::dead_letters::letter::FoundLetter;
+use crate::operations::dead_letters::reader::{LetterReader, ReadTally};
+use crate::operations::dead_letters::redrive::pass::RedrivePass;
+use crate::operations::dead_letters::selection::LetterSelection;
 use crate::operations::dead_letters::{DlqError, separate_kept};
 
 /// About 1 GiB. A dead-letter stream of the default size holds under a million letters.
@@ -19,15 +19,15 @@ const MAX_LETTERS: usize = 4_000_000;
 struct SurveyedLetter {
     sequence: u64,
     position: (Identity, u64),
-    /// The index of the letter's pipeline, and the facts for its guard.
-    guarded: Option<(usize, LetterFacts)>,
+    /// The index of the letter's pipeline, and the facts for its check.
+    facts: Option<(usize, LetterFacts)>,
 }
 
 /// Returns the chosen letters in the order for sending, and the counts of what was read.
 pub(in crate::operations::dead_letters::redrive) async fn survey(
-    pass: &mut Pass<'_>,
-    mut letters: Letters,
-) -> Result<(Letters, Tally), DlqError> {
+    pass: &mut RedrivePass<'_>,
+    mut letters: LetterReader,
+) -> Result<(LetterReader, ReadTally), DlqError> {
     letters.begin_phase("sorting", u64::MAX, pass.session);
     let mut chosen = Vec::new();
     while let Some(found) = letters.next(pass.session).await? {
@@ -45,7 +45,7 @@ pub(in crate::operations::dead_letters::redrive) async fn survey(
         .unwrap_or(usize::MAX)
         .min(chosen.len());
     for (number, letter) in chosen.iter().enumerate() {
-        add_to_guard(pass, letter, number < limit);
+        add_to_check(pass, letter, number < limit);
     }
     let has_others = (chosen.len() as u64) < pass.session.state.messages;
     if has_others && !chosen.is_empty() && pass.overwrites.classifies() {
@@ -53,33 +53,36 @@ pub(in crate::operations::dead_letters::redrive) async fn survey(
         add_unselected(pass, &sequences).await?;
     }
     interleave(chosen.split_at_mut(limit).0, |letter| {
-        let (index, facts) = letter.guarded?;
-        let guard = pass.overwrites.guards.get(&index)?;
-        if guard.is_concurrent() {
+        let (index, facts) = letter.facts?;
+        let check = pass.overwrites.checks.get(&index)?;
+        if check.is_concurrent() {
             facts.target
         } else {
             None
         }
     });
     let sequences = chosen.into_iter().map(|letter| letter.sequence).collect();
-    Ok((Letters::in_order(sequences), letters.tally()))
+    Ok((LetterReader::in_order(sequences), letters.tally()))
 }
 
 /// A letter beyond the limit stays unknown, so its message counts as stored.
-async fn add_unselected(pass: &mut Pass<'_>, chosen: &RoaringTreemap) -> Result<(), DlqError> {
-    let mut letters = Letters::selected(&Selection::default(), pass.session).await?;
+async fn add_unselected(
+    pass: &mut RedrivePass<'_>,
+    chosen: &RoaringTreemap,
+) -> Result<(), DlqError> {
+    let mut letters = LetterReader::selected(&LetterSelection::default(), pass.session).await?;
     letters.begin_phase("reading the other letters", u64::MAX, pass.session);
     let mut count = chosen.len();
     while count < MAX_LETTERS as u64
         && let Some(found) = letters.next(pass.session).await?
     {
-        let is_guarded = pass
+        let has_check = pass
             .overwrites
-            .guard_of(pass.session, &found.0.summary)
+            .check_of(pass.session, &found.0.summary)
             .is_some();
-        if is_guarded && !chosen.contains(found.0.sequence) {
+        if has_check && !chosen.contains(found.0.sequence) {
             let letter = read(pass, found).await?;
-            add_to_guard(pass, &letter, false);
+            add_to_check(pass, &letter, false);
             pass.originals.read_ahead(&letters);
             count += 1;
         }
@@ -87,16 +90,19 @@ async fn add_unselected(pass: &mut Pass<'_>, chosen: &RoaringTreemap) -> Result<
     Ok(())
 }
 
-fn add_to_guard(pass: &mut Pass<'_>, letter: &SurveyedLetter, is_chosen: bool) {
-    if let Some((index, mut facts)) = letter.guarded
-        && let Some(guard) = pass.overwrites.guards.get_mut(&index)
+fn add_to_check(pass: &mut RedrivePass<'_>, letter: &SurveyedLetter, is_chosen: bool) {
+    if let Some((index, mut facts)) = letter.facts
+        && let Some(check) = pass.overwrites.checks.get_mut(&index)
     {
         facts.is_in_run &= is_chosen;
-        guard.versions.add_letter(facts);
+        check.versions.add_letter(facts);
     }
 }
 
-async fn read(pass: &mut Pass<'_>, (letter, stored): Found) -> Result<SurveyedLetter, DlqError> {
+async fn read(
+    pass: &mut RedrivePass<'_>,
+    (letter, stored): FoundLetter,
+) -> Result<SurveyedLetter, DlqError> {
     let summary = &letter.summary;
     let rejected = Identity {
         sequence: summary.stream_sequence.unwrap_or(0),
@@ -105,13 +111,13 @@ async fn read(pass: &mut Pass<'_>, (letter, stored): Found) -> Result<SurveyedLe
     let mut surveyed = SurveyedLetter {
         sequence: letter.sequence,
         position: pass.overwrites.position(summary, rejected),
-        guarded: None,
+        facts: None,
     };
     let Ok(recovered) = separate_kept(letter.original(pass.session, stored).await)? else {
         return Ok(surveyed);
     };
-    let guard = pass.overwrites.guard_of(pass.session, summary);
-    let message = match guard {
+    let check = pass.overwrites.check_of(pass.session, summary);
+    let message = match check {
         Some(_) => pass.originals.find_complete(&recovered, false).await.ok(),
         None => None,
     };
@@ -124,10 +130,10 @@ async fn read(pass: &mut Pass<'_>, (letter, stored): Found) -> Result<SurveyedLe
         _ => rejected,
     };
     surveyed.position = pass.overwrites.position(summary, original);
-    surveyed.guarded = guard.map(|(index, guard)| {
+    surveyed.facts = check.map(|(index, check)| {
         (
             index,
-            guard.letter_facts(&recovered, message, rejected, original),
+            check.letter_facts(&recovered, message, rejected, original),
         )
     });
     Ok(surveyed)

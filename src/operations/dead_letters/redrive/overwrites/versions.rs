@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use roaring::RoaringTreemap;
 
-use super::conflict::Conflict;
+use super::conflict::OverwriteConflict;
 use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
 use crate::operations::dead_letters::redrive::Safety;
@@ -78,7 +78,7 @@ pub(crate) struct TargetWrite {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct WriteDecision {
     pub(crate) safety: Safety,
-    pub(crate) conflict: Option<Conflict>,
+    pub(crate) conflict: Option<OverwriteConflict>,
 }
 
 /// What the stream shows of a target.
@@ -104,7 +104,7 @@ struct TargetInRun {
 }
 
 #[derive(Debug)]
-pub(crate) struct Versions {
+pub(crate) struct TargetVersions {
     rules: VersionRules,
     in_stream: HashMap<u64, TargetInStream>,
     in_run: BTreeMap<u64, TargetInRun>,
@@ -120,7 +120,7 @@ pub(crate) struct Versions {
     known: RoaringTreemap,
 }
 
-impl Versions {
+impl TargetVersions {
     pub(crate) fn new(rules: VersionRules) -> Self {
         Self {
             rules,
@@ -206,10 +206,12 @@ impl Versions {
     pub(crate) fn decide(&self, write: TargetWrite, unread: Option<String>) -> WriteDecision {
         let conflict = self
             .newer_in_stream(write)
-            .or_else(|| unread.map(Conflict::Unknown))
+            .or_else(|| unread.map(OverwriteConflict::Unknown))
             .or_else(|| self.gap_behind(write))
             .or_else(|| self.other_letter(write));
-        let safety = conflict.as_ref().map_or(Safety::Safe, Conflict::safety);
+        let safety = conflict
+            .as_ref()
+            .map_or(Safety::Safe, OverwriteConflict::safety);
         let conflict = if safety > self.rules.accepted {
             conflict
         } else {
@@ -218,9 +220,11 @@ impl Versions {
         WriteDecision { safety, conflict }
     }
 
-    fn newer_in_stream(&self, write: TargetWrite) -> Option<Conflict> {
+    fn newer_in_stream(&self, write: TargetWrite) -> Option<OverwriteConflict> {
         if !self.can_track(write.target) {
-            return Some(Conflict::Unknown("they have too many targets".into()));
+            return Some(OverwriteConflict::Unknown(
+                "they have too many targets".into(),
+            ));
         }
         let newest = self
             .newest_stored(write.target)
@@ -228,19 +232,19 @@ impl Versions {
         if newest <= write.version.sequence {
             None
         } else if self.rules.are_targets_exact {
-            Some(Conflict::Newer(newest))
+            Some(OverwriteConflict::Newer(newest))
         } else {
-            Some(Conflict::Unknown(
+            Some(OverwriteConflict::Unknown(
                 "their targets depend on a secret that cannot be read".into(),
             ))
         }
     }
 
-    fn gap_behind(&self, write: TargetWrite) -> Option<Conflict> {
+    fn gap_behind(&self, write: TargetWrite) -> Option<OverwriteConflict> {
         let version = write.version.sequence;
         let is_from_this_stream = (1..=write.checked_up_to).contains(&version);
         let has_gap = self.has_gap(version, write.checked_up_to) && !self.outlives_gaps(write);
-        (has_gap || !is_from_this_stream).then_some(Conflict::Removed)
+        (has_gap || !is_from_this_stream).then_some(OverwriteConflict::Removed)
     }
 
     /// Whether a message after the first sequence, and up to the second, is unknown.
@@ -256,16 +260,16 @@ impl Versions {
             && state.is_some_and(|state| !state.has_several_subjects)
     }
 
-    fn other_letter(&self, write: TargetWrite) -> Option<Conflict> {
+    fn other_letter(&self, write: TargetWrite) -> Option<OverwriteConflict> {
         let state = self.run_state(write.target);
         let version = write.version.sequence;
         let is_unordered = self.rules.path == WritePath::UnorderedCopies;
         if state.may_be_stored > version {
-            Some(Conflict::MayBeStored(state.may_be_stored))
+            Some(OverwriteConflict::MayBeStored(state.may_be_stored))
         } else if is_unordered && state.planned > version {
-            Some(Conflict::Unordered(state.planned))
+            Some(OverwriteConflict::Unordered(state.planned))
         } else if is_unordered && (1..version).contains(&state.sent) {
-            Some(Conflict::Unordered(state.sent))
+            Some(OverwriteConflict::Unordered(state.sent))
         } else {
             None
         }
@@ -273,11 +277,11 @@ impl Versions {
 
     /// A partial write would outdate an older letter, whose part the target then lacks for good. A
     /// letter that is outdated already holds nothing back.
-    fn older_letter(&self, write: TargetWrite) -> Option<Conflict> {
+    fn older_letter(&self, write: TargetWrite) -> Option<OverwriteConflict> {
         let older = self.previous_unsent(write.target, write.version)?;
         let newest_stored = self.newest_stored(write.target);
         let is_outdated = newest_stored > 0 && older <= newest_stored;
-        (!is_outdated).then_some(Conflict::BehindOlder(older))
+        (!is_outdated).then_some(OverwriteConflict::BehindOlder(older))
     }
 
     fn previous_unsent(&self, target: u64, version: Identity) -> Option<u64> {
@@ -304,14 +308,15 @@ impl Versions {
 
     /// Finds a newer message that arrived between a decision and its write. `up_to` is the sequence
     /// of the copy, or the end of the stream after a direct write.
-    pub(crate) fn find_race(&self, write: TargetWrite, up_to: u64) -> Option<Conflict> {
+    pub(crate) fn find_race(&self, write: TargetWrite, up_to: u64) -> Option<OverwriteConflict> {
         let arrival = self.late_arrivals.get(&write.target).copied();
         if let Some(newer) = arrival.filter(|newer| *newer <= up_to) {
-            return Some(Conflict::Newer(newer));
+            return Some(OverwriteConflict::Newer(newer));
         }
         let gaps_count = self.rules.accepted == Safety::Safe
             && (arrival.is_some() || !self.outlives_gaps(write));
-        (gaps_count && self.has_gap(write.checked_up_to, up_to)).then_some(Conflict::Removed)
+        (gaps_count && self.has_gap(write.checked_up_to, up_to))
+            .then_some(OverwriteConflict::Removed)
     }
 
     /// The versions that may have been stored, and that an older write has replaced without this

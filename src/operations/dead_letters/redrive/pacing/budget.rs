@@ -8,11 +8,11 @@ use std::ops::RangeInclusive;
 
 use tokio::time::Instant;
 
-use super::demand::{Demand, MAX_SUBJECTS};
+use super::demand::{CopyDemand, MAX_SUBJECTS};
 use super::room::{self, Amount};
 use super::tail::{MAX_TAIL_MESSAGES, UnreadTail};
 use super::usage::{ConsumerPosition, StreamUsage};
-use super::window::Window;
+use super::window::ExpiryWindow;
 
 /// Why a copy has to wait.
 #[derive(Debug, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub(crate) struct LackOfRoom {
 
 #[derive(Debug)]
 pub(crate) struct CopyBudget {
-    pub(super) demand: Demand,
+    pub(super) demand: CopyDemand,
     pub(super) usage: StreamUsage,
     pub(crate) tail: UnreadTail,
     /// Other consumers that the limits had overtaken before the redrive.
@@ -34,14 +34,14 @@ pub(crate) struct CopyBudget {
     is_tight: bool,
     /// For each subject that has had a copy, how much of its limit the redrive uses.
     usable_by_subject: HashMap<String, u64>,
-    window: Option<Window>,
+    window: Option<ExpiryWindow>,
     /// The unread messages, including the copies since the last measurement.
     unread: Option<Amount>,
     unread_by_subject: HashMap<String, u64>,
 }
 
 impl CopyBudget {
-    pub(crate) fn new(usage: StreamUsage, demand: Demand, now: Instant) -> Self {
+    pub(crate) fn new(usage: StreamUsage, demand: CopyDemand, now: Instant) -> Self {
         let first = usage.stream.state.first_seq;
         // Acknowledgements and purges also move the start of a stream past a consumer's position.
         let is_full = room::is_full(&usage.stream);
@@ -61,7 +61,7 @@ impl CopyBudget {
                 .collect(),
             first_copy: usage.stream.state.last_seq + 1,
             window: room::short_age(&usage.stream.config)
-                .map(|age| Window::new(age, demand.durables.clone(), now)),
+                .map(|age| ExpiryWindow::new(age, demand.durables.clone(), now)),
             demand,
             usage,
             tail: UnreadTail::default(),
@@ -76,7 +76,7 @@ impl CopyBudget {
     pub(crate) fn plan(&mut self) -> bool {
         self.is_tight = !self
             .capacity()
-            .holds(self.backlog().plus(self.demand.copies));
+            .can_hold(self.backlog().plus(self.demand.copies));
         self.is_tight || self.window.is_some()
     }
 

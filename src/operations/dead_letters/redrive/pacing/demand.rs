@@ -7,11 +7,11 @@ use roaring::RoaringTreemap;
 
 use super::room::Amount;
 use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::previewed::Previewed;
-use crate::operations::dead_letters::reader::Letters;
-use crate::operations::dead_letters::redrive::Request;
-use crate::operations::dead_letters::selection::{Chosen, Selection};
-use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::previewed::PreviewedLetters;
+use crate::operations::dead_letters::reader::LetterReader;
+use crate::operations::dead_letters::redrive::RedriveRequest;
+use crate::operations::dead_letters::selection::{ChosenLetters, LetterSelection};
+use crate::operations::dead_letters::session::DlqSession;
 
 /// An estimate for the subject and the headers of a copy.
 const HEADER_BYTES: u64 = 400;
@@ -20,14 +20,14 @@ pub(super) const MAX_SUBJECTS: usize = 500_000;
 
 /// The remaining dead letters of one source stream.
 #[derive(Debug, Default)]
-pub(crate) struct Demand {
+pub(crate) struct CopyDemand {
     pub(super) copies: Amount,
     by_subject: HashMap<String, u64>,
     /// The durables whose dead letters the copies replace.
     pub(crate) durables: BTreeSet<String>,
 }
 
-impl Demand {
+impl CopyDemand {
     pub(crate) fn add_copy(&mut self, subject: &str, bytes: u64) {
         self.copies = self.copies.plus(Amount { messages: 1, bytes });
         if let Some(count) = self.by_subject.get_mut(subject) {
@@ -47,22 +47,22 @@ impl Demand {
 
     /// `to` is the subject of all copies, if the operator has named one.
     pub(super) async fn count(
-        session: &mut Session,
-        request: &Request,
+        session: &mut DlqSession,
+        request: &RedriveRequest,
         source: Option<&String>,
         to: Option<&str>,
         has_several_consumers: bool,
     ) -> Result<Self, DlqError> {
         let chosen = match &request.chosen {
             // The redrive may have deleted some of them already.
-            Chosen::Sequences(named) => {
-                Chosen::Previewed(Arc::new(Previewed::named(&Vec::from_iter(named.clone()))))
-            }
-            chosen @ (Chosen::Selected(_) | Chosen::Previewed(_)) => chosen.clone(),
+            ChosenLetters::Sequences(named) => ChosenLetters::Previewed(Arc::new(
+                PreviewedLetters::named(&Vec::from_iter(named.clone())),
+            )),
+            chosen @ (ChosenLetters::Selected(_) | ChosenLetters::Previewed(_)) => chosen.clone(),
         };
         let mut demand = Self::default();
         let mut originals = RoaringTreemap::new();
-        let mut letters = Letters::chosen(&chosen, session).await?;
+        let mut letters = LetterReader::chosen(&chosen, session).await?;
         while demand.copies.messages < request.limit
             && let Some((letter, _)) = letters.next(session).await?
         {
@@ -80,7 +80,7 @@ impl Demand {
             }
         }
         if has_several_consumers && request.replaces_unselected() {
-            let mut letters = Letters::selected(&Selection::default(), session).await?;
+            let mut letters = LetterReader::selected(&LetterSelection::default(), session).await?;
             while let Some((letter, _)) = letters.next(session).await? {
                 let summary = letter.summary;
                 if summary.stream.as_ref() == source

@@ -15,17 +15,17 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use self::budget::{CopyBudget, LackOfRoom};
-use self::demand::Demand;
+use self::demand::CopyDemand;
 use self::room::{Amount, MAX_OVERHEAD_BYTES};
 use self::tail::UnreadTail;
 use self::usage::{StreamUsage, measure_tail};
-use super::pass::Pass;
+use super::pass::RedrivePass;
 use crate::base::text::{counted, on_one_line};
 use crate::dead_letter::Summary;
 use crate::jetstream::api::StreamInfo;
 use crate::nats::StreamPages;
 use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::session::DlqSession;
 use crate::operations::message::OperationMessage;
 
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -45,7 +45,7 @@ impl Pacing {
     /// `None` if the stream has no limit that matters. `letter` is the first for this stream, and
     /// `to` is the subject that the operator has named.
     pub(super) async fn open(
-        pass: &mut Pass<'_>,
+        pass: &mut RedrivePass<'_>,
         stream: &StreamInfo,
         letter: &Summary,
         to: Option<&str>,
@@ -63,7 +63,7 @@ impl Pacing {
         let source = letter.stream.as_ref();
         let has_several_consumers = stream.state.consumer_count > 1;
         let mut demand =
-            Demand::count(session, pass.request, source, to, has_several_consumers).await?;
+            CopyDemand::count(session, pass.request, source, to, has_several_consumers).await?;
         if source != Some(name) {
             demand.durables.clear();
         }
@@ -102,7 +102,7 @@ impl Pacing {
     /// Waits for the room for a copy, and takes it. All earlier copies must be confirmed.
     pub(super) async fn reserve(
         &mut self,
-        session: &Session,
+        session: &DlqSession,
         copy: &OperationMessage,
     ) -> Result<(), DlqError> {
         let mut smallest_backlogs = BTreeMap::new();
@@ -143,7 +143,7 @@ impl Pacing {
     }
 
     /// Reads messages as far as the totals of the stream show too little room.
-    async fn measure_messages(&mut self, session: &Session) {
+    async fn measure_messages(&mut self, session: &DlqSession) {
         let budget = &mut self.budget;
         if budget.needs_sizes() && !budget.tail.is_in_use() {
             let first_unread = *budget.unread_sequences().start();

@@ -23,7 +23,7 @@ impl Amount {
         bytes: u64::MAX,
     };
 
-    pub(super) const fn holds(self, other: Self) -> bool {
+    pub(super) const fn can_hold(self, other: Self) -> bool {
         self.messages >= other.messages && self.bytes >= other.bytes
     }
 
@@ -68,7 +68,7 @@ pub(super) fn is_full(stream: &StreamInfo) -> bool {
     let margin = (2 * bytes / messages.max(1)).max(bytes / 100);
     let may_fill_subject = subject_capacity(&stream.config).is_some_and(|limit| messages >= limit);
     may_fill_subject
-        || !capacity(&stream.config).holds(Amount {
+        || !capacity(&stream.config).can_hold(Amount {
             messages: messages + 1,
             bytes: bytes + margin,
         })

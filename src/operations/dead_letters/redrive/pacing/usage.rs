@@ -10,7 +10,7 @@ use crate::jetstream::api::{ConsumerInfo, StreamInfo};
 use crate::jetstream::preflight::FetchResult;
 use crate::nats::{FactsReader, NatsError, StreamPages, StreamScanner};
 use crate::operations::dead_letters::redrive::message::wire_bytes;
-use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::session::DlqSession;
 
 /// How many of a stream's oldest messages are measured.
 const MEASURED_OLD_MESSAGES: usize = 256;
@@ -34,7 +34,7 @@ pub(crate) struct ConsumerPosition {
 impl StreamUsage {
     /// Without the permission to list consumers, only the `durables` are read.
     pub(super) async fn read(
-        session: &Session,
+        session: &DlqSession,
         pages: &StreamPages,
         durables: &BTreeSet<String>,
     ) -> Result<Self, NatsError> {
@@ -97,7 +97,7 @@ async fn first_unread(pages: &StreamPages, consumer: &ConsumerInfo, end: u64) ->
 
 /// Returns the tail at these sequences. `None` if they cannot be read, or the redrive is stopped.
 pub(super) async fn measure_tail(
-    session: &Session,
+    session: &DlqSession,
     stream: &str,
     mut tail: UnreadTail,
     sequences: RangeInclusive<u64>,

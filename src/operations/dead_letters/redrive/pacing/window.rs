@@ -22,7 +22,7 @@ const EXTRA_UNACKNOWLEDGED: u64 = 32;
 const ACTIVE_TIME: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
-pub(super) struct Window {
+pub(super) struct ExpiryWindow {
     max_age: Duration,
     /// The durables whose letters the copies replace. If there are none, each receiver counts as one.
     durables: BTreeSet<String>,
@@ -45,7 +45,7 @@ struct ReceiverProgress {
     deliveries: u64,
 }
 
-impl Window {
+impl ExpiryWindow {
     pub(super) const fn new(max_age: Duration, durables: BTreeSet<String>, now: Instant) -> Self {
         Self {
             max_age,
@@ -119,11 +119,11 @@ impl Window {
                 let is_running = is_proven
                     || has_client(info)
                     || info.delivered.consumer_seq > progress.deliveries;
-                is_running && !info.paused && progress.has_worked_off(info, end)
+                is_running && !info.paused && progress.has_caught_up(info, end)
             } else {
                 // Another consumer may stay as far behind as it was, plus a message for each second of a round.
                 info.open() <= progress.usual_backlog + round_time.as_secs()
-                    || progress.has_worked_off(info, end)
+                    || progress.has_caught_up(info, end)
             };
             if !is_ready {
                 awaited = Some(info.name.clone());
@@ -148,7 +148,7 @@ impl Window {
 impl ReceiverProgress {
     /// Whether the messages up to `end` are delivered, and later messages can explain all that is
     /// unacknowledged.
-    fn has_worked_off(self, info: &ConsumerInfo, end: u64) -> bool {
+    fn has_caught_up(self, info: &ConsumerInfo, end: u64) -> bool {
         if info.open() == 0 || info.done_up_to() >= end {
             return true;
         }
@@ -177,7 +177,7 @@ mod tests {
     use crate::operations::dead_letters::redrive::pacing::usage::ConsumerPosition;
 
     /// Begins a round at a stream that ends at sequence 9, and returns its size.
-    fn round(window: &mut Window, info: ConsumerInfo, now: Instant) -> u64 {
+    fn round(window: &mut ExpiryWindow, info: ConsumerInfo, now: Instant) -> u64 {
         let mut stream = StreamInfo::default();
         stream.state.last_seq = 9;
         let usage = StreamUsage {
@@ -197,7 +197,7 @@ mod tests {
     #[test]
     fn rounds_need_a_client_and_follow_its_speed() {
         let began = Instant::now();
-        let mut window = Window::new(Duration::from_secs(80), [String::new()].into(), began);
+        let mut window = ExpiryWindow::new(Duration::from_secs(80), [String::new()].into(), began);
         for (seconds, num_waiting, num_pending, size) in [
             (0, 0, 0, 0),
             (1, 1, 0, 1),
@@ -222,7 +222,8 @@ mod tests {
         for (delivered, unacknowledged, size) in [(14, 5, 1), (14, 10, 0), (11, 5, 0), (900, 50, 0)]
         {
             let now = Instant::now();
-            let mut window = Window::new(Duration::from_secs(80), [String::new()].into(), now);
+            let mut window =
+                ExpiryWindow::new(Duration::from_secs(80), [String::new()].into(), now);
             let mut next_round = |delivered, num_ack_pending| {
                 let mut info = ConsumerInfo {
                     push_bound: true,

@@ -1,14 +1,16 @@
 //! Awaits the confirmations of published copies, and decides which dead letters may be deleted.
 
-use super::{InFlight, Publisher};
+use super::{CopyPublisher, UnconfirmedCopy};
 use crate::base::text::on_one_line;
 use crate::dead_letter::Summary;
 use crate::nats::{Answer, Confirmed, Refused, Stored, WrongStream};
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::redrive::copies::KnownCopy;
-use crate::operations::dead_letters::redrive::destinations::{Addressed, Unconfirmed};
-use crate::operations::dead_letters::redrive::message::COUNT;
-use crate::operations::dead_letters::redrive::pass::{Pass, Redriven};
+use crate::operations::dead_letters::redrive::destinations::{
+    AddressedMessage, InvalidConfirmation,
+};
+use crate::operations::dead_letters::redrive::message::COUNT_HEADER;
+use crate::operations::dead_letters::redrive::pass::{RedrivePass, RedrivenLetter};
 use crate::operations::dead_letters::redrive::verdicts::Verdicts;
 use crate::operations::message::OperationMessage;
 
@@ -26,11 +28,11 @@ enum PublishFailure {
     Other(String),
 }
 
-impl Publisher {
+impl CopyPublisher {
     /// Awaits all confirmations, and deletes the dead letters whose messages are confirmed.
     pub(in crate::operations::dead_letters::redrive) async fn confirm(
         &mut self,
-        pass: &mut Pass<'_>,
+        pass: &mut RedrivePass<'_>,
     ) -> Result<(), DlqError> {
         let (mut responses, ended) = pass.session.responses(&mut pass.requests).await;
         let mut ended = ended.map_err(DlqError::from);
@@ -39,10 +41,10 @@ impl Publisher {
         self.earlier_copies
             .plan(responses.values().filter_map(Answer::duplicate_of));
         for sent in std::mem::take(&mut self.sent) {
-            let InFlight {
+            let UnconfirmedCopy {
                 ticket,
-                taken,
-                addressed: Addressed { message, stream },
+                pending,
+                addressed: AddressedMessage { message, stream },
                 original,
             } = sent;
             let Some(Answer::Published(response)) = responses.remove(&ticket) else {
@@ -52,7 +54,7 @@ impl Publisher {
             match self
                 .classify(
                     pass,
-                    &taken.letter.summary,
+                    &pending.letter.summary,
                     &message,
                     stream.as_deref(),
                     response,
@@ -64,7 +66,7 @@ impl Publisher {
                         verdicts
                             .sent(
                                 pass.session,
-                                &taken.letter,
+                                &pending.letter,
                                 &message.subject,
                                 &stored,
                                 false,
@@ -77,11 +79,11 @@ impl Publisher {
                             .insert(original, KnownCopy::Confirmed(stored.clone()));
                     }
                     pass.overwrites.note_copy(&stored);
-                    confirmed.push(Redriven::published(taken, &stored));
+                    confirmed.push(RedrivenLetter::published(pending, &stored));
                 }
-                Err(PublishFailure::OfThisLetter(why)) => pass.keep(&taken.letter, &why),
+                Err(PublishFailure::OfThisLetter(why)) => pass.keep(&pending.letter, &why),
                 Err(PublishFailure::Other(why)) => {
-                    pass.keep(&taken.letter, &format!("{}: {why}", message.subject));
+                    pass.keep(&pending.letter, &format!("{}: {why}", message.subject));
                     self.refusals += 1;
                     if self.refusals >= MAX_REFUSALS_IN_A_ROW {
                         ended = Err(DlqError::refused(format!(
@@ -102,7 +104,7 @@ impl Publisher {
     /// With `--wait`: waits until the pipeline has accepted or rejected what was sent.
     pub(in crate::operations::dead_letters::redrive) async fn await_verdicts(
         &mut self,
-        pass: &mut Pass<'_>,
+        pass: &mut RedrivePass<'_>,
     ) -> Result<(), DlqError> {
         let Some(verdicts) = &mut self.verdicts else {
             return Ok(());
@@ -115,7 +117,7 @@ impl Publisher {
     /// Where the message is stored, if its dead letter may be deleted.
     async fn classify(
         &mut self,
-        pass: &Pass<'_>,
+        pass: &RedrivePass<'_>,
         letter: &Summary,
         message: &OperationMessage,
         expected: Option<&str>,
@@ -145,11 +147,13 @@ impl Publisher {
             .await;
         let stored = verified.map_err(|why| {
             PublishFailure::Other(match why {
-                Unconfirmed::Elsewhere(WrongStream::Name { .. }) => format!(
+                InvalidConfirmation::Elsewhere(WrongStream::Name { .. }) => format!(
                     "{}; discard the dead letter if that is intended",
                     on_one_line(&why.to_string())
                 ),
-                Unconfirmed::Elsewhere(_) | Unconfirmed::Forgotten(_) => why.to_string(),
+                InvalidConfirmation::Elsewhere(_) | InvalidConfirmation::Forgotten(_) => {
+                    why.to_string()
+                }
             })
         })?;
         self.refusals = 0;
@@ -162,7 +166,7 @@ impl Publisher {
         {
             Ok(found)
                 if found.body == message.payload
-                    && found.headers.get(COUNT) == message.headers.get(COUNT) =>
+                    && found.headers.get(COUNT_HEADER) == message.headers.get(COUNT_HEADER) =>
             {
                 let doubt = self.audience.doubts_earlier_copy(
                     pass.session,

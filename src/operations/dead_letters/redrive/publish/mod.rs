@@ -11,17 +11,17 @@ use std::time::Duration;
 use roaring::RoaringTreemap;
 
 use super::audience::Audience;
-use super::copies::{Copies, KnownCopy, OriginalId};
-use super::destinations::{Addressed, Captured, Destinations};
+use super::copies::{KnownCopy, OriginalId, PublishedCopies};
+use super::destinations::{AddressedMessage, Captured, DestinationStreams};
 use super::forecast::Forecasts;
-use super::message::{COUNT, PublishOptions, Source, original_id, rebuild};
-use super::overwrites::Checked;
+use super::message::{COUNT_HEADER, CopyContext, PublishOptions, original_id, rebuild};
+use super::overwrites::OverwriteVerdict;
 use super::pacing::Pacing;
-use super::pass::{Pass, Redriven, Taken};
-use super::recipients::{Miss, Recipients, is_from_watcher};
-use super::skips::Skips;
+use super::pass::{PendingLetter, RedrivePass, RedrivenLetter};
+use super::recipients::{MissReason, Recipients, is_from_watcher};
+use super::skips::SkipPredictor;
 use super::verdicts::Verdicts;
-use super::{Destination, Prediction, edit};
+use super::{Prediction, RedriveDestination, edit};
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::subject::SubjectPattern;
 use crate::base::text::on_one_line;
@@ -29,9 +29,9 @@ use crate::dead_letter::{Recovered, Summary};
 use crate::message::envelope::Origin;
 use crate::nats::{Confirmed, ReadAhead, Requests, Ticket};
 use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::letter::{Found, Letter};
+use crate::operations::dead_letters::letter::{FoundLetter, Letter};
 use crate::operations::dead_letters::original::original_in_letter;
-use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::session::DlqSession;
 use crate::operations::message::OperationMessage;
 
 /// How many dead letters may be published and not yet deleted.
@@ -45,28 +45,28 @@ const MAX_WARNINGS: usize = 20;
 const BODY_ONLY: &str = "; --without-headers sends the payload only";
 
 /// Publishes messages.
-pub(super) struct Publisher {
+pub(super) struct CopyPublisher {
     options: PublishOptions,
     /// The subjects of the dead-letter stream. A message sent there would come back as a dead letter.
     forbidden: Vec<SubjectPattern>,
     /// Reads the messages for which a stream has dropped a copy as a duplicate.
     earlier_copies: ReadAhead,
-    destinations: Destinations,
+    destinations: DestinationStreams,
     /// By stream; `None` for a stream that needs no pacing.
     pacings: BTreeMap<String, Option<Pacing>>,
     audience: Audience,
     recipients: Recipients,
     /// The warnings about durables that miss their copies, so that each is given once.
     misses: BTreeSet<String>,
-    skips: Skips,
+    skips: SkipPredictor,
     /// `None` if the messages go elsewhere than to their pipelines.
     forecasts: Option<Forecasts>,
-    copies: Copies,
+    copies: PublishedCopies,
     /// The sequences of the first originals of `copies`, in whatever stream.
     copied_sequences: RoaringTreemap,
-    sent: Vec<InFlight>,
+    sent: Vec<UnconfirmedCopy>,
     /// Dead letters whose copy was confirmed for another letter. They are not deleted yet.
-    sharing: Vec<Redriven>,
+    sharing: Vec<RedrivenLetter>,
     bytes: usize,
     refusals: u32,
     /// For `--wait`.
@@ -74,20 +74,21 @@ pub(super) struct Publisher {
 }
 
 /// A message that is published and not yet confirmed.
-struct InFlight {
+struct UnconfirmedCopy {
     ticket: Ticket,
-    taken: Taken,
-    addressed: Addressed,
+    pending: PendingLetter,
+    addressed: AddressedMessage,
     original: Option<OriginalId>,
 }
 
-impl Publisher {
+impl CopyPublisher {
     pub(super) async fn open(
-        session: &Session,
+        session: &DlqSession,
         options: PublishOptions,
         wait: Option<Duration>,
     ) -> Result<Self, DlqError> {
-        let mut destinations = Destinations::new(&session.connection, session.request_timeout);
+        let mut destinations =
+            DestinationStreams::new(&session.connection, session.request_timeout);
         if let Some(stream) = &options.to_stream
             && destinations.is_missing(stream).await
         {
@@ -97,9 +98,9 @@ impl Publisher {
         }
         let goes_elsewhere = options.to.is_some() || options.to_stream.is_some();
         let skips = if goes_elsewhere {
-            Skips::default()
+            SkipPredictor::default()
         } else {
-            Skips::open(&session.pipelines)?
+            SkipPredictor::open(&session.pipelines)?
         };
         let subjects = session.state.subjects.iter();
         Ok(Self {
@@ -115,7 +116,7 @@ impl Publisher {
             misses: BTreeSet::new(),
             skips,
             forecasts: (!goes_elsewhere).then(Forecasts::default),
-            copies: Copies::default(),
+            copies: PublishedCopies::default(),
             copied_sequences: RoaringTreemap::new(),
             sent: Vec::new(),
             sharing: Vec::new(),
@@ -129,7 +130,7 @@ impl Publisher {
     }
 
     /// Warns of the other consumers that the message of a dead letter would reach, before the operator is asked.
-    pub(super) async fn preview(&mut self, session: &Session, letter: &Summary) {
+    pub(super) async fn preview(&mut self, session: &DlqSession, letter: &Summary) {
         let subject = self.options.to.as_ref().unwrap_or(&letter.subject);
         if let Some(stream) = self
             .destinations
@@ -145,7 +146,7 @@ impl Publisher {
 
     /// Why the durable of a letter would not get the copy. A pipeline's durable reads the copy
     /// whenever it is created, except on an interest stream.
-    async fn find_miss(&mut self, session: &Session, letter: &Summary) -> Option<String> {
+    async fn find_miss(&mut self, session: &DlqSession, letter: &Summary) -> Option<String> {
         let stream = letter.stream.as_deref()?;
         let durable = letter.consumer.as_deref()?;
         if !is_from_watcher(session, letter)
@@ -155,7 +156,9 @@ impl Publisher {
         }
         let subject = self.options.to.as_ref().unwrap_or(&letter.subject);
         let miss = match self.recipients.find(stream, durable, subject).await {
-            Ok(info) if self.audience.was_created_during_redrive(stream, info) => Miss::TooNew,
+            Ok(info) if self.audience.was_created_during_redrive(stream, info) => {
+                MissReason::TooNew
+            }
             Ok(_) => return None,
             Err(miss) => miss,
         };
@@ -168,7 +171,7 @@ impl Publisher {
     /// destination.
     async fn check_recipient(
         &mut self,
-        session: &Session,
+        session: &DlqSession,
         letter: &Summary,
     ) -> Result<(), DlqError> {
         let Some(miss) = self.find_miss(session, letter).await else {
@@ -183,7 +186,7 @@ impl Publisher {
         )))
     }
 
-    fn warn_once(&mut self, session: &Session, miss: String) {
+    fn warn_once(&mut self, session: &DlqSession, miss: String) {
         let warning = format!("warning: {miss}");
         if self.misses.len() < MAX_WARNINGS && self.misses.insert(miss) {
             session.reporter.say(&warning);
@@ -191,16 +194,16 @@ impl Publisher {
     }
 
     /// Names the consumers that get a message a second time.
-    pub(super) fn warn_of_repeats(&mut self, session: &Session, is_sent: bool) {
+    pub(super) fn warn_of_repeats(&mut self, session: &DlqSession, is_sent: bool) {
         self.audience.warn_of_repeats(session, is_sent);
     }
 
     /// Publishes the message of a dead letter.
     pub(super) async fn redrive(
         &mut self,
-        pass: &mut Pass<'_>,
-        (letter, stored): Found,
-    ) -> Result<Destination, DlqError> {
+        pass: &mut RedrivePass<'_>,
+        (letter, stored): FoundLetter,
+    ) -> Result<RedriveDestination, DlqError> {
         let recovered = pass.recover(&letter, stored).await?;
         let original = self.original(pass, &recovered).await?;
         let summary = &recovered.summary;
@@ -215,7 +218,7 @@ impl Publisher {
             edit::require_accepted(pass.session, summary, &prediction)?;
         }
         let mut addressed = match &copy {
-            Some(copy) => Addressed {
+            Some(copy) => AddressedMessage {
                 message,
                 stream: copy.stream().map(str::to_owned),
             },
@@ -232,11 +235,11 @@ impl Publisher {
             )));
         }
         self.check_recipient(pass.session, summary).await?;
-        let mut checked = Checked::default();
+        let mut verdict = OverwriteVerdict::default();
         if let Some(stream) = &addressed.stream
             && copy.is_none()
         {
-            checked =
+            verdict =
                 Box::pin(self.await_safe(pass, summary, stream, &mut addressed.message)).await?;
         }
         let subject = &addressed.message.subject;
@@ -250,20 +253,20 @@ impl Publisher {
             .extend(first.map(|first| first.sequence));
         let from_source_stream =
             original_in_letter(&recovered, self.options.without_headers).is_err();
-        let mut destination = Destination {
+        let mut destination = RedriveDestination {
             subject: Some(subject.clone()),
             stream: addressed.stream.clone(),
             from_source_stream,
             shares_copy: copy.is_some(),
             prediction: Prediction::Unchecked,
         };
-        let taken = Taken {
+        let pending = PendingLetter {
             letter,
             from_source_stream,
-            checked,
+            verdict,
         };
         if pass.is_dry_run {
-            pass.overwrites.note_confirmed(&taken.checked);
+            pass.overwrites.note_confirmed(&pending.verdict);
             if let Some(forecasts) = &mut self.forecasts {
                 destination.prediction =
                     forecasts.predict(pass.session, summary, &addressed.message);
@@ -273,10 +276,10 @@ impl Publisher {
                     .insert(original, KnownCopy::Planned(addressed.stream.clone()));
             }
         } else if let Some(KnownCopy::Confirmed(stored)) = copy {
-            self.share(pass, taken, subject, &stored).await?;
+            self.share(pass, pending, subject, &stored).await?;
         } else {
-            pass.overwrites.note_sent(&taken.checked);
-            self.send(pass, taken, addressed, original_id).await?;
+            pass.overwrites.note_sent(&pending.verdict);
+            self.send(pass, pending, addressed, original_id).await?;
         }
         Ok(destination)
     }
@@ -284,7 +287,7 @@ impl Publisher {
     /// The complete message of a dead letter, after the operator's edit.
     async fn original(
         &self,
-        pass: &mut Pass<'_>,
+        pass: &mut RedrivePass<'_>,
         recovered: &Recovered,
     ) -> Result<OperationMessage, DlqError> {
         let original = pass
@@ -310,7 +313,7 @@ impl Publisher {
     /// Where this redrive has stored a copy of the original. A copy in flight is awaited first.
     async fn copy_of(
         &mut self,
-        pass: &mut Pass<'_>,
+        pass: &mut RedrivePass<'_>,
         original: Option<OriginalId>,
     ) -> Result<Option<KnownCopy>, DlqError> {
         let Some(original) = original else {
@@ -325,17 +328,18 @@ impl Publisher {
     /// Takes a dead letter whose copy is confirmed already.
     async fn share(
         &mut self,
-        pass: &mut Pass<'_>,
-        taken: Taken,
+        pass: &mut RedrivePass<'_>,
+        pending: PendingLetter,
         subject: &str,
         stored: &Confirmed,
     ) -> Result<(), DlqError> {
         if let Some(verdicts) = &mut self.verdicts {
             verdicts
-                .sent(pass.session, &taken.letter, subject, stored, true)
+                .sent(pass.session, &pending.letter, subject, stored, true)
                 .await;
         }
-        self.sharing.push(Redriven::with_shared_copy(taken, stored));
+        self.sharing
+            .push(RedrivenLetter::with_shared_copy(pending, stored));
         if self.sharing.len() >= MAX_IN_FLIGHT {
             self.confirm(pass).await?;
         }
@@ -345,13 +349,13 @@ impl Publisher {
     /// The message to send.
     fn message(
         &self,
-        pass: &Pass<'_>,
+        pass: &RedrivePass<'_>,
         letter: &Letter,
         summary: &Summary,
         original: OperationMessage,
         has_copy: bool,
     ) -> Result<OperationMessage, DlqError> {
-        let source = Source {
+        let source = CopyContext {
             stream: pass.session.pages.stream(),
             sequence: letter.sequence,
             stored_at: letter.stored_at,
@@ -382,9 +386,9 @@ impl Publisher {
 
     async fn send(
         &mut self,
-        pass: &mut Pass<'_>,
-        taken: Taken,
-        addressed: Addressed,
+        pass: &mut RedrivePass<'_>,
+        pending: PendingLetter,
+        addressed: AddressedMessage,
         original: Option<OriginalId>,
     ) -> Result<(), DlqError> {
         let message = &addressed.message;
@@ -402,11 +406,11 @@ impl Publisher {
             self.confirm(pass).await?;
         }
         if message.is_bare() {
-            let sequence = taken.letter.sequence;
+            let sequence = pending.letter.sequence;
             pass.session.note(
                 sequence,
                 format!(
-                    "it fills max_payload, so it is sent without a message id and without {COUNT}"
+                    "it fills max_payload, so it is sent without a message id and without {COUNT_HEADER}"
                 ),
             );
         }
@@ -415,9 +419,9 @@ impl Publisher {
             .publish(&message.subject, &message.headers, message.payload.clone())
             .await?;
         self.bytes += message.payload.len();
-        self.sent.push(InFlight {
+        self.sent.push(UnconfirmedCopy {
             ticket,
-            taken,
+            pending,
             addressed,
             original,
         });

@@ -1,24 +1,24 @@
 //! Holds a copy back while it could revert a value, or make its stream remove an unread message.
 
-use super::Publisher;
+use super::CopyPublisher;
 use crate::dead_letter::Summary;
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::redrive::Safety;
-use crate::operations::dead_letters::redrive::overwrites::Checked;
+use crate::operations::dead_letters::redrive::overwrites::OverwriteVerdict;
 use crate::operations::dead_letters::redrive::pacing::Pacing;
-use crate::operations::dead_letters::redrive::pass::Pass;
+use crate::operations::dead_letters::redrive::pass::RedrivePass;
 use crate::operations::dead_letters::redrive::recipients::advice_against_copy;
 use crate::operations::message::OperationMessage;
 
-impl Publisher {
+impl CopyPublisher {
     /// Waits until the copy displaces no unread message. Fails if it could revert a value.
     pub(super) async fn await_safe(
         &mut self,
-        pass: &mut Pass<'_>,
+        pass: &mut RedrivePass<'_>,
         letter: &Summary,
         stream: &str,
         copy: &mut OperationMessage,
-    ) -> Result<Checked, DlqError> {
+    ) -> Result<OverwriteVerdict, DlqError> {
         let accepted = pass.request.accepted;
         if accepted != Safety::Outdated
             && let Err(conflict) = self.destinations.protect_bucket(letter, stream, copy).await
@@ -29,47 +29,47 @@ impl Publisher {
                 return Err(DlqError::kept(format!("{}; {advice}", conflict.cause)));
             }
         }
-        let mut checked = self.check_pipelines(pass, letter, stream, copy).await?;
+        let mut verdict = self.check_pipelines(pass, letter, stream, copy).await?;
         if self.options.is_paced && self.await_room(pass, letter, stream, copy).await? {
             // A newer message can have arrived during the wait.
-            checked = self.check_pipelines(pass, letter, stream, copy).await?;
+            verdict = self.check_pipelines(pass, letter, stream, copy).await?;
         }
-        if checked.is_partial
+        if verdict.is_partial
             && let Some(forecasts) = &mut self.forecasts
         {
-            checked.will_be_rejected = forecasts
+            verdict.will_be_rejected = forecasts
                 .predict(pass.session, letter, copy)
                 .rejection()
                 .is_some();
         }
-        Ok(checked)
+        Ok(verdict)
     }
 
     async fn check_pipelines(
         &mut self,
-        pass: &mut Pass<'_>,
+        pass: &mut RedrivePass<'_>,
         letter: &Summary,
         stream: &str,
         copy: &OperationMessage,
-    ) -> Result<Checked, DlqError> {
-        let mut checked = pass
+    ) -> Result<OverwriteVerdict, DlqError> {
+        let mut verdict = pass
             .overwrites
             .check_copy(pass.session, letter, stream, copy)
             .await;
-        if checked.may_change && !self.sent.is_empty() {
+        if verdict.may_change && !self.sent.is_empty() {
             self.confirm(pass).await?;
-            checked = pass
+            verdict = pass
                 .overwrites
                 .check_copy(pass.session, letter, stream, copy)
                 .await;
         }
-        Ok(pass.require_sendable(checked)?)
+        Ok(pass.require_sendable(verdict)?)
     }
 
     /// Takes the room for a copy. Returns whether it had to wait for the server.
     async fn await_room(
         &mut self,
-        pass: &mut Pass<'_>,
+        pass: &mut RedrivePass<'_>,
         letter: &Summary,
         stream: &str,
         copy: &OperationMessage,

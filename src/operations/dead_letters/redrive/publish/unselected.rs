@@ -3,31 +3,31 @@
 
 use roaring::RoaringTreemap;
 
-use super::{MAX_IN_FLIGHT, Publisher, origin};
+use super::{CopyPublisher, MAX_IN_FLIGHT, origin};
 use crate::dead_letter::Summary;
 use crate::message::envelope::Origin;
 use crate::nats::StreamMessage;
-use crate::operations::dead_letters::durables::Durables;
+use crate::operations::dead_letters::durables::CountsByDurable;
 use crate::operations::dead_letters::letter::Letter;
-use crate::operations::dead_letters::reader::Letters;
+use crate::operations::dead_letters::reader::LetterReader;
 use crate::operations::dead_letters::redrive::copies::KnownCopy;
 use crate::operations::dead_letters::redrive::message::original_id;
-use crate::operations::dead_letters::redrive::pass::{Pass, Redriven};
-use crate::operations::dead_letters::selection::Selection;
-use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::redrive::pass::{RedrivePass, RedrivenLetter};
+use crate::operations::dead_letters::selection::LetterSelection;
+use crate::operations::dead_letters::session::DlqSession;
 use crate::operations::dead_letters::{DlqError, separate_kept};
 
-impl Publisher {
+impl CopyPublisher {
     /// Tells the operator, before the question, which further dead letters the copies can replace.
     pub(in crate::operations::dead_letters::redrive) async fn preview_unselected(
         &mut self,
-        session: &mut Session,
+        session: &mut DlqSession,
     ) -> Result<(), DlqError> {
         if !self.audience.may_have_others() {
             return Ok(());
         }
-        let mut replaced = Durables::default();
-        let mut letters = Letters::selected(&Selection::default(), session).await?;
+        let mut replaced = CountsByDurable::default();
+        let mut letters = LetterReader::selected(&LetterSelection::default(), session).await?;
         while let Some((letter, _)) = letters.next(session).await? {
             if self.audience.note_unselected(&letter.summary) {
                 replaced.add(&letter.summary);
@@ -41,7 +41,7 @@ impl Publisher {
     /// Letters that were stored after the redrive began can be those of the copies, and are not read.
     pub(in crate::operations::dead_letters::redrive) async fn replace_unselected(
         &mut self,
-        pass: &mut Pass<'_>,
+        pass: &mut RedrivePass<'_>,
         selected: &RoaringTreemap,
     ) -> Result<(), DlqError> {
         if !self.audience.may_have_others() {
@@ -50,9 +50,9 @@ impl Publisher {
         pass.session
             .reporter
             .stall("searching for letters of other durables");
-        let mut replaced = Durables::default();
+        let mut replaced = CountsByDurable::default();
         let mut confirmed = Vec::new();
-        let mut letters = Letters::selected(&Selection::default(), pass.session).await?;
+        let mut letters = LetterReader::selected(&LetterSelection::default(), pass.session).await?;
         while let Some((letter, stored)) = letters.next(pass.session).await? {
             if selected.contains(letter.sequence) {
                 continue;
@@ -64,7 +64,7 @@ impl Publisher {
             self.audience.note_unselected(&letter.summary);
             replaced.add(&letter.summary);
             if let KnownCopy::Confirmed(proof) = copy {
-                confirmed.push(Redriven::unselected(letter, &proof));
+                confirmed.push(RedrivenLetter::unselected(letter, &proof));
             }
             if confirmed.len() >= MAX_IN_FLIGHT {
                 pass.delete(&std::mem::take(&mut confirmed)).await?;
@@ -77,7 +77,7 @@ impl Publisher {
     /// The copy of the letter's message, if the letter's durable receives it and will not skip it.
     async fn serving_copy(
         &mut self,
-        pass: &mut Pass<'_>,
+        pass: &mut RedrivePass<'_>,
         letter: &Letter,
         stored: Option<StreamMessage>,
     ) -> Result<Option<KnownCopy>, DlqError> {
@@ -120,7 +120,7 @@ impl Publisher {
     }
 }
 
-fn report(session: &Session, replaced: &Durables) {
+fn report(session: &DlqSession, replaced: &CountsByDurable) {
     if replaced.letters() > 0 {
         session.reporter.say(&format!(
             "the copies also replace unselected dead letters of the same originals: {replaced}"

@@ -1,11 +1,12 @@
 //! The way of redriven messages through one pipeline: its checks, its batch and its sink.
-//! A `Lane` here is one pipeline's share of a redrive, not an ordered queue of the runner.
+//! A `PipelineRedrive` here is one pipeline's share of a redrive, not an ordered queue of the
+//! runner.
 
 use std::sync::Arc;
 
-use super::overwrites::Checked;
-use super::pass::{Pass, Redriven, Taken};
-use super::{Destination, Prediction, skips};
+use super::overwrites::OverwriteVerdict;
+use super::pass::{PendingLetter, RedrivePass, RedrivenLetter};
+use super::{Prediction, RedriveDestination, skips};
 use crate::base::error::chain;
 use crate::base::reason::ReasonCode;
 use crate::config::Settings;
@@ -13,11 +14,11 @@ use crate::dead_letter::{Recovered, Summary};
 use crate::delivery::Rejection;
 use crate::message::envelope::{Envelope, Identity, SourceNames};
 use crate::nats::replayed;
-use crate::operations::dead_letters::letter::Found;
-use crate::operations::dead_letters::original::{Originals, original_in_letter};
-use crate::operations::dead_letters::pipelines::Pipeline;
-use crate::operations::dead_letters::session::Session;
-use crate::operations::dead_letters::{DlqError, Kept};
+use crate::operations::dead_letters::letter::FoundLetter;
+use crate::operations::dead_letters::original::{OriginalFinder, original_in_letter};
+use crate::operations::dead_letters::pipelines::KnownPipeline;
+use crate::operations::dead_letters::session::DlqSession;
+use crate::operations::dead_letters::{DlqError, KeepReason};
 use crate::operations::preview::{
     PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
 };
@@ -32,27 +33,27 @@ const MAX_OVERWRITING: usize = 16;
 /// The same limit if the writes of a batch are concurrent.
 const MAX_CONCURRENT_OVERWRITING: usize = 192;
 
-pub(super) struct Lane {
-    pipeline: Pipeline,
-    mode: Mode,
+pub(super) struct PipelineRedrive {
+    pipeline: KnownPipeline,
+    mode: SinkAccess,
     /// The dead letters whose messages are in the batch of the replay.
-    batched: Vec<(Identity, Taken)>,
+    batched: Vec<(Identity, PendingLetter)>,
     /// The dead letters whose messages the sink had already. They are not deleted yet.
-    found: Vec<Redriven>,
+    found: Vec<RedrivenLetter>,
     /// The sink has failed, and the other pipelines of the directory go on without it.
     has_failed: bool,
 }
 
-enum Mode {
+enum SinkAccess {
     /// Only checks. The sink stays closed, since a daemon may have it open.
     DryRun(Box<Previewer>),
     Write(Box<OpenReplay>),
 }
 
-impl Lane {
+impl PipelineRedrive {
     pub(super) async fn open(
-        session: &Session,
-        pipeline: &Pipeline,
+        session: &DlqSession,
+        pipeline: &KnownPipeline,
         is_dry_run: bool,
     ) -> Result<Self, DlqError> {
         let settings = pipeline.settings();
@@ -74,11 +75,11 @@ impl Lane {
         let mode = if is_dry_run {
             warn_of_lock(session, pipeline);
             let previewer = Previewer::open(settings, PreviewStages::All, PreviewKeys::All);
-            Mode::DryRun(Box::new(
+            SinkAccess::DryRun(Box::new(
                 previewer.map_err(|error| DlqError::refused(chain(&error)))?,
             ))
         } else {
-            Mode::Write(Box::new(open(session, pipeline).await?))
+            SinkAccess::Write(Box::new(open(session, pipeline).await?))
         };
         Ok(Self {
             pipeline: pipeline.clone(),
@@ -96,9 +97,9 @@ impl Lane {
     /// Checks the message of a dead letter, and prepares it for the sink.
     pub(super) async fn redrive(
         &mut self,
-        pass: &mut Pass<'_>,
-        (letter, stored): Found,
-    ) -> Result<Destination, DlqError> {
+        pass: &mut RedrivePass<'_>,
+        (letter, stored): FoundLetter,
+    ) -> Result<RedriveDestination, DlqError> {
         self.require_working()?;
         let recovered = pass.recover(&letter, stored).await?;
         let mut envelope =
@@ -107,32 +108,32 @@ impl Lane {
             edit.apply(&mut envelope.headers, &mut envelope.payload);
         }
         let from_source_stream = original_in_letter(&recovered, false).is_err();
-        let destination = Destination {
+        let destination = RedriveDestination {
             subject: None,
             stream: None,
             from_source_stream,
             shares_copy: false,
             prediction: Prediction::Unchecked,
         };
-        let checked = self
+        let verdict = self
             .check_for_batch(pass, &recovered.summary, &envelope)
             .await?;
         let replay = match &mut self.mode {
-            Mode::DryRun(previewer) => {
+            SinkAccess::DryRun(previewer) => {
                 let prediction = predict(envelope, previewer)?;
-                pass.overwrites.note_confirmed(&checked);
-                return Ok(Destination {
+                pass.overwrites.note_confirmed(&verdict);
+                return Ok(RedriveDestination {
                     prediction,
                     ..destination
                 });
             }
-            Mode::Write(open) => &mut open.replay,
+            SinkAccess::Write(open) => &mut open.replay,
         };
         let identity = envelope.identity();
-        let taken = Taken {
+        let pending = PendingLetter {
             letter,
             from_source_stream,
-            checked,
+            verdict,
         };
         let added = match replay.add(replayed(envelope)).await {
             Ok(added) => added,
@@ -144,8 +145,8 @@ impl Lane {
         };
         match added {
             Added::Batched => {
-                pass.overwrites.note_sent(&taken.checked);
-                self.batched.push((identity, taken));
+                pass.overwrites.note_sent(&pending.verdict);
+                self.batched.push((identity, pending));
             }
             Added::AlreadyStored(_) if pass.request.edit.is_some() => {
                 return Err(DlqError::kept(
@@ -153,8 +154,9 @@ impl Lane {
                 ));
             }
             Added::AlreadyStored(proof) => {
-                pass.overwrites.note_confirmed(&taken.checked);
-                self.found.push(Redriven::found_in_sink(taken, &proof));
+                pass.overwrites.note_confirmed(&pending.verdict);
+                self.found
+                    .push(RedrivenLetter::found_in_sink(pending, &proof));
                 if self.found.len() >= MAX_FOUND {
                     pass.delete(&std::mem::take(&mut self.found)).await?;
                 }
@@ -169,31 +171,31 @@ impl Lane {
     /// an older message of the same target.
     async fn check_for_batch(
         &mut self,
-        pass: &mut Pass<'_>,
+        pass: &mut RedrivePass<'_>,
         letter: &Summary,
         envelope: &Envelope,
-    ) -> Result<Checked, DlqError> {
-        let mut checked = pass
+    ) -> Result<OverwriteVerdict, DlqError> {
+        let mut verdict = pass
             .overwrites
             .check_write(pass.session, letter, envelope)
             .await;
         let shares_target = self
             .batched
             .iter()
-            .any(|(_, taken)| taken.checked.shares_target(&checked));
+            .any(|(_, pending)| pending.verdict.shares_target(&verdict));
         if shares_target || !self.has_room_for(envelope) {
             self.write(pass).await?;
             self.require_working()?;
-            checked = pass
+            verdict = pass
                 .overwrites
                 .check_write(pass.session, letter, envelope)
                 .await;
         }
-        Ok(pass.require_sendable(checked)?)
+        Ok(pass.require_sendable(verdict)?)
     }
 
     fn has_room_for(&self, envelope: &Envelope) -> bool {
-        let Mode::Write(open) = &self.mode else {
+        let SinkAccess::Write(open) = &self.mode else {
             return true;
         };
         let limit = if self
@@ -209,13 +211,13 @@ impl Lane {
         let overwriting = self
             .batched
             .iter()
-            .filter(|(_, taken)| taken.checked.can_overwrite());
+            .filter(|(_, pending)| pending.verdict.can_overwrite());
         overwriting.count() < limit && open.replay.has_room_for(envelope)
     }
 
     /// Writes the batch, and deletes the dead letters whose messages are committed.
-    pub(super) async fn write(&mut self, pass: &mut Pass<'_>) -> Result<(), DlqError> {
-        let Mode::Write(open) = &mut self.mode else {
+    pub(super) async fn write(&mut self, pass: &mut RedrivePass<'_>) -> Result<(), DlqError> {
+        let SinkAccess::Write(open) = &mut self.mode else {
             return Ok(());
         };
         pass.delete(&std::mem::take(&mut self.found)).await?;
@@ -224,23 +226,23 @@ impl Lane {
         }
         let flushed = open.replay.flush().await;
         let mut confirmed = Vec::new();
-        for (identity, taken) in std::mem::take(&mut self.batched) {
+        for (identity, pending) in std::mem::take(&mut self.batched) {
             let mut refusals = flushed.refused.iter();
             if let Some(proof) = flushed
                 .stored
                 .iter()
                 .find(|proof| proof.identity() == identity)
             {
-                confirmed.push(Redriven::written(taken, proof));
+                confirmed.push(RedrivenLetter::written(pending, proof));
             } else if let Some(rejected) = refusals.find(|rejected| rejected.identity() == identity)
             {
                 let Rejection { reason, detail, .. } = rejected.rejection();
-                pass.keep(&taken.letter, &refused(*reason, detail));
+                pass.keep(&pending.letter, &refused(*reason, detail));
             } else if let Some((_, error)) =
                 flushed.left_out.iter().find(|(left, _)| *left == identity)
             {
                 let why = format!("its destination still fails: {error}");
-                pass.keep(&taken.letter, &why);
+                pass.keep(&pending.letter, &why);
             } else {
                 pass.outcome.kept += 1;
             }
@@ -255,7 +257,7 @@ impl Lane {
     }
 
     /// Ends the redrive, or in a directory only that of this pipeline.
-    fn fail(&mut self, session: &Session, why: String) -> Result<(), DlqError> {
+    fn fail(&mut self, session: &DlqSession, why: String) -> Result<(), DlqError> {
         let Some(name) = &self.pipeline.name else {
             return Err(DlqError::Refused(why));
         };
@@ -264,7 +266,7 @@ impl Lane {
         Ok(())
     }
 
-    fn require_working(&self) -> Result<(), Kept> {
+    fn require_working(&self) -> Result<(), KeepReason> {
         if self.has_failed {
             Err(self.failure())
         } else {
@@ -272,14 +274,14 @@ impl Lane {
         }
     }
 
-    fn failure(&self) -> Kept {
+    fn failure(&self) -> KeepReason {
         let name = self.pipeline.name.as_deref().unwrap_or_default();
-        Kept(format!("the sink of pipeline {name} has failed"))
+        KeepReason(format!("the sink of pipeline {name} has failed"))
     }
 
     /// Closes the sink.
-    pub(super) async fn close(&self, session: &Session) {
-        if let Mode::Write(open) = &self.mode
+    pub(super) async fn close(&self, session: &DlqSession) {
+        if let SinkAccess::Write(open) = &self.mode
             && let Err(error) = open.close().await
         {
             session
@@ -291,15 +293,15 @@ impl Lane {
 
 /// The message as the pipeline would receive it now, or why the dead letter has to stay.
 pub(super) async fn envelope(
-    originals: &mut Originals,
+    originals: &mut OriginalFinder,
     letter: &Recovered,
     settings: &Settings,
-) -> Result<Envelope, Kept> {
+) -> Result<Envelope, KeepReason> {
     let summary = &letter.summary;
     let consumer = &settings.consumer;
     let (Some(stored_at), Some(stream_sequence)) = (summary.stored_at, summary.stream_sequence)
     else {
-        return Err(Kept(
+        return Err(KeepReason(
             "it does not say when and where its original was stored".into(),
         ));
     };
@@ -336,7 +338,7 @@ fn predict(envelope: Envelope, previewer: &Previewer) -> Result<Prediction, DlqE
     }
 }
 
-fn warn_of_lock(session: &Session, pipeline: &Pipeline) {
+fn warn_of_lock(session: &DlqSession, pipeline: &KnownPipeline) {
     if let Some(name) = &pipeline.name
         && pipeline.locks_directory()
         && !pipeline.is_stopped()
@@ -365,7 +367,7 @@ fn refused(reason: ReasonCode, detail: &str) -> String {
     format!("refused by the sink: {reason}: {detail}")
 }
 
-async fn open(session: &Session, pipeline: &Pipeline) -> Result<OpenReplay, DlqError> {
+async fn open(session: &DlqSession, pipeline: &KnownPipeline) -> Result<OpenReplay, DlqError> {
     let settings = pipeline.settings();
     let gate =
         Gate::open(settings.gate.clone()).map_err(|error| DlqError::refused(chain(&error)))?;

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::conflict::Conflict;
+use super::conflict::OverwriteConflict;
 use super::versions::{
-    LetterFacts, MessageFacts, TargetWrite, VersionRules, Versions, WriteDecision, WritePath,
+    LetterFacts, MessageFacts, TargetVersions, TargetWrite, VersionRules, WriteDecision, WritePath,
     version_of,
 };
 use crate::base::clock::Timestamp;
@@ -24,8 +24,8 @@ use crate::message::record::Record;
 use crate::nats::{FactsReader, NatsError, StreamMessage, StreamScanner};
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::original::original_in_letter;
-use crate::operations::dead_letters::redrive::{Request, Route, Safety};
-use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::redrive::{RedriveRequest, RedriveRoute, Safety};
+use crate::operations::dead_letters::session::DlqSession;
 use crate::operations::message::OperationMessage;
 use crate::operations::preview::{
     PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
@@ -37,7 +37,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 /// A stop does not end a read of up to this many messages, so the writes in flight are still checked.
 const SHORT_READ: u64 = 256;
 
-pub(super) struct Guard {
+pub(super) struct NewerMessageCheck {
     source: Arc<SourceNames>,
     /// Only its filters count.
     durable: ConsumerConfig,
@@ -47,23 +47,23 @@ pub(super) struct Guard {
     is_concurrent: bool,
     previewer: Previewer,
     sink: Box<dyn LastWriteWins>,
-    pub(super) versions: Versions,
+    pub(super) versions: TargetVersions,
     /// `Err` once the stream could not be read, so that no further letter waits for it.
-    read: Result<Option<ReadPart>, String>,
+    read: Result<Option<ScannedRange>, String>,
 }
 
 /// The part of the stream that `versions` knows.
 #[derive(Clone, Copy)]
-struct ReadPart {
+struct ScannedRange {
     first: u64,
     last: u64,
     at: Instant,
 }
 
-impl Guard {
+impl NewerMessageCheck {
     pub(super) async fn open(
-        session: &Session,
-        request: &Request,
+        session: &DlqSession,
+        request: &RedriveRequest,
         settings: &Settings,
         sink: Box<dyn LastWriteWins>,
     ) -> Result<Self, DlqError> {
@@ -99,11 +99,11 @@ impl Guard {
             stream.config.keeps_what_is_settled() && stream.config.evicts_per_subject()
         });
         let path = match request.route {
-            Route::ThroughPipeline => WritePath::Direct,
-            Route::Publish { .. } if settings.delivery.keeps_order_of_keys() => {
+            RedriveRoute::ThroughPipeline => WritePath::Direct,
+            RedriveRoute::Publish { .. } if settings.delivery.keeps_order_of_keys() => {
                 WritePath::OrderedCopies
             }
-            Route::Publish { .. } => WritePath::UnorderedCopies,
+            RedriveRoute::Publish { .. } => WritePath::UnorderedCopies,
         };
         Ok(Self {
             source: SourceNames::shared(&consumer.stream, &consumer.durable),
@@ -113,7 +113,7 @@ impl Guard {
             is_concurrent: path == WritePath::Direct
                 && settings.delivery.allows_concurrent_requests(),
             previewer: previewer.map_err(|error| DlqError::refused(chain(&error)))?,
-            versions: Versions::new(VersionRules {
+            versions: TargetVersions::new(VersionRules {
                 path,
                 accepted: request.accepted,
                 is_partial: sink.is_partial(),
@@ -165,9 +165,9 @@ impl Guard {
 
     /// Decides about a message. Returns `None` if it overwrites nothing. `is_from_own_stream` says
     /// whether the identity of the message is one of the pipeline's stream.
-    pub(super) async fn check(
+    pub(super) async fn decide(
         &mut self,
-        session: &Session,
+        session: &DlqSession,
         message: Envelope,
         is_from_own_stream: bool,
     ) -> Option<(TargetWrite, WriteDecision)> {
@@ -188,7 +188,7 @@ impl Guard {
         }
         if !is_from_own_stream {
             write.version.sequence = 0;
-            let conflict = Conflict::Unknown("the original was not in that stream".into());
+            let conflict = OverwriteConflict::Unknown("the original was not in that stream".into());
             let safety = conflict.safety();
             let conflict = (safety > accepted).then_some(conflict);
             return Some((write, WriteDecision { safety, conflict }));
@@ -203,11 +203,11 @@ impl Guard {
     /// `copy` is the sequence of a published copy.
     pub(super) async fn find_race(
         &mut self,
-        session: &Session,
+        session: &DlqSession,
         write: TargetWrite,
         copy: Option<u64>,
         confirmed_at: Instant,
-    ) -> Option<Conflict> {
+    ) -> Option<OverwriteConflict> {
         if write.checked_up_to == 0 {
             // The operator has accepted a write without a check.
             return None;
@@ -219,17 +219,17 @@ impl Guard {
             Ok(read) => self
                 .versions
                 .find_race(write, copy.unwrap_or(read.last).min(read.last)),
-            Err(why) => Some(Conflict::Unknown(why)),
+            Err(why) => Some(OverwriteConflict::Unknown(why)),
         }
     }
 
     /// Reads the messages from this sequence on, unless that was done within `max_age`.
     async fn refresh(
         &mut self,
-        session: &Session,
+        session: &DlqSession,
         sequence: u64,
         max_age: Duration,
-    ) -> Result<ReadPart, String> {
+    ) -> Result<ScannedRange, String> {
         let sequence = sequence.max(1);
         match self.read.clone()? {
             Some(read) if read.first <= sequence && read.at.elapsed() < max_age => Ok(read),
@@ -246,10 +246,10 @@ impl Guard {
     /// Reads what is still unknown between this sequence and the end of the stream.
     async fn read_from(
         &mut self,
-        session: &Session,
+        session: &DlqSession,
         sequence: u64,
-        earlier: Option<ReadPart>,
-    ) -> Result<ReadPart, NatsError> {
+        earlier: Option<ScannedRange>,
+    ) -> Result<ScannedRange, NatsError> {
         let scanner = StreamScanner::open(&session.connection, &self.source.stream, |_| {}).await?;
         let last = scanner.stream().state.last_seq;
         let (first, known_last) = earlier.map_or((last + 1, last), |read| (read.first, read.last));
@@ -266,7 +266,7 @@ impl Guard {
             .state
             .last_seq;
         self.scan(session, &scanner, last + 1..=newest).await?;
-        Ok(ReadPart {
+        Ok(ScannedRange {
             first: first.min(sequence),
             last: newest,
             at: Instant::now(),
@@ -275,7 +275,7 @@ impl Guard {
 
     async fn scan(
         &mut self,
-        session: &Session,
+        session: &DlqSession,
         scanner: &StreamScanner<'_>,
         sequences: RangeInclusive<u64>,
     ) -> Result<(), NatsError> {
