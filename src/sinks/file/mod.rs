@@ -43,7 +43,7 @@ use crate::base::clock::Timestamp;
 use crate::delivery::SinkNotices;
 use crate::disposition::Fault;
 use crate::message::envelope::{Identity, SourceNames};
-use crate::sinks::kit::disk::{DiskSink, EncodedBatch, FileFailure, Outcome, Store};
+use crate::sinks::kit::disk::{CommitResults, DiskSink, EncodedBatch, FileFailure, Store};
 use segments::SegmentStore;
 
 // Paths of earlier releases. They are not in `old_paths`, since `disk` is private to the sinks.
@@ -77,7 +77,7 @@ impl FileSink {
 impl Store for SegmentStore {
     const NAME: &'static str = "file";
 
-    fn commit(&mut self, batch: EncodedBatch) -> Outcome {
+    fn commit(&mut self, batch: EncodedBatch) -> CommitResults {
         self.commit_batch(batch)
     }
 

@@ -17,7 +17,7 @@ use crate::message::record::RecordContent;
 use crate::sinks::kit::disk::OutputDirectory;
 use crate::sinks::kit::disk::segment_names::{EXTENSIONS, OPEN, stems};
 use crate::sinks::kit::disk::walk::{cannot_read, each_directory, unless_gone};
-use crate::sinks::kit::format::{Encoding, ndjson};
+use crate::sinks::kit::format::{FileEncoding, ndjson};
 use crate::sinks::{ReadBack, ReadBackError, ReadScope, RecordVisitor};
 
 /// The most files whose sequences are cached.
@@ -101,7 +101,7 @@ impl SegmentReader {
     fn read_file(
         &mut self,
         path: &Path,
-        encoding: Encoding,
+        encoding: FileEncoding,
         is_open: bool,
         scope: &ReadScope,
         visitor: &mut dyn RecordVisitor,

@@ -21,7 +21,7 @@ use super::indexed::Offsets;
 use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
 use crate::message::record::RecordContent;
-use crate::sinks::kit::disk::{DirectoryHandle, FileFailure, Job, Part};
+use crate::sinks::kit::disk::{DirectoryHandle, EncodedPartition, FileFailure, FileJob};
 
 /// The extension of a segment with raw payloads. It is part of the stem, so that the name of an
 /// index determines the name of its data file.
@@ -191,11 +191,11 @@ impl Segment {
     /// the records (adr/0022). It needs the header for that, so the first batch syncs the index.
     pub(super) fn write_jobs(
         &mut self,
-        part: &Part,
+        part: &EncodedPartition,
         record: RecordContent,
         directory: &Arc<DirectoryHandle>,
         state_dir: &Arc<DirectoryHandle>,
-    ) -> Option<(Vec<Job>, Offsets)> {
+    ) -> Option<(Vec<FileJob>, Offsets)> {
         let files = self.files.clone()?;
         let data = Arc::clone(&part.data);
         let identities: Vec<Identity> = part.lines.iter().map(|line| line.identity).collect();
@@ -221,7 +221,7 @@ impl Segment {
         let write_data = move || data_location.write_data(&files.data, &data, ends.data);
         let written = index_location.write(&files.index, &frame, ends.index);
         self.has_unsynced_frames = record == RecordContent::Full && self.pending_header.is_none();
-        let jobs: Vec<Job> = if self.has_unsynced_frames {
+        let jobs: Vec<FileJob> = if self.has_unsynced_frames {
             let check_index = move || index_location.check_not_moved(&files.index);
             vec![Box::new(move || {
                 written

@@ -1,9 +1,9 @@
 //! Writes the batches of the file sink into segments.
 //!
 //! A segment is an append-only data file, with an index in `.jetsink/` that lists its messages.
-//! Each partition (subdirectory) has at most one open segment, and a batch arrives as one [`Part`]
-//! for each partition. After a failed write a segment is *damaged*: it is truncated to its last
-//! synced batch and closed.
+//! Each partition (subdirectory) has at most one open segment, and a batch arrives as one
+//! [`EncodedPartition`] for each partition. After a failed write a segment is *damaged*: it is
+//! truncated to its last synced batch and closed.
 //!
 //! Everything here blocks, and only one caller works at a time. jetsink looks up, writes, syncs and
 //! remembers a batch in one step. So two copies of a message give one line.
@@ -33,8 +33,8 @@ use crate::disposition::Fault;
 use crate::message::envelope::Identity;
 use crate::message::record::RecordContent;
 use crate::sinks::kit::disk::{
-    DirectoryHandle, EncodedBatch, FailureProbe, FileFailure, FsyncPool, Job, Lock,
-    LockedDirectory, Outcome, Part, stem, with_parents,
+    CommitResults, DirectoryHandle, EncodedBatch, EncodedPartition, FailureProbe, FileFailure,
+    FileJob, FsyncPool, Lock, LockedDirectory, stem, with_parents,
 };
 
 /// Threads that sync in parallel when a batch goes to several segments.
@@ -81,7 +81,7 @@ pub(super) struct SegmentStore {
 
 /// A part of a batch that is being written to its segment.
 struct PendingWrite {
-    part: Part,
+    part: EncodedPartition,
     growth: Growth,
     /// How many jobs write it.
     job_count: usize,
@@ -209,8 +209,8 @@ impl SegmentStore {
     }
 
     /// Writes the records and syncs them.
-    pub(super) fn commit_batch(&mut self, batch: EncodedBatch) -> Outcome {
-        let mut outcome = Outcome::default();
+    pub(super) fn commit_batch(&mut self, batch: EncodedBatch) -> CommitResults {
+        let mut outcome = CommitResults::default();
         // An identity is a message's stream sequence and timestamp.
         let identities = batch
             .parts
@@ -247,7 +247,7 @@ impl SegmentStore {
     }
 
     /// Writes the parts in groups that stay within the limit on open files.
-    fn write_parts(&mut self, parts: Vec<Part>, outcome: &mut Outcome) {
+    fn write_parts(&mut self, parts: Vec<EncodedPartition>, outcome: &mut CommitResults) {
         let mut parts = VecDeque::from(parts);
         let mut retries = 0;
         while !parts.is_empty() {
@@ -264,7 +264,7 @@ impl SegmentStore {
     }
 
     /// Adds a notice if these parts have a message that was settled and then forgotten.
-    fn warn_of_forgotten(&self, parts: &[Part]) {
+    fn warn_of_forgotten(&self, parts: &[EncodedPartition]) {
         let mut lines = parts.iter().flat_map(|part| &part.lines);
         if lines.any(|line| self.forgotten.covers(line.identity)) {
             let detail = format!(
@@ -282,11 +282,11 @@ impl SegmentStore {
     /// write again at once, since an operator moved their segment.
     fn write_group(
         &mut self,
-        parts: Vec<Part>,
-        outcome: &mut Outcome,
+        parts: Vec<EncodedPartition>,
+        outcome: &mut CommitResults,
         may_retry: bool,
-    ) -> Vec<Part> {
-        let mut jobs: Vec<Job> = Vec::new();
+    ) -> Vec<EncodedPartition> {
+        let mut jobs: Vec<FileJob> = Vec::new();
         let mut pending: Vec<PendingWrite> = Vec::new();
         let group: Vec<Arc<str>> = parts
             .iter()
@@ -365,7 +365,11 @@ impl SegmentStore {
     }
 
     /// Finds or creates the segment of a part. Returns the jobs that write it.
-    fn prepare(&mut self, part: &Part, group: &[Arc<str>]) -> Result<(Vec<Job>, Growth), Fault> {
+    fn prepare(
+        &mut self,
+        part: &EncodedPartition,
+        group: &[Arc<str>],
+    ) -> Result<(Vec<FileJob>, Growth), Fault> {
         let settings = Arc::clone(&self.settings);
         let partition = &part.partition;
         let partitioning = &settings.partition;
@@ -524,7 +528,7 @@ impl SegmentStore {
     }
 
     /// Jobs that sync the names of new segments and of their directories.
-    fn directory_sync_jobs(&self, pending: &[PendingWrite]) -> Vec<Job> {
+    fn directory_sync_jobs(&self, pending: &[PendingWrite]) -> Vec<FileJob> {
         let new = pending.iter().filter(|pending| pending.growth.is_new);
         let directories: BTreeSet<&str> = new
             .flat_map(|pending| with_parents(&pending.part.partition))
@@ -533,7 +537,7 @@ impl SegmentStore {
             return Vec::new();
         }
         let state_dir = Arc::clone(&self.state_dir);
-        let mut jobs: Vec<Job> = vec![Box::new(move || state_dir.sync())];
+        let mut jobs: Vec<FileJob> = vec![Box::new(move || state_dir.sync())];
         for directory in directories {
             let (base_dir, directory) = (Arc::clone(&self.base_dir), directory.to_owned());
             jobs.push(Box::new(move || base_dir.partition(&directory)?.sync()));
@@ -542,7 +546,7 @@ impl SegmentStore {
     }
 
     /// Advances the segment past a synced part, and remembers its messages.
-    fn record_synced(&mut self, part: &Part, ends: Offsets) {
+    fn record_synced(&mut self, part: &EncodedPartition, ends: Offsets) {
         let Some(segment) = self.segments.get_mut(&part.partition) else {
             return;
         };

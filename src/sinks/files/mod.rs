@@ -21,7 +21,7 @@ pub use settings::FilesSettings;
 use super::OpenError;
 use crate::base::clock::Timestamp;
 use crate::message::envelope::{Identity, SourceNames};
-use crate::sinks::kit::disk::{DiskSink, EncodedBatch, FileFailure, Outcome, Store};
+use crate::sinks::kit::disk::{CommitResults, DiskSink, EncodedBatch, FileFailure, Store};
 use store::FilesStore;
 
 pub(super) type FilesSink = DiskSink<FilesStore>;
@@ -38,7 +38,7 @@ impl FilesSink {
 impl Store for FilesStore {
     const NAME: &'static str = "files";
 
-    fn commit(&mut self, batch: EncodedBatch) -> Outcome {
+    fn commit(&mut self, batch: EncodedBatch) -> CommitResults {
         self.commit_batch(batch)
     }
 

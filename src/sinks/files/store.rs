@@ -1,8 +1,8 @@
 //! Writes the files of the files sink, one for each message. All functions block.
 //!
-//! A batch arrives as one [`Part`] for each partition (subdirectory). Each record is written to a
-//! temporary file, synced, and renamed. The directory is then synced once, before its records are
-//! reported as stored. So a file with a final name is complete.
+//! A batch arrives as one [`EncodedPartition`] for each partition (subdirectory). Each record is
+//! written to a temporary file, synced, and renamed. The directory is then synced once, before its
+//! records are reported as stored. So a file with a final name is complete.
 
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
@@ -10,8 +10,9 @@ use std::sync::Arc;
 use super::dedup::{DedupIndex, if_readable};
 use super::settings::FilesSettings;
 use crate::sinks::kit::disk::{
-    DirectoryHandle, EncodedBatch, FailureProbe, FileFailure, FsyncPool, Job, Line, Lock,
-    LockedDirectory, Outcome, Part, Partition, parallel_map, temporary_name,
+    CommitResults, DirectoryHandle, EncodedBatch, EncodedPartition, EncodedRecord, FailureProbe,
+    FileFailure, FileJob, FsyncPool, Lock, LockedDirectory, Partition, parallel_map,
+    temporary_name,
 };
 
 /// Threads that write and sync files in parallel.
@@ -74,8 +75,8 @@ impl FilesStore {
     }
 
     /// Stores a batch. Each partition succeeds or fails separately.
-    pub(super) fn commit_batch(&mut self, batch: EncodedBatch) -> Outcome {
-        let mut outcome = Outcome::default();
+    pub(super) fn commit_batch(&mut self, batch: EncodedBatch) -> CommitResults {
+        let mut outcome = CommitResults::default();
         let mut last_failure = None;
         for part in batch.parts {
             let probe = FailureProbe::of(std::slice::from_ref(&part), &self.partition);
@@ -130,7 +131,7 @@ impl FilesStore {
     /// Writes the files of one partition into its directory. An error applies to all of them.
     fn commit_part(
         &mut self,
-        part: &Part,
+        part: &EncodedPartition,
         directory: &Arc<DirectoryHandle>,
     ) -> Result<(), FileFailure> {
         let files = self.missing_files(part, directory)?;
@@ -151,7 +152,7 @@ impl FilesStore {
     /// The files to write: those of the records in `part` that are not durably stored yet.
     fn missing_files(
         &mut self,
-        part: &Part,
+        part: &EncodedPartition,
         directory: &DirectoryHandle,
     ) -> Result<Vec<PendingFile>, FileFailure> {
         let legacy_dir = self.legacy_directory(&part.partition)?;
@@ -187,13 +188,13 @@ impl FilesStore {
         staging_dir: &Arc<DirectoryHandle>,
     ) -> Result<(), FileFailure> {
         let files_per_job = files.len().div_ceil(THREADS + 1);
-        let jobs: Vec<Job> = files
+        let jobs: Vec<FileJob> = files
             .chunks(files_per_job)
             .map(|files| {
                 let files = files.to_vec();
                 let data = Arc::clone(data);
                 let staging_dir = Arc::clone(staging_dir);
-                let job: Job = Box::new(move || {
+                let job: FileJob = Box::new(move || {
                     files
                         .iter()
                         .try_for_each(|file| file.write(&data, &staging_dir))
@@ -277,7 +278,7 @@ struct PendingFile {
     name: String,
     /// The offset of the record in the data of its part. `line` has the end.
     start: usize,
-    line: Line,
+    line: EncodedRecord,
 }
 
 impl PendingFile {

@@ -34,7 +34,7 @@ use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, 
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::record::Record;
 use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
-use crate::sinks::kit::oauth::Tokens;
+use crate::sinks::kit::oauth::AccessTokenCache;
 use crate::sinks::kit::web_client::{Auth, Protocol, WebClient};
 
 /// Clones share their state, so a request can outlive its write.
@@ -66,7 +66,7 @@ impl HttpSink {
             Protocol::Http1
         };
         let client = WebClient::new("http", &settings.tls, settings.proxy.as_ref(), protocol)?;
-        let tokens = Tokens::new("http", &settings.oauth2).map(Box::new);
+        let tokens = AccessTokenCache::new("http", &settings.oauth2).map(Box::new);
         let sink = Self {
             client: Arc::new(client),
             auth: Arc::new(tokens.map_or(Auth::None, Auth::OAuth2)),

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::settings::KafkaSettings;
 use crate::base::clock::{Clock as _, SystemClock};
-use crate::sinks::kit::oauth::{OAuth2Settings, Tokens};
+use crate::sinks::kit::oauth::{AccessTokenCache, OAuth2Settings};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::web;
 
@@ -32,7 +32,7 @@ pub(super) struct TokenSource {
     settings: OAuth2Settings,
     /// Only the CAs: the client certificate is for the brokers.
     tls: TlsFiles,
-    tokens: Mutex<Option<Arc<Tokens>>>,
+    tokens: Mutex<Option<Arc<AccessTokenCache>>>,
     runtime: Handle,
 }
 
@@ -55,10 +55,10 @@ impl TokenSource {
         *self.tokens.lock() = None;
     }
 
-    fn tokens(&self) -> Option<Arc<Tokens>> {
+    fn tokens(&self) -> Option<Arc<AccessTokenCache>> {
         let mut tokens = self.tokens.lock();
         if tokens.is_none() {
-            *tokens = Tokens::new("kafka", &self.settings).map(Arc::new);
+            *tokens = AccessTokenCache::new("kafka", &self.settings).map(Arc::new);
         }
         tokens.clone()
     }

@@ -83,7 +83,7 @@ enum ClientAuthentication {
 }
 
 /// Keeps the current access token.
-pub(in crate::sinks) struct Tokens {
+pub(in crate::sinks) struct AccessTokenCache {
     /// The name of the sink, for errors.
     sink: &'static str,
     settings: OAuth2Settings,
@@ -202,7 +202,7 @@ impl AccessToken {
     }
 }
 
-impl Tokens {
+impl AccessTokenCache {
     /// `None` without OAuth 2.0.
     pub(in crate::sinks) fn new(sink: &'static str, settings: &OAuth2Settings) -> Option<Self> {
         Some(Self {

@@ -13,7 +13,7 @@ use reqwest::header::{AUTHORIZATION, HeaderValue};
 use reqwest::{Client, IntoUrl, Method, Request, RequestBuilder, Response};
 use tokio::time::Instant;
 
-use super::oauth::Tokens;
+use super::oauth::AccessTokenCache;
 use super::tls::TlsFiles;
 use super::web;
 use crate::base::error::chain;
@@ -39,7 +39,7 @@ pub(in crate::sinks) enum Auth {
     Header(HeaderValue),
     /// A bearer token. It is read for each request, so another program can renew it.
     Token(SecretSource),
-    OAuth2(Box<Tokens>),
+    OAuth2(Box<AccessTokenCache>),
     #[cfg(any(feature = "elasticsearch", feature = "iceberg"))]
     Aws(super::aws_signature::AwsSigner),
 }

@@ -25,7 +25,7 @@ use super::text_index;
 use crate::base::clock::Timestamp;
 use crate::disposition::Fault;
 use crate::message::envelope::Identity;
-use crate::sinks::kit::format::{Entry, FileFormat};
+use crate::sinks::kit::format::{FileFormat, ObjectEntry};
 
 /// The most objects whose messages are remembered.
 const MAX_CACHED_OBJECTS: usize = 1000;
@@ -283,7 +283,7 @@ fn predates(object: &ObjectMeta, messages: &[WantedMessage<'_>]) -> bool {
     })
 }
 
-async fn download(store: &dyn ObjectStore, object: &Path) -> Result<Vec<Entry>, Fault> {
+async fn download(store: &dyn ObjectStore, object: &Path) -> Result<Vec<ObjectEntry>, Fault> {
     let unreadable = |cause: &str| {
         Fault::sink_down(format!(
             "object {object} cannot be read, so jetsink does not know which messages it has: \

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use super::error::{fault, is_archived};
 use super::store::Store;
 use crate::sinks::ReadBackError;
-use crate::sinks::kit::format::Data;
+use crate::sinks::kit::format::FileContent;
 
 /// Downloads in flight.
 pub(super) const MAX_CONCURRENT_DOWNLOADS: usize = 8;
@@ -44,9 +44,12 @@ impl Download {
     }
 
     /// Receives the content: into memory, or into a temporary file if it is too large.
-    pub(super) async fn into_data(self, max_bytes_in_memory: u64) -> Result<Data, ReadBackError> {
+    pub(super) async fn into_data(
+        self,
+        max_bytes_in_memory: u64,
+    ) -> Result<FileContent, ReadBackError> {
         if self.0.meta.size <= max_bytes_in_memory {
-            return self.into_bytes().await.map(Data::Memory);
+            return self.into_bytes().await.map(FileContent::Memory);
         }
         let path = self.0.meta.location.clone();
         let write_error = |error: io::Error| {
@@ -62,7 +65,7 @@ impl Download {
             file.write_all(&chunk).map_err(write_error)?;
         }
         file.rewind().map_err(write_error)?;
-        Ok(Data::File {
+        Ok(FileContent::File {
             file,
             is_open: false,
         })

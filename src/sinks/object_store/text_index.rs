@@ -11,7 +11,7 @@ use super::name::Name;
 use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
 use crate::message::record::Record;
-use crate::sinks::kit::format::{Entry, is_text};
+use crate::sinks::kit::format::{ObjectEntry, is_text};
 
 /// The path of the index for the object `name`. Query engines skip names that begin with a dot.
 pub(super) fn path(directory: Path, name: Name) -> Path {
@@ -38,10 +38,10 @@ pub(super) fn encode(messages: &[&Record]) -> io::Result<Vec<u8>> {
     zstd::bulk::compress(&serde_json::to_vec(&rows)?, zstd::DEFAULT_COMPRESSION_LEVEL)
 }
 
-pub(super) fn decode(index: &[u8]) -> io::Result<Vec<Entry>> {
+pub(super) fn decode(index: &[u8]) -> io::Result<Vec<ObjectEntry>> {
     let json = io::BufReader::new(zstd::Decoder::new(index)?);
     let rows: Vec<(u64, i64, String)> = serde_json::from_reader(json)?;
-    let entry = |(sequence, stored_at, subject)| Entry {
+    let entry = |(sequence, stored_at, subject)| ObjectEntry {
         identity: Identity {
             sequence,
             stored_at: Timestamp(stored_at),

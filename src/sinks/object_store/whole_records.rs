@@ -15,7 +15,8 @@ use super::store::Store;
 use crate::base::clock::Timestamp;
 use crate::sinks::ReadBackError;
 use crate::sinks::kit::format::{
-    ArchiveScope, ArchiveVisitor, Data, FileFormat, TEXT_IS_NOT_READ, is_text, refuse_iceberg,
+    ArchiveScope, ArchiveVisitor, FileContent, FileFormat, TEXT_IS_NOT_READ, is_text,
+    refuse_iceberg,
 };
 
 /// A larger object is downloaded into a temporary file.
@@ -30,7 +31,7 @@ pub(in crate::sinks) struct BucketArchive {
 
 /// What a download gives.
 enum Content {
-    Records(FileFormat, Data),
+    Records(FileFormat, FileContent),
     /// The object was not read, for this reason.
     NotRead(&'static str),
     /// The name is not that of records.

@@ -69,12 +69,12 @@ pub(in crate::sinks) struct S3Options<'a> {
 /// The settings and variables of a bucket do not fit together.
 #[derive(Debug, thiserror::Error)]
 #[error("{cause}; check {variables}")]
-pub(in crate::sinks) struct ClientError {
+pub(in crate::sinks) struct BucketClientError {
     cause: String,
     variables: &'static str,
 }
 
-impl From<InvalidVariable> for ClientError {
+impl From<InvalidVariable> for BucketClientError {
     fn from(error: InvalidVariable) -> Self {
         Self {
             cause: error.to_string(),
@@ -88,7 +88,7 @@ impl Connector {
         self,
         options: S3Options<'_>,
         bucket: &str,
-    ) -> Result<Arc<dyn ObjectStore>, ClientError> {
+    ) -> Result<Arc<dyn ObjectStore>, BucketClientError> {
         let mut overridden = Vec::new();
         overridden.extend(options.endpoint.map(|_| "ENDPOINT"));
         overridden.extend(options.region.map(|_| "REGION"));
@@ -131,7 +131,7 @@ impl Connector {
         self,
         builder: GoogleCloudStorageBuilder,
         bucket: &str,
-    ) -> Result<Arc<dyn ObjectStore>, ClientError> {
+    ) -> Result<Arc<dyn ObjectStore>, BucketClientError> {
         let store = builder
             .with_bucket_name(bucket)
             .with_retry(no_retries())
@@ -145,7 +145,7 @@ impl Connector {
         self,
         builder: MicrosoftAzureBuilder,
         container: &str,
-    ) -> Result<Arc<dyn ObjectStore>, ClientError> {
+    ) -> Result<Arc<dyn ObjectStore>, BucketClientError> {
         let store = builder
             .with_container_name(container)
             .with_retry(no_retries())
@@ -169,11 +169,11 @@ fn no_retries() -> RetryConfig {
 fn into_client(
     store: object_store::Result<impl ObjectStore>,
     variables: &'static str,
-) -> Result<Arc<dyn ObjectStore>, ClientError> {
+) -> Result<Arc<dyn ObjectStore>, BucketClientError> {
     match store {
         Ok(store) => Ok(Arc::new(store)),
         // The first cause names the file or the value that is wrong.
-        Err(error) => Err(ClientError {
+        Err(error) => Err(BucketClientError {
             cause: error
                 .source()
                 .map_or_else(|| error.to_string(), ToString::to_string),

@@ -11,17 +11,17 @@ use crate::message::record::{BYTES_PER_RECORD, Record, RecordEncoder};
 
 /// The records of one partition.
 #[derive(Debug)]
-pub(in crate::sinks) struct Part {
+pub(in crate::sinks) struct EncodedPartition {
     /// The path of its directory below the base directory; empty for the base directory itself.
     pub(in crate::sinks) partition: Arc<str>,
     /// The encoded records, shared with the threads that write them.
     pub(in crate::sinks) data: Arc<Vec<u8>>,
-    pub(in crate::sinks) lines: Vec<Line>,
+    pub(in crate::sinks) lines: Vec<EncodedRecord>,
 }
 
 /// One record in the data of its part. It begins where the record before it ends.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::sinks) struct Line {
+pub(in crate::sinks) struct EncodedRecord {
     /// The index of the record in the batch.
     pub(in crate::sinks) record: usize,
     pub(in crate::sinks) identity: Identity,
@@ -32,13 +32,13 @@ pub(in crate::sinks) struct Line {
 /// A batch ready to be written.
 #[derive(Debug, Default)]
 pub(in crate::sinks) struct EncodedBatch {
-    pub(in crate::sinks) parts: Vec<Part>,
+    pub(in crate::sinks) parts: Vec<EncodedPartition>,
     /// Messages that are in the batch more than once: the index of each further copy, and of the
     /// first copy. Both get the same result.
     pub(in crate::sinks) copies: Vec<(usize, usize)>,
 }
 
-impl Part {
+impl EncodedPartition {
     /// Removes the records that are stored already. Returns their indexes in the batch.
     pub(in crate::sinks) fn remove_committed(
         &mut self,
@@ -55,7 +55,7 @@ impl Part {
                 removed.push(line.record);
             } else {
                 data.extend_from_slice(self.data.get(start..line.end).unwrap_or_default());
-                lines.push(Line {
+                lines.push(EncodedRecord {
                     end: data.len(),
                     ..*line
                 });
@@ -147,7 +147,7 @@ impl<'a> BatchEncoder<'a> {
             Layout::Segments => self.encoder.write_record(message, data)?,
             Layout::OneFilePerMessage => self.encoder.write_alone(message, data)?,
         }
-        part.lines.push(Line {
+        part.lines.push(EncodedRecord {
             record,
             identity: message.identity(),
             end: data.len(),
@@ -165,7 +165,7 @@ impl<'a> BatchEncoder<'a> {
         }
         let (index, partition) = (self.batch.parts.len(), Arc::<str>::from(partition));
         let data = Arc::new(Vec::with_capacity(self.part_capacity));
-        self.batch.parts.push(Part {
+        self.batch.parts.push(EncodedPartition {
             partition: Arc::clone(&partition),
             data,
             lines: Vec::new(),

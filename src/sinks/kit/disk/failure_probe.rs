@@ -8,7 +8,7 @@ use std::sync::Arc;
 use rustix::fs::{Access, access, statvfs};
 
 use super::Partition;
-use super::encode::Part;
+use super::encode::EncodedPartition;
 use super::error::FileFailure;
 use super::handle::DirectoryHandle;
 use super::name::STATE_DIRECTORY;
@@ -35,7 +35,7 @@ pub(in crate::sinks) struct FailureProbe {
 
 impl FailureProbe {
     /// The probe to use if writing these parts of a batch fails.
-    pub(in crate::sinks) fn of(parts: &[Part], partitioning: &Partition) -> Self {
+    pub(in crate::sinks) fn of(parts: &[EncodedPartition], partitioning: &Partition) -> Self {
         let bytes = parts.iter().map(|part| {
             let lines = u64::try_from(part.lines.len()).unwrap_or(u64::MAX);
             let data = u64::try_from(part.data.len()).unwrap_or(u64::MAX);

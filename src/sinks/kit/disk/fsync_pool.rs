@@ -17,7 +17,7 @@ use super::error::FileFailure;
 use crate::base::pipeline_name::inherited;
 
 /// Something to do for one file.
-pub(in crate::sinks) type Job = Box<dyn FnOnce() -> Result<(), FileFailure> + Send>;
+pub(in crate::sinks) type FileJob = Box<dyn FnOnce() -> Result<(), FileFailure> + Send>;
 
 /// The index of a job, and its result.
 type JobResult = (usize, Result<(), FileFailure>);
@@ -25,10 +25,10 @@ type JobResult = (usize, Result<(), FileFailure>);
 /// The threads. They end when the pool is dropped.
 #[derive(Debug)]
 pub(in crate::sinks) struct FsyncPool {
-    jobs: SyncSender<(usize, Job)>,
+    jobs: SyncSender<(usize, FileJob)>,
     finished: Receiver<JobResult>,
     /// The receiving end of `jobs`, which the threads share.
-    queue: Arc<Mutex<Receiver<(usize, Job)>>>,
+    queue: Arc<Mutex<Receiver<(usize, FileJob)>>>,
     /// One sender of results for each thread that is not started yet.
     spare_senders: Vec<SyncSender<JobResult>>,
     thread_count: usize,
@@ -38,7 +38,7 @@ impl FsyncPool {
     /// Starts one thread, and up to `threads` in all when there are that many jobs. A process can
     /// have many sinks, and most need one.
     pub(in crate::sinks) fn start(threads: usize) -> Result<Self, FileFailure> {
-        let (jobs, queue) = sync_channel::<(usize, Job)>(threads);
+        let (jobs, queue) = sync_channel::<(usize, FileJob)>(threads);
         // Large enough that no thread ever waits to send its response.
         let (sender, finished) = sync_channel(threads * 2 + 2);
         let mut fsync_pool = Self {
@@ -68,7 +68,7 @@ impl FsyncPool {
     }
 
     /// Runs all jobs, also on the calling thread. Returns the results in order.
-    pub(in crate::sinks) fn run(&mut self, jobs: Vec<Job>) -> Vec<Result<(), FileFailure>> {
+    pub(in crate::sinks) fn run(&mut self, jobs: Vec<FileJob>) -> Vec<Result<(), FileFailure>> {
         let _works_with_fewer = self.grow_to(jobs.len().saturating_sub(1));
         let mut results: Vec<_> = jobs.iter().map(|_| Err(thread_failure())).collect();
         let mut jobs = jobs.into_iter().enumerate();
@@ -143,7 +143,7 @@ fn store_result(results: &mut [Result<(), FileFailure>], (index, result): JobRes
     }
 }
 
-fn work(queue: &Mutex<Receiver<(usize, Job)>>, finished: &SyncSender<JobResult>) {
+fn work(queue: &Mutex<Receiver<(usize, FileJob)>>, finished: &SyncSender<JobResult>) {
     loop {
         let next = queue.lock().recv();
         let Ok((index, job)) = next else { return };
@@ -153,7 +153,7 @@ fn work(queue: &Mutex<Receiver<(usize, Job)>>, finished: &SyncSender<JobResult>)
     }
 }
 
-fn run_catching_panic(job: Job) -> Result<(), FileFailure> {
+fn run_catching_panic(job: FileJob) -> Result<(), FileFailure> {
     catch_unwind(AssertUnwindSafe(job)).unwrap_or_else(|_| Err(thread_failure()))
 }
 
@@ -176,10 +176,10 @@ mod tests {
         let mut fsync_pool = FsyncPool::start(3).unwrap();
         for count in [0, 1, 2, 7, 100] {
             let done = Arc::new(AtomicUsize::new(0));
-            let jobs: Vec<Job> = (0..count)
+            let jobs: Vec<FileJob> = (0..count)
                 .map(|number| {
                     let done = Arc::clone(&done);
-                    let job: Job = Box::new(move || {
+                    let job: FileJob = Box::new(move || {
                         done.fetch_add(1, Ordering::SeqCst);
                         assert!(number % 5 != 3, "a broken job");
                         if number % 5 == 4 {

@@ -29,14 +29,14 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub(in crate::sinks) use encode::{EncodedBatch, Line, Part};
+pub(in crate::sinks) use encode::{EncodedBatch, EncodedPartition, EncodedRecord};
 pub(in crate::sinks) use error::FileFailure;
 pub(in crate::sinks) use failure_probe::FailureProbe;
-pub(in crate::sinks) use fsync_pool::{FsyncPool, Job, parallel_map};
+pub(in crate::sinks) use fsync_pool::{FileJob, FsyncPool, parallel_map};
 pub(in crate::sinks) use handle::{DirectoryHandle, temporary_name, with_parents};
 pub(in crate::sinks) use lock::Lock;
 pub(in crate::sinks) use name::{message_file, stem, stream_prefix};
-pub(in crate::sinks) use outcome::Outcome;
+pub(in crate::sinks) use outcome::CommitResults;
 pub use partition::Partition;
 pub(in crate::sinks) use sink::{DiskSink, LockedDirectory, Store, check_directory, open};
 

@@ -7,12 +7,12 @@ use crate::sinks::kit::driver::Call;
 /// Results, each with the index of its record in the batch. A record without a result is written
 /// again.
 #[derive(Debug, Default)]
-pub(in crate::sinks) struct Outcome {
+pub(in crate::sinks) struct CommitResults {
     pub(in crate::sinks) committed: Vec<usize>,
     pub(in crate::sinks) failed: Vec<(usize, Fault)>,
 }
 
-impl Outcome {
+impl CommitResults {
     pub(in crate::sinks) fn commit(&mut self, records: impl IntoIterator<Item = usize>) {
         self.committed.extend(records);
     }
@@ -27,7 +27,7 @@ impl Outcome {
     }
 }
 
-impl Outcome {
+impl CommitResults {
     /// Turns the outages of single partitions into an outage of the whole sink, unless `works`
     /// shows that the sink can still write elsewhere.
     pub(in crate::sinks) fn escalate_to_sink_down_unless(&mut self, works: impl FnOnce() -> bool) {

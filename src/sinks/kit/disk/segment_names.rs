@@ -5,19 +5,19 @@ use std::path::Path;
 
 use super::walk::each_file;
 use crate::sinks::ReadBackError;
-use crate::sinks::kit::format::Encoding;
+use crate::sinks::kit::format::FileEncoding;
 
 /// The extension of a segment that a daemon is writing.
 pub(in crate::sinks) const OPEN: &str = ".ndjson.open";
 /// The names of a segment, in the order in which it gets them. It has the next name before it loses
 /// the previous one, so a reader that tries them in this order finds it.
-pub(in crate::sinks) const EXTENSIONS: [(&str, Encoding); 6] = [
-    (OPEN, Encoding::Plain),
-    (".ndjson", Encoding::Plain),
-    (".ndjson.zst", Encoding::Zstd),
-    (".ndjson.gz", Encoding::Gzip),
-    (".ndjson.open.zst", Encoding::Zstd),
-    (".ndjson.open.gz", Encoding::Gzip),
+pub(in crate::sinks) const EXTENSIONS: [(&str, FileEncoding); 6] = [
+    (OPEN, FileEncoding::Plain),
+    (".ndjson", FileEncoding::Plain),
+    (".ndjson.zst", FileEncoding::Zstd),
+    (".ndjson.gz", FileEncoding::Gzip),
+    (".ndjson.open.zst", FileEncoding::Zstd),
+    (".ndjson.open.gz", FileEncoding::Gzip),
 ];
 /// How often a directory is listed at most, if each listing shows new segments.
 const MAX_LISTINGS: usize = 5;

@@ -17,7 +17,7 @@ use super::handle::DirectoryHandle;
 use super::lock::{Lock, Owner, belongs_to_another};
 use super::name::STATE_DIRECTORY;
 use super::origin::{is_unused, note_stream, stream_created_at};
-use super::outcome::Outcome;
+use super::outcome::CommitResults;
 use crate::base::clock::Timestamp;
 use crate::delivery::{
     BoxFuture, Guarantee, Sink, SinkLimits, SinkNotice, SinkNotices, Turn, WriteBatch, WriteReport,
@@ -38,7 +38,7 @@ pub(in crate::sinks) trait Store: Debug + Send + 'static {
     const NAME: &'static str;
 
     /// Writes and syncs the records.
-    fn commit(&mut self, batch: EncodedBatch) -> Outcome;
+    fn commit(&mut self, batch: EncodedBatch) -> CommitResults;
 
     /// Runs after the results of the batch are reported.
     fn after_commit(&mut self) {}

@@ -16,7 +16,7 @@ use crate::message::envelope::Identity;
 use crate::message::record::spelling::{rebuild, resembles_envelope};
 
 #[derive(Deserialize)]
-struct Line<'a> {
+struct RecordLine<'a> {
     #[serde(borrow)]
     subject: Cow<'a, str>,
     #[serde(borrow)]
@@ -41,13 +41,13 @@ struct Line<'a> {
 #[serde(deny_unknown_fields)]
 struct PayloadEnvelope<'a> {
     #[serde(borrow, rename = "_nats_sinks")]
-    description: Description<'a>,
+    description: PayloadDescription<'a>,
     #[serde(borrow)]
     payload: Cow<'a, str>,
 }
 
 #[derive(Deserialize)]
-struct Description<'a> {
+struct PayloadDescription<'a> {
     payload_encoding: &'a str,
     sha256: &'a str,
 }
@@ -55,7 +55,7 @@ struct Description<'a> {
 /// Reports the record of a line. Returns false if the line is no full record.
 pub(super) fn read(text: &[u8], visitor: &mut dyn ArchiveVisitor) -> io::Result<bool> {
     let text = simdutf8::basic::from_utf8(text).ok();
-    let Some(line) = text.and_then(|text| serde_json::from_str::<Line<'_>>(text).ok()) else {
+    let Some(line) = text.and_then(|text| serde_json::from_str::<RecordLine<'_>>(text).ok()) else {
         return Ok(false);
     };
     let Some(stored_at) = Timestamp::from_rfc3339(&line.timestamp) else {

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::{
-    ArchiveVisitor, Data, Encoding, FileFormat, TEXT_IS_NOT_READ, is_text, refuse_iceberg,
+    ArchiveVisitor, FileContent, FileEncoding, FileFormat, TEXT_IS_NOT_READ, is_text,
+    refuse_iceberg,
 };
 use crate::message::envelope::SourceNames;
 use crate::sinks::ReadBackError;
@@ -34,7 +35,7 @@ impl LocalArchive {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let name = name.to_ascii_lowercase();
         refuse_iceberg(&name)?;
-        let (stem, encoding) = Encoding::split(&name);
+        let (stem, encoding) = FileEncoding::split(&name);
         let is_table = [".csv", ".db", ".sqlite"]
             .into_iter()
             .any(|extension| stem.ends_with(extension));
@@ -176,6 +177,6 @@ fn read_file(
             "{location} is empty; a full disk or an interrupted copy can cause that"
         ));
     }
-    format.read_records(Data::File { file, is_open }, &location, visitor)?;
+    format.read_records(FileContent::File { file, is_open }, &location, visitor)?;
     Ok(true)
 }

@@ -23,13 +23,13 @@ use crate::sinks::ReadBackError;
 
 /// The compression of an NDJSON file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sinks) enum Encoding {
+pub(in crate::sinks) enum FileEncoding {
     Plain,
     Gzip,
     Zstd,
 }
 
-impl Encoding {
+impl FileEncoding {
     /// The name without the extension of its compression.
     fn split(file_name: &str) -> (&str, Self) {
         [(".gz", Self::Gzip), (".zst", Self::Zstd)]
@@ -53,12 +53,12 @@ impl Encoding {
 /// The formats that hold records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sinks) enum FileFormat {
-    Ndjson(Encoding),
+    Ndjson(FileEncoding),
     Parquet,
 }
 
 /// The content of a file or an object.
-pub(in crate::sinks) enum Data {
+pub(in crate::sinks) enum FileContent {
     #[cfg(feature = "object_store")]
     Memory(bytes::Bytes),
     /// A file. Its last line can be incomplete while a daemon has it open.
@@ -68,7 +68,7 @@ pub(in crate::sinks) enum Data {
 /// A message in an object.
 #[cfg(feature = "object_store")]
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::sinks) struct Entry {
+pub(in crate::sinks) struct ObjectEntry {
     pub(in crate::sinks) identity: Identity,
     pub(in crate::sinks) subject: String,
 }
@@ -76,10 +76,10 @@ pub(in crate::sinks) struct Entry {
 impl FileFormat {
     /// The format of a name with one of the extensions that jetsink gives to batches.
     pub(in crate::sinks) fn of_batch(file_name: &str) -> Option<Self> {
-        let (stem, encoding) = Encoding::split(file_name);
+        let (stem, encoding) = FileEncoding::split(file_name);
         match stem.rsplit_once('.')?.1 {
             "ndjson" => Some(Self::Ndjson(encoding)),
-            "parquet" if encoding == Encoding::Plain => Some(Self::Parquet),
+            "parquet" if encoding == FileEncoding::Plain => Some(Self::Parquet),
             _ => None,
         }
     }
@@ -88,7 +88,7 @@ impl FileFormat {
     /// records, so only those count that have a 20-digit sequence in their name, as the files sink
     /// writes them.
     pub(in crate::sinks) fn of(file_name: &str) -> Option<Self> {
-        let (stem, encoding) = Encoding::split(file_name);
+        let (stem, encoding) = FileEncoding::split(file_name);
         let (stem, extension) = stem.rsplit_once('.')?;
         let has_sequence = |part: &str| part.len() == 20 && part.parse::<u64>().is_ok();
         match extension {
@@ -101,13 +101,13 @@ impl FileFormat {
     /// Reports whole records, and their damage under the name `location`. Blocks.
     pub(in crate::sinks) fn read_records(
         self,
-        data: Data,
+        data: FileContent,
         location: &str,
         visitor: &mut dyn ArchiveVisitor,
     ) -> io::Result<()> {
         let mut record = |text: &[u8]| line::read(text, visitor);
         let damage = match (self, data) {
-            (Self::Ndjson(encoding), Data::File { file, is_open }) => {
+            (Self::Ndjson(encoding), FileContent::File { file, is_open }) => {
                 // A daemon can append faster than the file is read.
                 let length = file.metadata()?.len();
                 let mut damage = ndjson::scan_lines(file.take(length), encoding, &mut record)?;
@@ -115,13 +115,13 @@ impl FileFormat {
                 damage.describe()
             }
             #[cfg(feature = "object_store")]
-            (Self::Ndjson(encoding), Data::Memory(bytes)) => {
+            (Self::Ndjson(encoding), FileContent::Memory(bytes)) => {
                 ndjson::scan_lines(&*bytes, encoding, &mut record)?.describe()
             }
             #[cfg(feature = "object_store")]
-            (Self::Parquet, Data::Memory(bytes)) => parquet::records(bytes, visitor)?,
+            (Self::Parquet, FileContent::Memory(bytes)) => parquet::records(bytes, visitor)?,
             #[cfg(feature = "object_store")]
-            (Self::Parquet, Data::File { file, .. }) => parquet::records(file, visitor)?,
+            (Self::Parquet, FileContent::File { file, .. }) => parquet::records(file, visitor)?,
             #[cfg(not(feature = "object_store"))]
             (Self::Parquet, _) => {
                 Some("was not read: Parquet needs a build with the feature object_store".to_owned())
@@ -156,7 +156,10 @@ impl FileFormat {
 
     /// All messages with their subjects, or else the damage as a clause. Blocks.
     #[cfg(feature = "object_store")]
-    pub(in crate::sinks) fn read_entries(self, bytes: bytes::Bytes) -> Result<Vec<Entry>, String> {
+    pub(in crate::sinks) fn read_entries(
+        self,
+        bytes: bytes::Bytes,
+    ) -> Result<Vec<ObjectEntry>, String> {
         match self {
             Self::Ndjson(encoding) => {
                 let (entries, damage) =
@@ -181,7 +184,7 @@ pub(in crate::sinks) const TEXT_IS_NOT_READ: &str =
 
 /// Whether a name is that of a text file, compressed or not.
 pub(in crate::sinks) fn is_text(file_name: &str) -> bool {
-    let (stem, _) = Encoding::split(file_name);
+    let (stem, _) = FileEncoding::split(file_name);
     stem.trim_end_matches(".open").ends_with(".txt")
 }
 
@@ -202,10 +205,10 @@ mod tests {
 
     #[test]
     fn the_name_of_a_file_gives_its_format() {
-        let plain = Some(FileFormat::Ndjson(Encoding::Plain));
+        let plain = Some(FileFormat::Ndjson(FileEncoding::Plain));
         for (name, format) in [
             ("a.ndjson", plain),
-            ("a.jsonl.gz", Some(FileFormat::Ndjson(Encoding::Gzip))),
+            ("a.jsonl.gz", Some(FileFormat::Ndjson(FileEncoding::Gzip))),
             (
                 "ORDERS-00000000000000000001-1798271690668138662.json",
                 plain,

@@ -6,7 +6,7 @@ use std::io::{self, BufRead as _, BufReader, Read};
 
 use serde::Deserialize;
 
-use super::Encoding;
+use super::FileEncoding;
 use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
 
@@ -37,8 +37,8 @@ struct EntryFields<'a> {
 #[cfg(feature = "object_store")]
 pub(super) fn entries(
     data: impl Read,
-    encoding: Encoding,
-) -> io::Result<(Vec<super::Entry>, Damage)> {
+    encoding: FileEncoding,
+) -> io::Result<(Vec<super::ObjectEntry>, Damage)> {
     let mut entries = Vec::new();
     let damage = scan_lines(data, encoding, |line| {
         let fields = serde_json::from_slice::<EntryFields<'_>>(line).ok();
@@ -47,7 +47,7 @@ pub(super) fn entries(
                 sequence: fields.stream_sequence,
                 stored_at: Timestamp::from_rfc3339(fields.timestamp)?,
             };
-            Some(super::Entry {
+            Some(super::ObjectEntry {
                 identity,
                 subject: fields.subject,
             })
@@ -107,7 +107,7 @@ impl Damage {
 /// The operating system cannot read the data. Corrupt data is not an error.
 pub(in crate::sinks) fn scan(
     data: impl Read,
-    encoding: Encoding,
+    encoding: FileEncoding,
     stream: &str,
     mut visit: impl FnMut(Identity),
 ) -> io::Result<Damage> {
@@ -128,7 +128,7 @@ pub(in crate::sinks) fn scan(
 /// The operating system cannot read the data, or `visit` fails.
 pub(in crate::sinks) fn scan_lines(
     data: impl Read,
-    encoding: Encoding,
+    encoding: FileEncoding,
     mut visit: impl FnMut(&[u8]) -> io::Result<bool>,
 ) -> io::Result<Damage> {
     let decoded = encoding.decoder(data)?;

@@ -11,7 +11,7 @@ use parquet::data_type::{ByteArray, ByteArrayType, DataType, Int64Type};
 use parquet::errors::ParquetError;
 use parquet::file::reader::{ChunkReader, FileReader as _, RowGroupReader, SerializedFileReader};
 
-use super::{ArchiveVisitor, ArchivedBody, ArchivedRecord, Entry, unreadable};
+use super::{ArchiveVisitor, ArchivedBody, ArchivedRecord, ObjectEntry, unreadable};
 use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
 
@@ -53,23 +53,23 @@ pub(super) fn identities(bytes: Bytes) -> Result<Vec<Identity>, RowsError> {
 }
 
 /// The identity and the subject of the message in each row. Blocks.
-pub(super) fn entries(bytes: Bytes) -> Result<Vec<Entry>, RowsError> {
+pub(super) fn entries(bytes: Bytes) -> Result<Vec<ObjectEntry>, RowsError> {
     let file = SerializedFileReader::new(bytes)?;
     let mut entries = Vec::new();
     for number in 0..file.num_row_groups() {
         let group = file.get_row_group(number)?;
-        let subjects = Column::<ByteArrayType>::read_all(&*group, "subject")?;
+        let subjects = BufferedColumn::<ByteArrayType>::read_all(&*group, "subject")?;
         for (row, identity) in identities_of(&*group)?.into_iter().enumerate() {
             let subject = subjects.text(row)?.to_owned();
-            entries.push(Entry { identity, subject });
+            entries.push(ObjectEntry { identity, subject });
         }
     }
     Ok(entries)
 }
 
 fn identities_of(group: &dyn RowGroupReader) -> Result<Vec<Identity>, RowsError> {
-    let sequences = Column::<Int64Type>::read_all(group, "stream_sequence")?;
-    let times = Column::<Int64Type>::read_all(group, "timestamp_ns")?;
+    let sequences = BufferedColumn::<Int64Type>::read_all(group, "stream_sequence")?;
+    let times = BufferedColumn::<Int64Type>::read_all(group, "timestamp_ns")?;
     let identity = |row: usize| {
         Ok(Identity {
             sequence: u64::try_from(*sequences.required(row)?).unwrap_or(0),
@@ -86,7 +86,7 @@ fn read_file(
     let file = SerializedFileReader::new(data)?;
     for number in 0..file.num_row_groups() {
         let group = file.get_row_group(number)?;
-        let mut columns = Columns::open(&*group)?;
+        let mut columns = RecordColumnReaders::open(&*group)?;
         let mut remaining = usize::try_from(group.metadata().num_rows()).unwrap_or(0);
         while remaining > 0 {
             let rows = remaining.min(BATCH_ROWS);
@@ -100,30 +100,30 @@ fn read_file(
     Ok(())
 }
 
-struct Columns {
+struct RecordColumnReaders {
     /// The name of the stream. Only the files of `jetsink export` have this column.
-    stream: Option<Column<ByteArrayType>>,
-    sequence: Column<Int64Type>,
-    stored_at: Column<Int64Type>,
-    subject: Column<ByteArrayType>,
-    headers: Column<ByteArrayType>,
-    payload: Column<ByteArrayType>,
-    payload_base64: Column<ByteArrayType>,
+    stream: Option<BufferedColumn<ByteArrayType>>,
+    sequence: BufferedColumn<Int64Type>,
+    stored_at: BufferedColumn<Int64Type>,
+    subject: BufferedColumn<ByteArrayType>,
+    headers: BufferedColumn<ByteArrayType>,
+    payload: BufferedColumn<ByteArrayType>,
+    payload_base64: BufferedColumn<ByteArrayType>,
 }
 
-impl Columns {
+impl RecordColumnReaders {
     fn open(group: &dyn RowGroupReader) -> Result<Self, RowsError> {
         // In an object, a declared column can have the name `stream` and any value. The column of
         // an export is never NULL, which no declared column promises.
-        let stream = Column::open(group, "stream").ok();
+        let stream = BufferedColumn::open(group, "stream").ok();
         Ok(Self {
-            stream: stream.filter(|column: &Column<ByteArrayType>| !column.is_nullable),
-            sequence: Column::open(group, "stream_sequence")?,
-            stored_at: Column::open(group, "timestamp_ns")?,
-            subject: Column::open(group, "subject")?,
-            headers: Column::open(group, "headers")?,
-            payload: Column::open(group, "payload")?,
-            payload_base64: Column::open(group, "payload_base64")?,
+            stream: stream.filter(|column: &BufferedColumn<ByteArrayType>| !column.is_nullable),
+            sequence: BufferedColumn::open(group, "stream_sequence")?,
+            stored_at: BufferedColumn::open(group, "timestamp_ns")?,
+            subject: BufferedColumn::open(group, "subject")?,
+            headers: BufferedColumn::open(group, "headers")?,
+            payload: BufferedColumn::open(group, "payload")?,
+            payload_base64: BufferedColumn::open(group, "payload_base64")?,
         })
     }
 
@@ -166,7 +166,7 @@ impl Columns {
 }
 
 /// One column, with the values of the present batch.
-struct Column<T: DataType> {
+struct BufferedColumn<T: DataType> {
     name: &'static str,
     reader: ColumnReaderImpl<T>,
     is_nullable: bool,
@@ -178,7 +178,7 @@ struct Column<T: DataType> {
     positions: Vec<Option<usize>>,
 }
 
-impl<T: DataType> Column<T> {
+impl<T: DataType> BufferedColumn<T> {
     fn open(group: &dyn RowGroupReader, name: &'static str) -> Result<Self, RowsError> {
         let mut columns = group.metadata().columns().iter().enumerate();
         let found = columns.find(|(_, column)| {
@@ -233,7 +233,7 @@ impl<T: DataType> Column<T> {
     }
 }
 
-impl Column<ByteArrayType> {
+impl BufferedColumn<ByteArrayType> {
     fn text(&self, row: usize) -> Result<&str, RowsError> {
         let bytes: &ByteArray = self.required(row)?;
         std::str::from_utf8(bytes.data()).map_err(|_| RowsError::NoValue(self.name))

@@ -10,7 +10,7 @@ use super::response::{Response, UNAUTHENTICATED};
 use crate::disposition::Fault;
 use crate::sinks::iceberg::catalog::{CatalogError, CatalogSettings};
 use crate::sinks::kit::aws_signature::AwsSigner;
-use crate::sinks::kit::oauth::Tokens;
+use crate::sinks::kit::oauth::AccessTokenCache;
 use crate::sinks::kit::web;
 use crate::sinks::kit::web_client::{Auth, Exchange, Protocol, SendError, WebClient};
 
@@ -93,7 +93,7 @@ fn auth(settings: &CatalogSettings) -> Result<Auth, Fault> {
         let signer = AwsSigner::new(service, region, None, settings.proxy.as_ref())?;
         return Ok(Auth::Aws(signer));
     }
-    if let Some(tokens) = Tokens::new("iceberg", &settings.oauth2) {
+    if let Some(tokens) = AccessTokenCache::new("iceberg", &settings.oauth2) {
         return Ok(Auth::OAuth2(Box::new(tokens)));
     }
     Ok(settings.token.source().map_or(Auth::None, Auth::Token))
