@@ -173,9 +173,11 @@ impl LetterImporter<'_> {
         if is_newer(&headers, &body) {
             return Err(DlqError::kept(ParseError::Newer.to_string()));
         }
-        let exported_as = Timestamp::from_rfc3339(&line.stored_at)
-            .filter(|_| line.stream == self.session.pages.stream())
-            .map(|stored_at| (line.sequence, stored_at));
+        let exported_as = if line.stream == self.session.pages.stream() {
+            Timestamp::from_rfc3339(&line.stored_at).map(|stored_at| (line.sequence, stored_at))
+        } else {
+            None
+        };
         Ok(ImportedMessage {
             exported_as,
             subject,

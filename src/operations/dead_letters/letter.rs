@@ -55,8 +55,8 @@ impl Letter {
     /// The sequences that go when the dead letter is deleted. Parts that two dead letters claim stay: one of the two may be forged,
     /// and the other one must stay complete.
     pub(crate) fn own_sequences(&self) -> impl Iterator<Item = u64> {
-        let parts = self.others.iter().copied().filter(|_| !self.shares_parts);
-        std::iter::once(self.sequence).chain(parts)
+        let parts: &[u64] = if self.shares_parts { &[] } else { &self.others };
+        std::iter::once(self.sequence).chain(parts.iter().copied())
     }
 
     /// The sequence of the last part that was found.
@@ -134,7 +134,9 @@ impl Letter {
         message: Option<StreamMessage>,
     ) -> Result<Recovered, DlqError> {
         let mut original = self.as_stored(session, message).await?;
-        if let Some(sealed) = original.sealed.take_if(|_| session.decryptor.has_keys()) {
+        if session.decryptor.has_keys()
+            && let Some(sealed) = original.sealed.take()
+        {
             let summary = &original.summary;
             let name = MessageName {
                 stream: summary.stream.clone(),

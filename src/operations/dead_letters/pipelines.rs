@@ -223,7 +223,10 @@ impl KnownPipelines {
 
     /// The pipeline, if the configuration is a single file.
     pub(crate) fn single(&self) -> Option<&KnownPipeline> {
-        self.list.first().filter(|_| self.directory.is_none())
+        if self.directory.is_some() {
+            return None;
+        }
+        self.list.first()
     }
 
     /// Whether the operator has given neither a file nor a directory.

@@ -202,7 +202,7 @@ impl HttpConnector for CredentialConnector {
         // container. A proxy would respond there with its own identity.
         let allows_http = options.get_config_value(&ClientConfigKey::AllowHttp);
         let is_local = allows_http.as_deref() == Some("true");
-        let proxy = self.proxy.as_ref().filter(|_| !is_local);
+        let proxy = if is_local { None } else { self.proxy.as_ref() };
         match web::client("aws", &TlsFiles::default(), proxy) {
             Ok(client) => Ok(HttpClient::new(client)),
             Err(cause) => Err(object_store::Error::Generic {

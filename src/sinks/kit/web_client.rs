@@ -144,7 +144,10 @@ impl WebClient {
         let can_renew = matches!(auth, Auth::Token(_) | Auth::OAuth2(_));
         let retry = can_renew.then(|| request.try_clone()).flatten();
         let mut exchange = self.send_once(request, auth, timeout).await?;
-        let Some(retry) = retry.filter(|_| is_refused(&exchange)) else {
+        if !is_refused(&exchange) {
+            return Ok(exchange);
+        }
+        let Some(retry) = retry else {
             return Ok(exchange);
         };
         // A token can be revoked before it expires.

@@ -230,9 +230,8 @@ impl StreamProvisioner<'_> {
                 stream: name.clone(),
                 contents,
             });
-            if let Some(bytes) = created
-                .max_bytes
-                .filter(|_| created.max_bytes != plan.max_bytes)
+            if let Some(bytes) = created.max_bytes
+                && created.max_bytes != plan.max_bytes
             {
                 let remark = match plan.max_bytes {
                     Some(_) => ", to fit the limits of server and account",

@@ -166,7 +166,10 @@ impl ProvisionRequest {
         settings: Option<&'a Settings>,
         replicas: u32,
     ) -> Option<AdvisoryPlan<'a>> {
-        let settings = settings.filter(|_| !self.without_advisories)?;
+        if self.without_advisories {
+            return None;
+        }
+        let settings = settings?;
         let name = settings.dead_letter.as_ref()?.advisories.stream.clone();
         let source = settings.consumer.stream.as_str();
         let partitions = settings.pipelines().into_iter();
@@ -183,7 +186,7 @@ impl ProvisionRequest {
             ..StreamPlan::advisories(name, source, &settings.consumer.durable, replicas)
         };
         let is_shared = !is_named && (self.share_advisories || (watches && self.sharing.is_some()));
-        let sharing = self.sharing.as_ref().filter(|_| is_shared);
+        let sharing = self.sharing.as_ref();
         if is_shared {
             let (name, description) = if watches {
                 SHARED_BY_WATCHERS
@@ -203,7 +206,7 @@ impl ProvisionRequest {
             plan,
             is_named,
             watches,
-            may_use_wildcard: sharing.is_some_and(|sharing| sharing.has_only_watchers),
+            may_use_wildcard: is_shared && sharing.is_some_and(|sharing| sharing.has_only_watchers),
         })
     }
 

@@ -330,10 +330,8 @@ impl LetterReader {
             self.up_to = self.parts_up_to;
         }
         let mut next = self.next?;
-        if let Some(only) = self
-            .only
-            .as_ref()
-            .filter(|_| !self.assembler.has_unfinished())
+        if let Some(only) = &self.only
+            && !self.assembler.has_unfinished()
         {
             // Begins a little earlier, to see another dead letter that claims the same parts.
             next = next.max(only.first_from(next)?.saturating_sub(SEARCH_RADIUS));

@@ -45,7 +45,7 @@ impl Prefetch {
         };
         let reads_on = self.has_read && limit == usize::MAX && page.messages.len() >= MIN_MESSAGES;
         self.has_read = true;
-        if let Some(first) = page.next.filter(|_| reads_on) {
+        if reads_on && let Some(first) = page.next {
             let task = tokio::spawn(read(pages.clone(), first..=last, limit));
             self.in_flight = Some(NextPage {
                 sequences: first..=last,

@@ -86,8 +86,11 @@ impl Audience {
             return;
         };
         let is_source_stream = letter.stream.as_deref() == Some(stream);
-        let origin = letter.consumer.as_ref().filter(|_| is_source_stream);
-        let sequence = letter.stream_sequence.filter(|_| is_source_stream);
+        let (origin, sequence) = if is_source_stream {
+            (letter.consumer.as_ref(), letter.stream_sequence)
+        } else {
+            (None, None)
+        };
         // The message returns to its partition, where the partitions of other pipelines get it too.
         let partition = origin.and_then(|durable| super::partition_of_durable(durable));
         let stored = partition.map(|partition| format!("{partition}.{subject}"));
@@ -103,7 +106,9 @@ impl Audience {
             {
                 // With another subject, the copy can reach a consumer that the original did not.
                 let had_original = subject == letter.subject || config.delivers(&letter.subject);
-                receiver.copied.extend(sequence.filter(|_| had_original));
+                if had_original {
+                    receiver.copied.extend(sequence);
+                }
                 if !receiver.is_named {
                     receiver.is_named = true;
                     names.push(receiver.info.name.clone());

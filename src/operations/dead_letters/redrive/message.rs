@@ -111,40 +111,13 @@ pub(super) fn rebuild(
     options: &PublishOptions,
 ) -> Result<OperationMessage, KeepReason> {
     let OperationMessage {
-        subject,
+        subject: original_subject,
         headers: received,
         payload,
         stored_at,
         stream_sequence,
     } = original;
-    if options.to.is_none() && is_service(&subject) {
-        return Err(KeepReason(
-            "messages on its subject are commands to the server; name another subject with --to"
-                .into(),
-        ));
-    }
-    if options.to.is_none() && subject.starts_with("$O.") {
-        return Err(KeepReason("it is a part of a file in an object store, and sent again it would damage the file; put the whole file \
-                    again (nats object put)"
-            .into()));
-    }
-    let original_subject = subject;
-    let subject = options.to.as_ref().unwrap_or(&original_subject).clone();
-    // A replacement character stands for bytes that are not UTF-8, so the real subject is not known.
-    let is_invalid = |sign: char| {
-        sign.is_whitespace() || sign.is_control() || sign == char::REPLACEMENT_CHARACTER
-    };
-    if subject.is_empty() || subject.contains(is_invalid) {
-        return Err(KeepReason(
-            "its subject cannot be published to; name another subject with --to".into(),
-        ));
-    }
-    if subject.len() > LONGEST_SUBJECT {
-        return Err(KeepReason(
-            "its subject is too long for the server's control line; name another subject with --to"
-                .into(),
-        ));
-    }
+    let subject = copy_subject(&original_subject, options)?;
     let redriven = received
         .get(COUNT_HEADER)
         .and_then(|value| std::str::from_utf8(value).ok()?.trim().parse().ok());
@@ -183,17 +156,17 @@ pub(super) fn rebuild(
         stored_at,
         stream_sequence,
     };
-    let origin = Origin::of(&received)
-        .filter(|_| redriven > 0)
-        .or(letter.origin);
+    let origin = if redriven > 0 {
+        Origin::of(&received).or(letter.origin)
+    } else {
+        letter.origin
+    };
     let build = |with_optional: bool| {
         let mut headers = repeated_headers(&received, options.keep_message_id, with_optional);
-        for (name, value) in origin
-            .filter(|_| with_optional)
-            .iter()
-            .flat_map(Origin::lines)
-        {
-            headers.append(name, value);
+        if with_optional && let Some(origin) = &origin {
+            for (name, value) in origin.lines() {
+                headers.append(name, value);
+            }
         }
         if with_optional && subject != original_subject && headers.get(ORIGINAL_SUBJECT).is_none() {
             // A malformed subject can have characters that end a header.
@@ -218,6 +191,39 @@ pub(super) fn rebuild(
     })
 }
 
+/// Returns the subject to publish the copy to. Fails if that is impossible or would do harm.
+fn copy_subject(original: &str, options: &PublishOptions) -> Result<String, KeepReason> {
+    if options.to.is_none() && is_service(original) {
+        return Err(KeepReason(
+            "messages on its subject are commands to the server; name another subject with --to"
+                .into(),
+        ));
+    }
+    if options.to.is_none() && original.starts_with("$O.") {
+        return Err(KeepReason("it is a part of a file in an object store, and sent again it would damage the file; put the whole file \
+                    again (nats object put)"
+            .into()));
+    }
+    let subject = options.to.as_deref().unwrap_or(original);
+    // A replacement character stands for bytes that are not UTF-8, so the real subject is not
+    // known.
+    let is_invalid = |sign: char| {
+        sign.is_whitespace() || sign.is_control() || sign == char::REPLACEMENT_CHARACTER
+    };
+    if subject.is_empty() || subject.contains(is_invalid) {
+        return Err(KeepReason(
+            "its subject cannot be published to; name another subject with --to".into(),
+        ));
+    }
+    if subject.len() > LONGEST_SUBJECT {
+        return Err(KeepReason(
+            "its subject is too long for the server's control line; name another subject with --to"
+                .into(),
+        ));
+    }
+    Ok(subject.to_owned())
+}
+
 /// Identifies a message without what redrives have added, so that an original and its earlier
 /// copies share one new copy.
 pub(super) fn original_id(
@@ -226,7 +232,11 @@ pub(super) fn original_id(
     options: &PublishOptions,
 ) -> OriginalId {
     let received = &message.headers;
-    let first = Origin::of(received).filter(|_| received.get(COUNT_HEADER).is_some());
+    let first = if received.get(COUNT_HEADER).is_some() {
+        Origin::of(received)
+    } else {
+        None
+    };
     let mut headers = Headers::new();
     for (name, value) in repeated_headers(received, false, false).iter() {
         if name == ORIGINAL_ID_HEADER || !name.starts_with(RENAMED_PREFIX) {
@@ -368,8 +378,10 @@ fn kept_id(received: &Headers, options: &PublishOptions) -> Option<Bytes> {
             .find(|value| !value.trim_ascii().is_empty())
     };
     let id = first(MESSAGE_ID).filter(|id| !is_id_of_jetsink(id));
-    id.or_else(|| first(ORIGINAL_ID_HEADER).filter(|_| is_redriven(received)))
-        .cloned()
+    if id.is_none() && is_redriven(received) {
+        return first(ORIGINAL_ID_HEADER).cloned();
+    }
+    id.cloned()
 }
 
 /// Whether jetsink has published this message before. Only then did jetsink write the header with the old id.

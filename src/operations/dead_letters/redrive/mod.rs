@@ -128,9 +128,10 @@ pub(crate) struct RedriveDestination {
 impl RedriveDestination {
     /// Why the dead letter would stay: a pipeline deletes it only when its sink has the message.
     pub(crate) fn expected_refusal(&self) -> Option<&Rejection> {
-        self.prediction
-            .rejection()
-            .filter(|_| self.subject.is_none())
+        if self.subject.is_some() {
+            return None;
+        }
+        self.prediction.rejection()
     }
 }
 
@@ -343,7 +344,8 @@ impl RedriveRequest {
         selected: &mut RoaringTreemap,
         planned: &mut DryRunCallback<'_>,
     ) -> Result<(), DlqError> {
-        let mut pacer = Pacer::new(self.rate.filter(|_| !pass.is_dry_run));
+        let rate = if pass.is_dry_run { None } else { self.rate };
+        let mut pacer = Pacer::new(rate);
         let mut confirmed_at = Instant::now();
         let mut sent = 0;
         while sent < self.limit {

@@ -322,7 +322,10 @@ impl AwaitedDurable {
             let summary = &found.summary;
             let is_ours = summary.stream.as_ref() == Some(&self.stream)
                 && summary.consumer.as_ref() == Some(&self.durable);
-            let sequence = summary.stream_sequence.filter(|_| is_ours);
+            if !is_ours {
+                continue;
+            }
+            let sequence = summary.stream_sequence;
             let Some(letter) = sequence.and_then(|sequence| self.sent.remove(&sequence)) else {
                 continue;
             };

@@ -103,7 +103,11 @@ impl Connector {
         let has_region = builder
             .get_config_value(&AmazonS3ConfigKey::Region)
             .is_some();
-        let default_region = options.default_region.filter(|_| !has_region);
+        let default_region = if has_region {
+            None
+        } else {
+            options.default_region
+        };
         if let Some(region) = options.region.or(default_region) {
             builder = builder.with_region(region);
         }

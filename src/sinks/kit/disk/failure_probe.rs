@@ -41,10 +41,17 @@ impl FailureProbe {
             let data = u64::try_from(part.data.len()).unwrap_or(u64::MAX);
             data.saturating_add(lines.saturating_mul(MAX_INDEX_BYTES_PER_RECORD))
         });
-        let to_test = parts.iter().filter(|_| !partitioning.separates_messages());
+        let partitions = if partitioning.separates_messages() {
+            Vec::new()
+        } else {
+            parts
+                .iter()
+                .map(|part| Arc::clone(&part.partition))
+                .collect()
+        };
         Self {
             bytes: bytes.fold(0, u64::saturating_add),
-            partitions: to_test.map(|part| Arc::clone(&part.partition)).collect(),
+            partitions,
         }
     }
 

@@ -136,7 +136,9 @@ impl Lock {
             let owner: Option<Owner> = serde_json::from_slice(&text).ok();
             let is_owner = owner.as_ref() == Some(this_pipeline);
             let may_use = is_owner || (has_file_lock && has_only_lock(base_dir, state_dir));
-            if let Some(other) = owner.as_ref().filter(|_| !may_use) {
+            if let Some(other) = &owner
+                && !may_use
+            {
                 return Err(other.conflict_error(this_pipeline, base_dir));
             }
             if !has_file_lock || !base_dir.lock()? {

@@ -55,7 +55,10 @@ pub(super) fn subject_capacity(config: &StreamConfig) -> Option<u64> {
 pub(super) fn capacity(config: &StreamConfig) -> Amount {
     // Such a stream refuses copies once it is full, whatever its consumers do.
     let stays_full = config.keeps_what_is_settled() && config.discard == "new";
-    let of_stream = |value| limit(value).filter(|_| !stays_full).unwrap_or(u64::MAX);
+    if stays_full {
+        return Amount::UNLIMITED;
+    }
+    let of_stream = |value| limit(value).unwrap_or(u64::MAX);
     Amount {
         messages: of_stream(config.max_msgs),
         bytes: of_stream(config.max_bytes),

@@ -74,7 +74,9 @@ impl CopyPublisher {
                             .await;
                     }
                     // Whether the copy of an earlier redrive serves a letter is decided for each letter.
-                    if let Some(original) = original.filter(|_| !stored.is_duplicate()) {
+                    if let Some(original) = original
+                        && !stored.is_duplicate()
+                    {
                         self.copies
                             .insert(original, KnownCopy::Confirmed(stored.clone()));
                     }
