@@ -24,6 +24,7 @@ use crate::sinks::kit::cloud_variables;
 const CREDENTIALS_TIMEOUT: Duration = Duration::from_secs(15);
 /// The longest text of a credential service that jetsink shows.
 const MAX_CAUSE_CHARS: usize = 300;
+/// The characters that a signed query must percent-encode.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'.')
@@ -116,6 +117,7 @@ impl AwsSigner {
         };
         let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, body);
 
+        // The library signs only its own request type. So sign a copy, and take its headers.
         let mut signed = HttpRequest::new(HttpRequestBody::empty());
         let uri = request.url().as_str().parse();
         *signed.uri_mut() = uri.map_err(|_| SigningError::InvalidRequest)?;
@@ -145,8 +147,9 @@ impl std::fmt::Debug for AwsSigner {
     }
 }
 
-/// Spells the query as the signature does, so that it does not matter whether a service normalises
-/// it. A form writes a space as a plus, and leaves an asterisk as it is.
+/// Rewrites the query in the encoding that the signature uses, so that it does not matter whether a
+/// service normalises the query. Form encoding differs: it writes a space as `+`, and does not
+/// escape `*`.
 fn encode_query_canonically(request: &mut Request) {
     let encode = |text: &str| utf8_percent_encode(text, RESERVED).to_string();
     let pairs = request.url().query_pairs();
@@ -158,7 +161,9 @@ fn encode_query_canonically(request: &mut Request) {
     }
 }
 
-/// The library offers its credential providers only as part of a client for S3.
+/// Returns a provider that takes credentials from the variables `AWS_…` or from a role. The
+/// object_store library offers its providers only as part of an S3 client, so this function builds
+/// a client and keeps only its provider.
 fn credentials_of_environment(
     region: &str,
     proxy: Option<&Url>,
@@ -183,7 +188,8 @@ fn credentials_of_environment(
     Ok(Arc::clone(store.credentials()))
 }
 
-/// Shows only the last cause, since the others quote the URL, which can contain a token.
+/// Converts the error of a credential provider. Only the innermost cause is shown, because the
+/// outer causes quote the URL, which can contain a token.
 fn no_credentials(error: &(dyn StdError + 'static)) -> SigningError {
     let causes = std::iter::successors(Some(error), |cause| (*cause).source());
     let cause = causes.last().map(ToString::to_string).unwrap_or_default();
@@ -191,6 +197,7 @@ fn no_credentials(error: &(dyn StdError + 'static)) -> SigningError {
     SigningError::NoCredentials(line.chars().take(MAX_CAUSE_CHARS).collect())
 }
 
+/// Creates the HTTP clients with which the library requests credentials.
 #[derive(Debug)]
 struct CredentialConnector {
     proxy: Option<Url>,

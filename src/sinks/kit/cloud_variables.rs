@@ -1,5 +1,8 @@
-//! Gives the variables of cloud providers to their clients. The library's own reader takes an empty
-//! value for a setting, and panics later on a value that does not fit into a URL or a header.
+//! Validates the environment variables of AWS, Google Cloud and Azure, and passes them to the
+//! client builders of the object_store library.
+//!
+//! The library's own `from_env` treats an empty variable as set, and panics later on a value that
+//! is invalid in a URL or a header.
 
 use std::str::FromStr;
 
@@ -51,7 +54,8 @@ pub(in crate::sinks) fn azure() -> Result<MicrosoftAzureBuilder, InvalidVariable
     Ok(builder)
 }
 
-/// The variables that the library knows, in the order of their prefixes.
+/// Reads the variables that begin with one of `prefixes` and that the library knows as a `Key`. An
+/// invalid value is an error, unless the variable's name contains one of `overridden`.
 fn settings<Key: FromStr>(
     prefixes: &[&str],
     overridden: &[&str],
@@ -74,7 +78,7 @@ fn settings<Key: FromStr>(
     Ok(settings)
 }
 
-/// What is wrong with a value, as the end of a sentence about its variable.
+/// Describes why a value is invalid, as the end of a sentence that begins with the variable's name.
 fn find_problem(name: &str, value: &str) -> Option<&'static str> {
     if value.contains(char::REPLACEMENT_CHARACTER) {
         return Some("is not UTF-8 text");

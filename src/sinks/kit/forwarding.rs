@@ -1,5 +1,5 @@
-//! Which headers of a message a sink passes on to a broker, and the names under which it adds the
-//! message's identity.
+//! Selects the headers that a sink forwards to a broker, and names the headers in which the sink
+//! adds the message's identity.
 
 use std::collections::HashSet;
 
@@ -15,7 +15,7 @@ pub(in crate::sinks) const SEQUENCE: &str = "Jetsink-Stream-Sequence";
 pub(in crate::sinks) const TIMESTAMP: &str = "Jetsink-Timestamp";
 pub(in crate::sinks) const MESSAGE_ID: &str = "Jetsink-Message-Id";
 
-/// Publishers choose the names of headers, so the log has only so many, and only their start.
+/// Limits the header names that are logged, because publishers can invent any number of them.
 const MAX_LOGGED_NAMES: usize = 32;
 const MAX_LOGGED_NAME_CHARS: usize = 64;
 
@@ -24,12 +24,13 @@ pub(in crate::sinks) struct Forwarding {
     is_enabled: bool,
     omitted: Vec<String>,
     kept: Vec<String>,
-    /// The names of credentials that the log has named.
+    /// The headers whose omission as a credential has been logged, in lower case.
     logged: Mutex<HashSet<String>>,
 }
 
 impl Forwarding {
-    /// `reserved`: a further header that the sink writes itself. A publisher must not forge these.
+    /// Creates the filter. Besides the `omitted` headers, it drops those that the sink writes
+    /// itself, so that a publisher cannot forge them: the identity headers above, and `reserved`.
     pub(in crate::sinks) fn new(is_enabled: bool, omitted: &[String], reserved: &str) -> Self {
         let reserved = [STREAM, SEQUENCE, TIMESTAMP, MESSAGE_ID, reserved].map(str::to_owned);
         Self {
@@ -46,7 +47,7 @@ impl Forwarding {
         self
     }
 
-    /// The value of [`MESSAGE_ID`].
+    /// Returns the value for the header [`MESSAGE_ID`], unless the id is not to be forwarded.
     pub(in crate::sinks) fn message_id<'a>(&self, envelope: &'a Envelope) -> Option<&'a str> {
         if !self.is_enabled || envelope.headers.is_empty() || self.is_omitted("Nats-Msg-Id") {
             return None;

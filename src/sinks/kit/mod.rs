@@ -1,4 +1,4 @@
-//! What sinks share. Nothing here knows a particular sink.
+//! Building blocks that several sinks share. Nothing here depends on a particular sink.
 //!
 //! | module | for | what it provides |
 //! |---|---|---|

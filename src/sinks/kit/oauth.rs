@@ -1,4 +1,8 @@
-//! Access tokens by the client credentials grant of OAuth 2.0 (RFC 6749, section 4.4).
+//! Fetches and caches access tokens with the client credentials grant of OAuth 2.0 (RFC 6749,
+//! section 4.4).
+//!
+//! A token is renewed shortly before it expires, or when the destination refuses it. A renewal is
+//! *futile* if the destination refuses the new token too; further renewals then pause.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -132,9 +136,10 @@ struct CachedToken {
     token: Result<AccessToken, Fault>,
     /// When to request a new token. `None`: only when the destination refuses this token.
     valid_until: Option<Instant>,
-    /// Until when a refusal does not replace this token.
+    /// The end of the pause after a futile renewal. Until then, a refusal does not replace this
+    /// token.
     kept_until: Option<Instant>,
-    /// How long this token is kept if it is refused although it is new.
+    /// The length of that pause, should this token turn out to be futile.
     renewal_pause: Duration,
 }
 
@@ -203,7 +208,7 @@ impl AccessToken {
 }
 
 impl AccessTokenCache {
-    /// `None` without OAuth 2.0.
+    /// Creates an empty cache. Returns `None` if OAuth 2.0 is not configured.
     pub(in crate::sinks) fn new(sink: &'static str, settings: &OAuth2Settings) -> Option<Self> {
         Some(Self {
             sink,
@@ -213,7 +218,8 @@ impl AccessTokenCache {
         })
     }
 
-    /// The value of the header `Authorization`. `refused`: one that the endpoint has just refused.
+    /// Returns the value for the header `Authorization`. `refused` is a value that the destination
+    /// has just refused.
     pub(in crate::sinks) async fn authorization(
         &self,
         client: &Client,
@@ -264,6 +270,7 @@ impl AccessTokenCache {
         }
     }
 
+    /// Classifies a failed token request as throttling or as an outage.
     fn fault(&self, error: &TokenError) -> Fault {
         let detail = format!(
             "no access token from sink.{}.oauth2.token_url: {error}",

@@ -1,5 +1,7 @@
 //! The URL of a sink: written as `url`, or kept like a password in `url_file`, `url_env` or
 //! `url_credential`.
+//!
+//! Each of the last three keys names a *secret source*, which is read whenever the URL is needed.
 
 use crate::base::error::chain;
 use crate::base::secret::SecretSource;
@@ -17,15 +19,14 @@ pub(in crate::sinks) trait UrlSettings {
     /// A valid URL, for error messages.
     const EXAMPLE: &'static str;
 
-    /// `url`, and the keys that can stand in for it.
+    /// Returns the value of `url`, and the keys that can replace it.
     fn url_keys(&self) -> (&Url, &UrlSource);
 
     /// Checks a URL and the settings that depend on it, wherever the URL comes from.
     fn check_url(&self, url: &Url, checks: &mut Checks<'_>);
 
-    /// Requires exactly one of the keys, and checks the URL. One that cannot be read here passes,
-    /// like a password: configurations are checked and used for commands on machines without their
-    /// secrets.
+    /// Requires exactly one of the keys, and checks the URL. A secret source that cannot be read is
+    /// accepted, because configurations are also checked on machines that lack their secrets.
     fn check_url_keys(&self, checks: &mut Checks<'_>) {
         let (inline_url, source) = self.url_keys();
         let Some(source) = source.source() else {
@@ -55,7 +56,7 @@ pub(in crate::sinks) trait UrlSettings {
         }
     }
 
-    /// The URL now. A file can change, so this reads and checks it each time.
+    /// Returns the URL. A file can change, so each call reads and checks it again.
     ///
     /// # Errors
     /// It cannot be read or used. The text names the key and the cause.
@@ -72,7 +73,8 @@ pub(in crate::sinks) trait UrlSettings {
         }
     }
 
-    /// The URL without its secrets, or where it is if it cannot be read.
+    /// Returns the URL for display, without its secrets. If it cannot be read, returns its
+    /// location.
     fn shown_url(&self) -> String {
         let (inline_url, source) = self.url_keys();
         let Some(source) = source.source() else {
@@ -94,7 +96,8 @@ const fn key_of(source: &SecretSource) -> &'static str {
     }
 }
 
-/// Unlike a password, a URL never begins or ends with white space.
+/// Reads a URL from a secret source, and trims it: unlike a password, a URL never begins or ends
+/// with white space.
 fn read(source: &SecretSource) -> Result<Url, String> {
     Ok(source
         .read()

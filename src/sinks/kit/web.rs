@@ -1,4 +1,4 @@
-//! How the sinks that speak HTTP connect, and read responses.
+//! Builds HTTP clients for the sinks, reads response bodies, and classifies connection errors.
 
 use std::error::Error as _;
 use std::time::Duration;
@@ -48,7 +48,7 @@ pub(in crate::sinks) fn check_proxy(proxy: Option<&Url>, checks: &mut Checks<'_>
     }
 }
 
-/// A client for other destinations than a sink.
+/// Builds a client without a proxy or TLS files, for code outside the sinks.
 ///
 /// # Errors
 /// The client cannot be built.
@@ -123,7 +123,7 @@ pub(in crate::sinks) fn no_response(error: reqwest::Error) -> Fault {
     }
 }
 
-/// The wait that a server asks for: seconds, or a date.
+/// Returns the wait that the header `Retry-After` asks for, in seconds or as a date.
 pub(in crate::sinks) fn retry_after(headers: &reqwest::header::HeaderMap) -> Option<Duration> {
     use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 
@@ -141,8 +141,8 @@ pub(in crate::sinks) fn retry_after(headers: &reqwest::header::HeaderMap) -> Opt
     ))
 }
 
-/// The body of a response, as far as jetsink reads it. The connection can be used again only after
-/// that.
+/// Reads the body of a response, up to about [`MAX_RESPONSE_BYTES`]. A connection can be reused
+/// only after its body was read.
 ///
 /// # Errors
 /// The connection was lost within the body.

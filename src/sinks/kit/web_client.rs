@@ -21,9 +21,9 @@ use crate::base::secret::SecretSource;
 use crate::base::value::Url;
 use crate::disposition::Fault;
 
-/// How often successful probes rebuild the client. A probe can follow each failed request. A new
-/// client for each probe would read all CA certificates again and drop the connections of the other
-/// messages.
+/// The least time between two rebuilds of the client while probes succeed. A probe (a health check
+/// of the destination) can follow each failed request. A rebuild for each probe would read all CA
+/// certificates again and drop the pooled connections.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub(in crate::sinks) enum Protocol {
 
 /// How a request authenticates.
 pub(in crate::sinks) enum Auth {
-    /// Not at all, or with what its URL or its headers have already.
+    /// Nothing is added. The URL or the headers of the request may already have credentials.
     None,
     Header(HeaderValue),
     /// A bearer token. It is read for each request, so another program can renew it.
@@ -47,7 +47,8 @@ pub(in crate::sinks) enum Auth {
 /// A response whose body is not read yet.
 pub(in crate::sinks) struct Exchange {
     pub(in crate::sinks) response: Response,
-    /// The header `Authorization` of the request, which the body can quote.
+    /// The request's header `Authorization`. The response can quote it, so the caller needs it to
+    /// redact the body.
     pub(in crate::sinks) authorization: Option<HeaderValue>,
 }
 
@@ -113,7 +114,8 @@ impl WebClient {
         Ok(())
     }
 
-    /// Runs a probe. It reloads first if that is due, or if the last probe has failed.
+    /// Runs the health check `probe`. Reloads the certificates first if that is due, or if the last
+    /// probe has failed.
     pub(in crate::sinks) async fn probe<T>(
         &self,
         probe: impl Future<Output = Result<T, Fault>> + Send,
@@ -129,8 +131,9 @@ impl WebClient {
         self.current.lock().request(method, url)
     }
 
-    /// Sends a request, and once more if its token is refused and there is a new one. The timeout
-    /// includes the body of the response. Without one, the caller must have a deadline.
+    /// Sends a request. If the destination refuses the token and a new token is available, sends
+    /// the request once more. `timeout` also covers the response's body; if it is `None`, the
+    /// caller must enforce a deadline.
     pub(in crate::sinks) async fn send(
         &self,
         request: RequestBuilder,
@@ -164,7 +167,7 @@ impl WebClient {
         Ok(exchange)
     }
 
-    /// As [`send`](Self::send), for a request whose refusal says nothing about the token.
+    /// Like [`send`](Self::send), but does not renew the token after a refusal.
     pub(in crate::sinks) async fn send_once(
         &self,
         request: RequestBuilder,

@@ -1,5 +1,5 @@
-//! The files or variables with an access key for S3. They are read for each new client, so a
-//! rotated key needs no restart.
+//! The settings for an S3 access key, which consists of an id and a secret. Their files or
+//! variables are read for each new client, so a rotated key needs no restart.
 
 use object_store::aws::AwsCredential;
 
@@ -32,7 +32,8 @@ impl AccessKey<'_> {
         self.written_id.is_some() || self.id.source().is_some()
     }
 
-    /// `prefix` comes before the names of the settings.
+    /// Reports an id that is set twice, and a key that lacks its id or its secret. The reported
+    /// names of the settings begin with `prefix`.
     pub(in crate::sinks) fn check(&self, prefix: &str, checks: &mut Checks<'_>) {
         let id = format!("{prefix}access_key_id");
         checks.require(
@@ -49,7 +50,8 @@ impl AccessKey<'_> {
         );
     }
 
-    /// The key as it is now; `None` if the settings in `section` name no key.
+    /// Reads the current key. Returns `None` if no key is configured. Errors name the
+    /// configuration's `section`.
     pub(in crate::sinks) fn read(&self, section: &str) -> Result<Option<AwsCredential>, String> {
         let read = |source: Option<SecretSource>, part: &str| {
             let value = source.map(|source| source.read()).transpose();

@@ -1,4 +1,5 @@
-//! Builds the client of one bucket.
+//! Builds the object_store library's client for one bucket of S3, Google Cloud Storage or Azure. A
+//! [`Connector`] supplies the HTTP connections.
 
 use std::error::Error as _;
 use std::sync::Arc;
@@ -19,11 +20,11 @@ pub(in crate::sinks) enum Checksums {
     /// None, unless `AWS_CHECKSUM_ALGORITHM` names one.
     #[default]
     Default,
-    /// The signature needs this digest anyway.
+    /// SHA-256, which costs nothing extra because the request's signature needs that digest too.
     Sha256,
 }
 
-/// The encryption that S3 applies to an upload. A key for KMS is its id.
+/// The server-side encryption of an upload. The KMS variants can name the id of a key.
 #[cfg_attr(
     not(feature = "iceberg"),
     expect(dead_code, reason = "only Iceberg catalogs choose an encryption")
@@ -55,7 +56,7 @@ impl S3Encryption {
     }
 }
 
-/// What overrides the variables `AWS_…`.
+/// The settings of a sink that override the environment variables `AWS_…`.
 pub(in crate::sinks) struct S3Options<'a> {
     pub(in crate::sinks) endpoint: Option<&'a str>,
     pub(in crate::sinks) region: Option<&'a str>,
@@ -89,6 +90,7 @@ impl Connector {
         options: S3Options<'_>,
         bucket: &str,
     ) -> Result<Arc<dyn ObjectStore>, BucketClientError> {
+        // Parts of the names of overridden variables. An invalid value is no error in those.
         let mut overridden = Vec::new();
         overridden.extend(options.endpoint.map(|_| "ENDPOINT"));
         overridden.extend(options.region.map(|_| "REGION"));

@@ -30,7 +30,8 @@ const ARCHIVED: [&str; 2] = ["InvalidObjectState", "BlobArchived"];
 /// The longest text of a store that jetsink shows.
 const MAX_ERROR_CHARS: usize = 300;
 
-/// Classifies an error of the client. `address` is what names the bucket, such as a setting.
+/// Classifies an error of the client, and adds advice. `address` tells the user where the bucket is
+/// configured, such as the name of a setting.
 pub(in crate::sinks) fn fault(error: &Error, address: &str) -> Fault {
     if let Some(busy) = causes(error).find_map(|cause| cause.downcast_ref::<Busy>()) {
         return Fault::Throttled {
@@ -84,7 +85,7 @@ pub(in crate::sinks) fn is_denied(error: &Error) -> bool {
         || has_status(error, 403)
 }
 
-/// Whether the store takes no upload without a checksum, as S3 with Object Lock.
+/// Whether the store has refused an upload for its missing checksum, as S3 does with Object Lock.
 pub(in crate::sinks) fn demands_checksum(error: &Error) -> bool {
     let text = error.to_string().to_ascii_lowercase();
     has_status(error, 400) && (text.contains("content-md5") || text.contains("x-amz-checksum"))
@@ -98,8 +99,8 @@ pub(in crate::sinks) fn is_archived(error: &Error) -> bool {
         .any(|code| text.contains(&format!("<Code>{code}</Code>")))
 }
 
-/// The client has no type for most statuses, and none at all for those of a listing. It only names
-/// them in its text.
+/// Whether the error comes from a response with this HTTP status. The text has to be searched,
+/// because the library has no error variant for most statuses, nor for any status of a listing.
 pub(in crate::sinks) fn has_status(error: &Error, status: u16) -> bool {
     error
         .to_string()
@@ -110,7 +111,7 @@ fn causes(error: &Error) -> impl Iterator<Item = &(dyn StdError + 'static)> {
     std::iter::successors(error.source(), |cause| (*cause).source())
 }
 
-/// What the store says, on one line: the message of an XML response, else the last cause.
+/// Returns a one-line description: the message of an XML response, or else the innermost cause.
 pub(in crate::sinks) fn one_line(error: &Error) -> String {
     let text = causes(error)
         .last()
@@ -127,7 +128,7 @@ pub(in crate::sinks) fn one_line(error: &Error) -> String {
     let text = message(&text)
         .or_else(|| message(&error.to_string()))
         .unwrap_or(text);
-    // Callers continue the sentence.
+    // The final period is removed because callers continue the sentence.
     text.trim_end_matches('.')
         .chars()
         .map(|character| {

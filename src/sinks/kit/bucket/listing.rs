@@ -1,5 +1,7 @@
-//! Stores allow keys that the object_store library rejects: with `//`, `..` or control characters.
-//! jetsink writes no such key, so it removes them from a listing before the library reads it.
+//! Removes the keys from a bucket listing that the object_store library cannot parse.
+//!
+//! Stores allow keys with `//`, `..` or control characters, but one such key makes the library fail
+//! the whole listing. jetsink writes no such key, so it can ignore those objects.
 
 use object_store::path::Path;
 
@@ -38,7 +40,8 @@ fn split_element<'a>(text: &'a str, start: &str, end: &str) -> Option<(&'a str, 
     Some((before, content, after))
 }
 
-/// `key` is still escaped for XML.
+/// Whether the library accepts a key. The key is still escaped for XML, so a control character can
+/// appear as a character reference such as `&#1;` or `&#x1;`.
 fn is_valid(key: &str) -> bool {
     let is_control = |reference: &str| {
         let number = reference.split(';').next().unwrap_or_default();

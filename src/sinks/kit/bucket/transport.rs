@@ -19,8 +19,8 @@ use crate::delivery::BoxFuture;
 use crate::sinks::kit::tls::{TlsFiles, VerifyMode};
 use crate::sinks::kit::web;
 
-/// The credential service of a machine is on its own link. Outside a cloud nothing responds at that
-/// address.
+/// The connect timeout for the machine's credential service. It is short, because that service has
+/// a link-local address at which nothing responds outside a cloud.
 const LOCAL_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The store responded with 429 or 503, which S3 calls `SlowDown` and Azure `ServerBusy`.
@@ -48,8 +48,8 @@ pub(in crate::sinks) struct Connector {
 }
 
 impl Connector {
-    /// # Errors
-    /// A file for TLS or the proxy cannot be used.
+    /// Builds the HTTP clients for the sink of this name. Fails if a TLS file or the proxy cannot
+    /// be used.
     pub(in crate::sinks) fn new(
         sink: &'static str,
         tls: &TlsFiles,
@@ -97,6 +97,7 @@ impl HttpConnector for Connector {
     }
 }
 
+/// An HTTP client that the library can send its requests through.
 #[derive(Clone, Debug)]
 struct Transport {
     client: Client,
@@ -105,6 +106,8 @@ struct Transport {
 }
 
 impl Transport {
+    /// Sends a request. Turns throttling into a [`Busy`] error, and removes invalid keys from a
+    /// listing.
     async fn send(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         remove_user_info(request.uri_mut());
         let mut parameters = request.uri().query().unwrap_or_default().split('&');
@@ -134,7 +137,8 @@ impl Transport {
         Ok(HttpResponse::from_parts(head, listing.into_bytes().into()))
     }
 
-    /// Without this, a proxy that is down would look like a store that is down.
+    /// Adds the proxy's setting to a connection error. Otherwise a proxy that is down would look
+    /// like a store that is down.
     fn name_proxy(&self, error: HttpError) -> HttpError {
         let (Some(sink), HttpErrorKind::Connect) = (self.sink_with_proxy, error.kind()) else {
             return error;
@@ -145,7 +149,7 @@ impl Transport {
     }
 }
 
-/// The HTTP library does not send the user information of an endpoint, but it logs it.
+/// Removes `user:password@` from a URI. The HTTP library would not send it, but would log it.
 fn remove_user_info(uri: &mut Uri) {
     let Some((_, address)) = uri
         .authority()

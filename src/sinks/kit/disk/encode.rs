@@ -19,7 +19,7 @@ pub(in crate::sinks) struct EncodedPartition {
     pub(in crate::sinks) lines: Vec<EncodedRecord>,
 }
 
-/// One record in the data of its part. It begins where the record before it ends.
+/// One record in the data of an [`EncodedPartition`]. It begins where the previous record ends.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::sinks) struct EncodedRecord {
     /// The index of the record in the batch.
@@ -32,6 +32,7 @@ pub(in crate::sinks) struct EncodedRecord {
 /// A batch ready to be written.
 #[derive(Debug, Default)]
 pub(in crate::sinks) struct EncodedBatch {
+    /// The records, grouped into one *part* for each partition.
     pub(in crate::sinks) parts: Vec<EncodedPartition>,
     /// Messages that are in the batch more than once: the index of each further copy, and of the
     /// first copy. Both get the same result.
@@ -67,6 +68,7 @@ impl EncodedPartition {
     }
 }
 
+/// Builds an [`EncodedBatch`] record by record.
 #[derive(Debug)]
 pub(in crate::sinks) struct BatchEncoder<'a> {
     directory: &'a OutputDirectory,
@@ -86,7 +88,8 @@ pub(in crate::sinks) struct BatchEncoder<'a> {
 }
 
 impl<'a> BatchEncoder<'a> {
-    /// An encoder for these messages.
+    /// Creates an empty encoder. `messages` are the records that will be added; they only determine
+    /// the size of the buffer, and whether duplicates are possible.
     pub(in crate::sinks) fn new(directory: &'a OutputDirectory, messages: &[&Record]) -> Self {
         let is_ascending =
             messages.is_sorted_by(|previous, next| previous.stream_sequence < next.stream_sequence);
@@ -130,13 +133,14 @@ impl<'a> BatchEncoder<'a> {
         Ok(self.destinations.get(part).copied().unwrap_or_default())
     }
 
-    /// Takes the records out.
+    /// Returns the encoded batch, without its empty parts.
     pub(super) fn finish(&mut self) -> EncodedBatch {
         self.batch.parts.retain(|part| !part.lines.is_empty());
         std::mem::take(&mut self.batch)
     }
 
-    /// Returns the index of the record's part.
+    /// Appends a message to the part of its partition, and returns the index of that part. `record`
+    /// is the message's index in the batch.
     fn encode(&mut self, record: usize, message: &Record) -> Result<usize, Refusal> {
         let index = self.part_index(message)?;
         let Some(part) = self.batch.parts.get_mut(index) else {
@@ -155,6 +159,7 @@ impl<'a> BatchEncoder<'a> {
         Ok(index)
     }
 
+    /// Returns the index of the part for the message's partition, and adds that part if it is new.
     fn part_index(&mut self, message: &Record) -> Result<usize, Refusal> {
         if self.directory.partition.is_none() && !self.batch.parts.is_empty() {
             return Ok(0);

@@ -45,6 +45,7 @@ impl FileFailure {
         Self::new("finish writing", path, cause)
     }
 
+    /// Whether [`Self::moved`] has made this failure.
     pub(in crate::sinks) fn is_moved(&self) -> bool {
         self.errno().is_none() && self.cause.kind() == io::ErrorKind::NotFound
     }
@@ -61,7 +62,7 @@ impl FileFailure {
         )
     }
 
-    /// The fault of the records that could not be stored.
+    /// Classifies the failure as an outage of the sink, or as transient.
     #[must_use]
     pub(in crate::sinks) fn fault(&self) -> Fault {
         match self.errno() {
@@ -78,9 +79,9 @@ impl FileFailure {
         }
     }
 
-    /// The fault of the records of one partition whose directory cannot be used. If messages of the
-    /// same time can go to different directories, only the records of this directory are refused or
-    /// wait.
+    /// Classifies a failure to open or create the subdirectory `partition`. Its records are refused
+    /// if the name is too long. Where the message chooses the directory, they are also refused if a
+    /// link or file has that name, or if there are too many directories.
     pub(in crate::sinks) fn fault_opening_partition(
         &self,
         partitioning: &Partition,
@@ -100,7 +101,8 @@ impl FileFailure {
         }
     }
 
-    /// The fault of the records of one partition when something in its directory fails.
+    /// Classifies a failure inside the subdirectory `partition`. If `partitioning` depends on more
+    /// than the time, other messages can go elsewhere, so an outage concerns only this partition.
     pub(in crate::sinks) fn fault_in_partition(
         &self,
         partitioning: &Partition,
@@ -124,6 +126,7 @@ impl From<FileFailure> for OpenError {
     }
 }
 
+/// Whether the error probably lasts until an operator repairs something.
 const fn is_outage(errno: Errno) -> bool {
     matches!(
         errno,
@@ -143,6 +146,7 @@ const fn is_outage(errno: Errno) -> bool {
     )
 }
 
+/// Returns the advice to append to the error's text, or an empty string.
 const fn remedy(errno: Errno) -> &'static str {
     match errno {
         Errno::NOSPC => "; free space on this file system, or inodes (df -i)",

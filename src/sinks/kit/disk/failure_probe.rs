@@ -20,10 +20,10 @@ const HIDDEN_PROBE_NAME: &str = ".jetsink-probe.tmp";
 const PROBE_CHUNK_BYTES: usize = 64 << 10;
 /// A probe writes this much more, since new names and blocks need room too.
 const PROBE_SLACK_BYTES: u64 = 8 << 10;
-/// How many bytes a record needs in the index, at most.
+/// An upper bound for a record's entry in the index, by which the sink recognizes stored messages.
 const MAX_INDEX_BYTES_PER_RECORD: u64 = 24;
 
-/// What failed last, and so what a probe must be able to do.
+/// The size and the directories of a failed write, which a probe imitates.
 #[derive(Clone, Debug, Default)]
 pub(in crate::sinks) struct FailureProbe {
     /// Bytes that were to be written.
@@ -108,6 +108,7 @@ pub(super) fn looks_writable(base_dir: &DirectoryHandle) -> bool {
         && may_write(&base_dir.path().join(STATE_DIRECTORY))
 }
 
+/// Creates a file, writes and syncs `bytes` bytes, and removes the file again.
 fn try_write(directory: &DirectoryHandle, name: &str, bytes: u64) -> Result<(), FileFailure> {
     directory.remove(name)?;
     let file = directory.create(name)?;

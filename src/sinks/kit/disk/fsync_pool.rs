@@ -16,13 +16,13 @@ use parking_lot::Mutex;
 use super::error::FileFailure;
 use crate::base::pipeline_name::inherited;
 
-/// Something to do for one file.
+/// Blocking work on one file, such as a write and its sync.
 pub(in crate::sinks) type FileJob = Box<dyn FnOnce() -> Result<(), FileFailure> + Send>;
 
 /// The index of a job, and its result.
 type JobResult = (usize, Result<(), FileFailure>);
 
-/// The threads. They end when the pool is dropped.
+/// Worker threads with a queue of jobs. The threads end when the pool is dropped.
 #[derive(Debug)]
 pub(in crate::sinks) struct FsyncPool {
     jobs: SyncSender<(usize, FileJob)>,
@@ -35,8 +35,8 @@ pub(in crate::sinks) struct FsyncPool {
 }
 
 impl FsyncPool {
-    /// Starts one thread, and up to `threads` in all when there are that many jobs. A process can
-    /// have many sinks, and most need one.
+    /// Starts a pool with one thread, which grows on demand up to `threads`. A process can have
+    /// many sinks, and most of them never need a second thread.
     pub(in crate::sinks) fn start(threads: usize) -> Result<Self, FileFailure> {
         let (jobs, queue) = sync_channel::<(usize, FileJob)>(threads);
         // Large enough that no thread ever waits to send its response.
@@ -67,7 +67,8 @@ impl FsyncPool {
         Ok(())
     }
 
-    /// Runs all jobs, also on the calling thread. Returns the results in order.
+    /// Runs all jobs, and returns their results in order. The calling thread runs the first job,
+    /// and each job for which the queue has no room.
     pub(in crate::sinks) fn run(&mut self, jobs: Vec<FileJob>) -> Vec<Result<(), FileFailure>> {
         let _works_with_fewer = self.grow_to(jobs.len().saturating_sub(1));
         let mut results: Vec<_> = jobs.iter().map(|_| Err(thread_failure())).collect();
@@ -143,6 +144,7 @@ fn store_result(results: &mut [Result<(), FileFailure>], (index, result): JobRes
     }
 }
 
+/// The loop of a worker thread: runs queued jobs until the pool is dropped.
 fn work(queue: &Mutex<Receiver<(usize, FileJob)>>, finished: &SyncSender<JobResult>) {
     loop {
         let next = queue.lock().recv();

@@ -32,8 +32,8 @@ pub(in crate::sinks) fn temporary_name(name: &str) -> String {
     format!("{TEMPORARY_PREFIX}{name}{TEMPORARY_SUFFIX}")
 }
 
-/// The paths of the base directory (empty), of each directory on the way to a partition, and of the
-/// partition.
+/// Returns the relative paths from the base directory down to a partition. For `a/b` these are the
+/// empty path, `a` and `a/b`.
 pub(in crate::sinks) fn with_parents(path: &str) -> impl Iterator<Item = &str> {
     let parents = path
         .match_indices('/')
@@ -130,8 +130,7 @@ impl DirectoryHandle {
         Ok((self.subdirectory(name)?, is_created))
     }
 
-    /// The directory at a path below this one, with `/` between names. An empty path is this
-    /// directory.
+    /// Opens the directory at a relative path such as `a/b`. An empty path means this directory.
     pub(in crate::sinks) fn partition(
         self: &Arc<Self>,
         path: &str,
@@ -313,7 +312,7 @@ impl DirectoryHandle {
         Ok(names)
     }
 
-    /// Syncs the names in this directory.
+    /// Syncs the directory's entries, so that new and renamed files survive a power cut.
     pub(in crate::sinks) fn sync(&self) -> Result<(), FileFailure> {
         // On macOS a plain `fsync` leaves the data in the drive's cache; `sync_all` flushes it.
         self.fd
@@ -321,19 +320,20 @@ impl DirectoryHandle {
             .map_err(|cause| FileFailure::new("sync", &self.path, cause))
     }
 
-    /// Names of the regular files in here.
+    /// Lists the names of the regular files in this directory.
     pub(in crate::sinks) fn files(&self) -> Result<Vec<String>, FileFailure> {
         self.list(FileType::RegularFile)
     }
 
-    /// Names of the directories in here that are not hidden.
+    /// Lists the names of the subdirectories that are not hidden.
     pub(in crate::sinks) fn subdirectory_names(&self) -> Result<Vec<String>, FileFailure> {
         let mut names = self.list(FileType::Directory)?;
         names.retain(|name| !name.starts_with('.'));
         Ok(names)
     }
 
-    /// Names of one kind. jetsink writes only UTF-8 names, so others are left out.
+    /// Lists the names of the entries of one type. jetsink writes only UTF-8 names, so other names
+    /// are left out.
     fn list(&self, wanted: FileType) -> Result<Vec<String>, FileFailure> {
         let failure = |errno| FileFailure::new("list", &self.path, errno);
         let mut names = Vec::new();
@@ -435,7 +435,7 @@ const DELETED_SUFFIX: &[u8] = if cfg!(target_os = "macos") {
     b" (deleted)"
 };
 
-/// The last path of an open file.
+/// Asks the kernel for the path of an open file, which it still knows after a deletion.
 #[cfg(not(target_os = "macos"))]
 fn last_path(file: &File) -> std::io::Result<PathBuf> {
     use std::os::fd::AsRawFd as _;

@@ -111,7 +111,8 @@ pub(in crate::sinks) fn belongs_to_another(
 }
 
 impl Lock {
-    /// Takes the lock in `state_dir`, the `.jetsink` directory of `base_dir`.
+    /// Locks `base_dir`, and records this pipeline as its owner in `state_dir`, the subdirectory
+    /// `.jetsink`. Fails if another pipeline owns the directory, or another process holds the lock.
     pub(in crate::sinks) fn take(
         base_dir: &DirectoryHandle,
         state_dir: &DirectoryHandle,

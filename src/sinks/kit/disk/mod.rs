@@ -1,5 +1,5 @@
-//! What the sinks that write files share: the locked directory, its partitions, file names, and the
-//! single writer.
+//! Shared code of the sinks that write files: the locked directory, its partitions
+//! (subdirectories), file names, and the single writer.
 //!
 //! A [`DiskSink`] encodes a batch, awaits its turn, takes the one [`Store`] of the directory and
 //! lets it work on the blocking pool. If the caller stops waiting, the write still finishes, and
@@ -44,7 +44,7 @@ use crate::disposition::Refusal;
 use crate::message::envelope::Envelope;
 use crate::message::record::{PayloadMode, Record, RecordContent};
 
-/// A directory and what is written there.
+/// The configured directory of a sink, with the settings for the files in it.
 #[derive(Clone, Debug)]
 pub(in crate::sinks) struct OutputDirectory {
     pub(in crate::sinks) path: PathBuf,
@@ -55,8 +55,8 @@ pub(in crate::sinks) struct OutputDirectory {
 }
 
 impl OutputDirectory {
-    /// Why the sink would refuse a message: it lacks a value that its directory needs, or cannot
-    /// become a record.
+    /// Returns the refusal that writing this message would cause: the message lacks a value for the
+    /// name of its partition, or cannot be encoded as a record.
     pub(in crate::sinks) fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
         let record = Record::new(envelope.clone());
         encode::BatchEncoder::new(self, &[]).add(&record).err()

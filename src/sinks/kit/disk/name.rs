@@ -1,4 +1,5 @@
-//! File names, made from names that publishers choose.
+//! Builds the names of files and directories. They contain text that jetsink does not control, such
+//! as subjects, so that text is escaped.
 
 use std::fmt::Write as _;
 
@@ -41,7 +42,7 @@ pub(in crate::sinks) fn escape(name: &str) -> String {
     out
 }
 
-/// The name from which [`escape`] made this one.
+/// Reverses [`escape`].
 pub(super) fn unescape(name: &str) -> String {
     if name == "%" {
         String::new()
@@ -50,8 +51,9 @@ pub(super) fn unescape(name: &str) -> String {
     }
 }
 
-/// The name of a segment without its extension: stream, first sequence, and when that message was
-/// stored.
+/// Returns the name of a segment (a file of many records) without its extension. The name consists
+/// of the stream, and the sequence and time of the `first` message. An `attempt` above 0 is
+/// appended, for the case that the name is taken.
 pub(in crate::sinks) fn stem(stream: &str, first: Identity, attempt: u32) -> String {
     let stored_at = first
         .stored_at

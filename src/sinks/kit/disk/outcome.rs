@@ -4,8 +4,8 @@
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
 
-/// Results, each with the index of its record in the batch. A record without a result is written
-/// again.
+/// The results of writing one batch. Records are identified by their indexes in the batch. A record
+/// that is in neither list is written again.
 #[derive(Debug, Default)]
 pub(in crate::sinks) struct CommitResults {
     pub(in crate::sinks) committed: Vec<usize>,
@@ -45,16 +45,17 @@ impl CommitResults {
         }
     }
 
-    /// Hands the results to the driver. Returns the result of the records that have none of their
-    /// own.
+    /// Reports the results of single records to `call`, the write loop's handle for this write. The
+    /// return value applies to all records that were not reported that way.
     pub(super) fn report(self, call: &Call<'_>) -> Result<(), Fault> {
         if self.failed.is_empty() && self.committed.len() == call.positions().len() {
             return Ok(());
         }
         let mut shared_fault = None;
         for (record, fault) in self.failed {
-            // An unclear fault would count against a record if it were reported individually. But a
-            // disk fails for a whole partition, and only its name can be a record's own fault.
+            // A fault is unclear if it does not show whether the record or the sink is to blame.
+            // Reported for a single record, it would count against that record, although a disk
+            // fails for a whole partition.
             if fault.is_unclear() {
                 shared_fault.get_or_insert(fault);
             } else {
@@ -68,8 +69,8 @@ impl CommitResults {
             .unwrap_or_else(|| Fault::transient("the sink gave no result for this record")))
     }
 
-    /// Gives copies the result of the first copy. Each pair has the index of a copy and of the
-    /// first copy.
+    /// Gives each duplicate in the batch the result of the message's first occurrence, which alone
+    /// was written. Each pair has the index of a duplicate and that of the first occurrence.
     pub(in crate::sinks) fn apply_to_copies(&mut self, copies: &[(usize, usize)]) {
         for (copy, first) in copies {
             if self.committed.contains(first) {

@@ -72,7 +72,7 @@ impl Partition {
         })
     }
 
-    /// Refuses a text that names no directories.
+    /// Refuses a template with an empty level, and a constant text that is not a short name.
     pub(in crate::sinks) fn check(&self, checks: &mut Checks<'_>) {
         let remedy = "write \"none\", \"subject\", \"day\", or a template such as \"{tokens[1]}/{timestamp:%Y-%m-%d}\"";
         if self.levels.iter().any(Template::is_empty) {
@@ -85,7 +85,7 @@ impl Partition {
         }
     }
 
-    /// The key of this setting, if a directory depends on the payload.
+    /// Returns the name of this setting if the template reads the payload.
     pub(in crate::sinks) fn key_reading_body(&self) -> Option<String> {
         let reads_body = self.levels.iter().any(Template::reads_body);
         reads_body.then(|| "partition".to_owned())
@@ -192,9 +192,9 @@ impl Partition {
     }
 }
 
-/// The levels that a format such as `%Y/%m/%d` stands for. `dt=2026/12/26` stays one directory,
-/// since tools for tables read it as one value. So does a format that would make a directory
-/// without a name.
+/// Splits a level at the slashes of its time format, so that `%Y/%m/%d` makes three levels.
+/// `dt=%Y/%m/%d` stays one level, since query engines read it as one column value. A format that
+/// would make a directory without a name is not split either.
 fn split_dates(level: &Template) -> Vec<Template> {
     let levels = level.split_with_time_formats('/');
     let is_column = |level: &Template| level.to_string().contains('=');
@@ -221,8 +221,8 @@ fn escape_for_table(level: &Template, text: &str) -> String {
         .replacen("%3D", "=", literal_equals_signs)
 }
 
-/// The directories for messages of this time, up to the first one that needs more than the time.
-/// Says whether others follow.
+/// Returns the path of the leading levels that the time alone determines, and whether further
+/// levels follow.
 fn directory_at(levels: &[Template], stored_at: Timestamp) -> (String, bool) {
     let names: Vec<_> = levels
         .iter()
@@ -234,9 +234,9 @@ fn directory_at(levels: &[Template], stored_at: Timestamp) -> (String, bool) {
 
 #[cfg(feature = "object_store")]
 impl Partition {
-    /// As [`directory_of`](Self::directory_of), for directories that tools read as a table. They
-    /// take `name=value` for a column, and skip a directory that begins with `_`. So a message can
-    /// cause neither.
+    /// Like [`directory_of`](Self::directory_of), for directories that query engines read as a
+    /// table. Those read `name=value` as a column, and skip a directory that begins with `_`. So
+    /// both characters are escaped where they come from a message.
     pub(in crate::sinks) fn table_directory_of(&self, record: &Record) -> Result<String, Refusal> {
         self.path_of(&self.levels, record, |level, text| {
             let name = escape_for_table(level, text);

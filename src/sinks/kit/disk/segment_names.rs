@@ -1,4 +1,6 @@
 //! Lists the NDJSON segments of a directory, while a daemon may rotate and compress them.
+//!
+//! A segment is a file to which the sink appends records until it starts the next file.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -9,8 +11,9 @@ use crate::sinks::kit::format::FileEncoding;
 
 /// The extension of a segment that a daemon is writing.
 pub(in crate::sinks) const OPEN: &str = ".ndjson.open";
-/// The names of a segment, in the order in which it gets them. It has the next name before it loses
-/// the previous one, so a reader that tries them in this order finds it.
+/// The extensions of a segment, in the order in which the segment gets them. The next name exists
+/// before the previous name disappears, so a reader that tries them in this order finds the
+/// segment.
 pub(in crate::sinks) const EXTENSIONS: [(&str, FileEncoding); 6] = [
     (OPEN, FileEncoding::Plain),
     (".ndjson", FileEncoding::Plain),

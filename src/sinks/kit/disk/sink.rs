@@ -61,10 +61,11 @@ pub(in crate::sinks) trait Store: Debug + Send + 'static {
     /// Checks with a test write whether the operation that failed last would work now.
     fn probe(&mut self) -> Result<(), FileFailure>;
 
-    /// Learns that everything up to this stream sequence is settled.
+    /// Tells the store that the server will not redeliver any message up to this stream sequence.
     fn note_ack_floor(&mut self, _sequence: u64) {}
 
-    /// Where the store leaves its notices. The sink takes them without waiting for the store.
+    /// Returns the store's queue of notices for the operator. The sink empties that queue without
+    /// locking the store.
     fn notices(&self) -> Arc<SinkNotices> {
         Arc::default()
     }
@@ -99,7 +100,8 @@ pub(in crate::sinks) struct DiskSink<S> {
     pub(in crate::sinks) store: Arc<Mutex<S>>,
 }
 
-/// Checks the directory without taking its lock.
+/// Reports which stream has fed the directory, and whether another pipeline owns it. Does not take
+/// the lock.
 pub(in crate::sinks) fn check_directory(
     directory: &OutputDirectory,
     source: &SourceNames,

@@ -11,8 +11,8 @@ use crate::message::envelope::SourceNames;
 use crate::sinks::ReadBackError;
 
 impl OutputDirectory {
-    /// Refuses a directory that is not there or belongs to another pipeline. Every message would
-    /// look missing.
+    /// Fails if the directory cannot be read or belongs to another pipeline. An audit of such a
+    /// directory would report every message as missing.
     pub(in crate::sinks) fn check_readable(
         &self,
         source: &SourceNames,
@@ -102,7 +102,7 @@ fn each_entry(
     Ok(())
 }
 
-/// `None` if the file or directory does not exist any more.
+/// Turns the error "not found" into `None`.
 pub(in crate::sinks) fn unless_gone<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),

@@ -1,4 +1,5 @@
-//! Reads a full record from one line of JSON (docs/reference/formats.md#records).
+//! Parses one line of an NDJSON archive, and recovers the original payload from it. The line must
+//! be a *full* record, which has the message's metadata (docs/reference/formats.md#records).
 
 use std::borrow::Cow;
 use std::io;
@@ -15,6 +16,7 @@ use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
 use crate::message::record::spelling::{rebuild, resembles_envelope};
 
+/// The fields of a record that a restore needs.
 #[derive(Deserialize)]
 struct RecordLine<'a> {
     #[serde(borrow)]
@@ -30,6 +32,8 @@ struct RecordLine<'a> {
     transformed: bool,
     #[serde(default)]
     payload_omitted: Option<IgnoredAny>,
+    /// Describes how the original JSON text differed from `payload`, so that its exact bytes can be
+    /// rebuilt.
     #[serde(default)]
     payload_spelling: Option<String>,
     #[serde(borrow)]
@@ -52,7 +56,7 @@ struct PayloadDescription<'a> {
     sha256: &'a str,
 }
 
-/// Reports the record of a line. Returns false if the line is no full record.
+/// Passes the record in a line to the visitor. Returns false if the line is not a full record.
 pub(super) fn read(text: &[u8], visitor: &mut dyn ArchiveVisitor) -> io::Result<bool> {
     let text = simdutf8::basic::from_utf8(text).ok();
     let Some(line) = text.and_then(|text| serde_json::from_str::<RecordLine<'_>>(text).ok()) else {
@@ -62,6 +66,8 @@ pub(super) fn read(text: &[u8], visitor: &mut dyn ArchiveVisitor) -> io::Result<
         return Ok(false);
     };
     let payload = line.payload.get();
+    // `Some(Some(_))` has the exact bytes, and `Some(None)` means a damaged envelope. With `None`,
+    // the JSON value itself is the payload.
     let unwrapped = match &line.payload_spelling {
         Some(spelling) => {
             rebuild(payload, spelling).map(|exact| Some(Cow::Owned(exact.into_bytes())))
@@ -96,7 +102,8 @@ impl<'a> PayloadEnvelope<'a> {
         serde_json::from_str(payload).ok()
     }
 
-    /// `None` if the payload cannot be decoded, or differs from its checksum.
+    /// Decodes the payload. Returns `None` if that fails, or if the result differs from its
+    /// checksum.
     fn into_body(self) -> Option<Cow<'a, [u8]>> {
         let body: Cow<'a, [u8]> = match (self.description.payload_encoding, self.payload) {
             ("utf-8", Cow::Borrowed(text)) => Cow::Borrowed(text.as_bytes()),

@@ -17,7 +17,7 @@ use crate::sinks::kit::disk::walk::{
     cannot_read, each_directory, each_directory_unless, each_file, unless_gone,
 };
 
-/// Where the files are.
+/// The location of the files to restore from.
 pub(in crate::sinks) enum LocalArchive {
     File(PathBuf, FileFormat),
     /// A directory with all that is below it.
@@ -27,6 +27,7 @@ pub(in crate::sinks) enum LocalArchive {
 }
 
 impl LocalArchive {
+    /// Returns the archive at a path, which is a directory or a file of records.
     pub(in crate::sinks) fn at(path: PathBuf) -> Result<Self, ReadBackError> {
         let metadata = fs::metadata(&path).map_err(|cause| cannot_read(&path, &cause))?;
         if metadata.is_dir() {
@@ -145,7 +146,7 @@ fn report_linked_directories(directory: &Path, visitor: &mut dyn ArchiveVisitor)
     }
 }
 
-/// Reads a file that existed a moment ago.
+/// Reads a file that existed a moment ago, and reports damage if the file is gone.
 fn read_listed(
     path: &Path,
     format: FileFormat,
@@ -161,7 +162,7 @@ fn deleted(path: &Path) -> String {
     format!("{} was deleted meanwhile", path.display())
 }
 
-/// Returns false if the file does not exist.
+/// Passes the records of a file to the visitor. Returns false if the file does not exist.
 fn read_file(
     path: &Path,
     format: FileFormat,

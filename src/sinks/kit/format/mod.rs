@@ -1,7 +1,8 @@
 //! Reads the files and objects that jetsink has written, for deduplication, audit and restore.
 //!
-//! [`FileFormat`] follows from a name, and reads as much of each record as its caller needs. The
-//! caller decides what damage means. Iceberg has a reader of its own, which downloads only ranges.
+//! A file's name determines its [`FileFormat`], which can read whole records or only the identities
+//! of their messages. *Damage* is content that cannot be decoded. It is described in words, and the
+//! caller decides whether it is an error. Iceberg tables have a separate reader.
 
 mod line;
 mod local_archive;
@@ -30,7 +31,7 @@ pub(in crate::sinks) enum FileEncoding {
 }
 
 impl FileEncoding {
-    /// The name without the extension of its compression.
+    /// Splits a file name into the part before `.gz` or `.zst`, and the compression.
     fn split(file_name: &str) -> (&str, Self) {
         [(".gz", Self::Gzip), (".zst", Self::Zstd)]
             .into_iter()
@@ -98,7 +99,8 @@ impl FileFormat {
         }
     }
 
-    /// Reports whole records, and their damage under the name `location`. Blocks.
+    /// Passes each record to the visitor, and then reports any damage. That report names the file
+    /// as `location`. Blocks.
     pub(in crate::sinks) fn read_records(
         self,
         data: FileContent,
@@ -133,7 +135,8 @@ impl FileFormat {
         Ok(())
     }
 
-    /// The messages of `stream` that can be read, and the damage as the end of a sentence. Blocks.
+    /// Returns the identities of the readable messages of `stream`, and a description of any
+    /// damage, such as "ends with an incomplete line". Blocks.
     #[cfg(feature = "object_store")]
     pub(in crate::sinks) fn read_identities(
         self,
@@ -154,7 +157,7 @@ impl FileFormat {
         (messages, damage)
     }
 
-    /// All messages with their subjects, or else the damage as a clause. Blocks.
+    /// Returns the identity and subject of every message. Any damage is an error. Blocks.
     #[cfg(feature = "object_store")]
     pub(in crate::sinks) fn read_entries(
         self,
@@ -188,8 +191,8 @@ pub(in crate::sinks) fn is_text(file_name: &str) -> bool {
     stem.trim_end_matches(".open").ends_with(".txt")
 }
 
-/// Refuses the metadata of an Iceberg table. Its data files include those that were replaced or
-/// never committed.
+/// Fails if the name is that of Iceberg metadata. An Iceberg table cannot be restored file by file,
+/// because some of its data files were replaced or never committed.
 pub(in crate::sinks) fn refuse_iceberg(file_name: &str) -> Result<(), ReadBackError> {
     if file_name.ends_with(".metadata.json") || file_name.ends_with(".metadata.json.gz") {
         return Err(ReadBackError::Refused(

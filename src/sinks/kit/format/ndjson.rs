@@ -33,7 +33,7 @@ struct EntryFields<'a> {
     subject: String,
 }
 
-/// The messages of all lines, and what else the data has. Blocks.
+/// Returns the identity and subject of each record, and the damage that the scan found. Blocks.
 #[cfg(feature = "object_store")]
 pub(super) fn entries(
     data: impl Read,
@@ -68,7 +68,7 @@ pub(in crate::sinks) fn identity_of(record: &[u8]) -> Option<(Cow<'_, str>, Iden
     Some((fields.stream, identity))
 }
 
-/// What a scan has found besides records.
+/// The content that a scan could not read as records.
 #[derive(Debug, Default)]
 pub(in crate::sinks) struct Damage {
     /// How many complete lines are not records.
@@ -82,7 +82,7 @@ pub(in crate::sinks) struct Damage {
 }
 
 impl Damage {
-    /// Whether all was read, and every complete line is a record.
+    /// Whether an incomplete last line is the only damage.
     pub(in crate::sinks) const fn is_only_a_torn_end(&self) -> bool {
         self.has_torn_end && self.invalid_lines == 0 && self.decompression_error.is_none()
     }
@@ -122,7 +122,8 @@ pub(in crate::sinks) fn scan(
     })
 }
 
-/// Calls `visit` for each line. It returns whether the line is a record. Blocks.
+/// Calls `visit` for each line, and returns the damage. `visit` returns whether its line is a
+/// record. Blocks.
 ///
 /// # Errors
 /// The operating system cannot read the data, or `visit` fails.

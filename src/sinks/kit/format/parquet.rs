@@ -30,7 +30,8 @@ pub(super) enum RowsError {
     Visitor(io::Error),
 }
 
-/// Reports whole records. Returns the damage as the end of a sentence. Blocks.
+/// Passes each record to the visitor. If the file is damaged, returns a description that begins
+/// with "cannot be read". Blocks.
 pub(super) fn records(
     data: impl ChunkReader + 'static,
     visitor: &mut dyn ArchiveVisitor,
@@ -100,6 +101,7 @@ fn read_file(
     Ok(())
 }
 
+/// The readers of the columns that make up a record, within one row group.
 struct RecordColumnReaders {
     /// The name of the stream. Only the files of `jetsink export` have this column.
     stream: Option<BufferedColumn<ByteArrayType>>,
@@ -113,8 +115,8 @@ struct RecordColumnReaders {
 
 impl RecordColumnReaders {
     fn open(group: &dyn RowGroupReader) -> Result<Self, RowsError> {
-        // In an object, a declared column can have the name `stream` and any value. The column of
-        // an export is never NULL, which no declared column promises.
+        // A user of the object_store sink can declare a column `stream` with any content. Declared
+        // columns are nullable, whereas the column that `jetsink export` writes is not.
         let stream = BufferedColumn::open(group, "stream").ok();
         Ok(Self {
             stream: stream.filter(|column: &BufferedColumn<ByteArrayType>| !column.is_nullable),
@@ -139,6 +141,7 @@ impl RecordColumnReaders {
         self.payload_base64.advance(rows)
     }
 
+    /// Passes one row of the current batch to the visitor.
     fn report(&self, row: usize, visitor: &mut dyn ArchiveVisitor) -> Result<(), RowsError> {
         let decoded = self.payload_base64.get(row);
         let decoded = decoded.map(|text| STANDARD.decode(text.data()));
@@ -165,7 +168,7 @@ impl RecordColumnReaders {
     }
 }
 
-/// One column, with the values of the present batch.
+/// The reader of one column, with the decoded values of the current batch of rows.
 struct BufferedColumn<T: DataType> {
     name: &'static str,
     reader: ColumnReaderImpl<T>,
@@ -196,7 +199,7 @@ impl<T: DataType> BufferedColumn<T> {
         })
     }
 
-    /// The column with all rows of the group as its batch.
+    /// Opens a column, and decodes all rows of the row group as one batch.
     fn read_all(group: &dyn RowGroupReader, name: &'static str) -> Result<Self, RowsError> {
         let mut column = Self::open(group, name)?;
         column.advance(usize::try_from(group.metadata().num_rows()).unwrap_or(0))?;

@@ -1,4 +1,5 @@
-//! A record as a file has it, and the receiver of the records of an archive.
+//! The interface between the readers of an archive and `jetsink restore`. An archive is a set of
+//! files or objects with records that jetsink has written.
 
 use std::io;
 use std::ops::RangeInclusive;
@@ -6,7 +7,8 @@ use std::ops::RangeInclusive;
 use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
 
-/// What a reader can use to skip whole objects. It may report other records too.
+/// The messages that the caller wants. This is only a hint for skipping whole objects, so a reader
+/// may report other records too.
 #[cfg_attr(
     not(feature = "object_store"),
     expect(dead_code, reason = "only objects are skipped")
@@ -16,7 +18,7 @@ pub(crate) struct ArchiveScope {
     pub(crate) since: Option<Timestamp>,
 }
 
-/// A message as an archive has it.
+/// A message that was read from an archive.
 pub(crate) struct ArchivedRecord<'a> {
     /// The name of the stream, if the format records it.
     pub(crate) stream: Option<&'a str>,
@@ -29,7 +31,7 @@ pub(crate) struct ArchivedRecord<'a> {
     pub(crate) is_transformed: Option<bool>,
 }
 
-/// What an archive has of a payload.
+/// The payload of an archived message, as far as it can be recovered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ArchivedBody<'a> {
     /// The bytes that the sink was given.
@@ -42,10 +44,9 @@ pub(crate) enum ArchivedBody<'a> {
     Damaged,
 }
 
-/// Receives what an archive has.
+/// Receives the records of an archive, and reports of what could not be read.
 pub(crate) trait ArchiveVisitor: Send {
-    /// # Errors
-    /// The visitor cannot continue, which ends the read.
+    /// Receives one record. An error ends the read.
     fn record(&mut self, record: &ArchivedRecord<'_>) -> io::Result<()>;
 
     /// Data that may hold records, but is damaged or was not read. The text names its location.
