@@ -1,19 +1,20 @@
-//! The cause of a dead letter: its error without the parts that differ from message to message.
-//! Pure.
+//! Derives the *cause* of a dead letter, by which commands group letters: the error text without
+//! the values that differ from message to message. `row 17 has "abc"` becomes `row N has "*"`.
 //!
 //! An error can end with the response of any destination, so this is a heuristic. Where it errs,
 //! one cause is shown as several, or two as one; `--error` and `--where` tell them apart.
 
 use crate::dead_letter::Summary;
 
-/// A long error is cut at a place that depends on its values, so its end says nothing.
+/// A cause is cut to this length. A long error was truncated at a place that depends on its values,
+/// so its end would make equal causes differ.
 const MAX_CAUSE_CHARACTERS: usize = 200;
 const MAX_ERROR_CHARACTERS: usize = 4 * MAX_CAUSE_CHARACTERS;
 /// The length of an SQLSTATE.
 const MAX_CODE_LENGTH: usize = 5;
-/// What follows these words tells causes apart, also if it is a number.
+/// A short word after one of these is an error code, and is kept even if it is a number.
 const BEFORE_A_CODE: [&str; 4] = ["status", "sqlstate", "code", "error"];
-/// What follows these words is part of a schema or of the configuration.
+/// The word after one of these is a name from a schema or the configuration, and is kept.
 const BEFORE_A_NAME: [&str; 7] = [
     "column",
     "table",
@@ -26,7 +27,8 @@ const BEFORE_A_NAME: [&str; 7] = [
 /// In a JSON response, the values of these keys describe the error.
 const BEFORE_A_DESCRIPTION: [&str; 5] = ["message", "reason", "title", "detail", "type"];
 
-/// The error with `N` for each number and `*` for each other value. Without an error, the reason.
+/// Returns the letter's error with `N` for each number and `*` for each other value. For a letter
+/// without an error, returns the reason code.
 pub(crate) fn cause(letter: &Summary) -> String {
     match &letter.error {
         Some(error) if !error.trim().is_empty() => cause_of_error(error),
@@ -47,11 +49,13 @@ pub(crate) fn cause_of_error(error: &str) -> String {
     without_times(cause.trim())
 }
 
-/// Removes what is left of the times in a cause. A filter can still have that longer form.
+/// Removes or shortens `*:N:*`, which is what [`without_values`] makes of a timestamp. This is also
+/// applied to the operator's filter, which may have the longer form.
 pub(super) fn without_times(cause: &str) -> String {
     cause.replace(" at *:N:*", "").replace("*:N:*", "*")
 }
 
+/// Replaces the numbers, ids and quoted values in a text with placeholders.
 fn without_values(text: &str) -> String {
     let mut result = String::new();
     let mut previous_word = "";
@@ -86,7 +90,7 @@ fn without_values(text: &str) -> String {
     result
 }
 
-/// Splits after a name, a number, a time, an id or an address.
+/// Splits off the first word, which can be a name, a number, a date, an id or an address.
 fn split_word(text: &str) -> (&str, &str) {
     let is_inside = |sign: char| sign.is_alphanumeric() || "_-.@+".contains(sign);
     let (word, _) = text.split_at(text.find(|sign| !is_inside(sign)).unwrap_or(text.len()));
@@ -105,6 +109,8 @@ fn split_quoted(text: &str, quote: char) -> (&str, &str) {
     closing.unwrap_or((text, ""))
 }
 
+/// Whether the quoted text after `word` is a name or a description, rather than a value. `before`
+/// is the text before the opening quote.
 fn introduces_constant(word: &str, before: &str) -> bool {
     let is_json_value = before.trim_end().ends_with("\":");
     is_one_of(word, &BEFORE_A_NAME)

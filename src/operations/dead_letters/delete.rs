@@ -4,18 +4,19 @@ use super::letter::Letter;
 use super::session::DlqSession;
 use crate::nats::{Answer, NatsError, Refused, Requests};
 
-/// What became of a dead letter, or of one of its parts.
+/// The result of deleting a dead letter, or one part of it. A large dead letter is stored as
+/// several messages, its *parts*.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Deletion {
     Deleted,
     /// A limit of the stream or somebody else deleted it first.
     GoneAlready,
-    /// Why it is still there, or may be.
+    /// The message is still there, or may be. The text says why.
     Failed(String),
 }
 
 impl Deletion {
-    /// The result for two parts of one dead letter.
+    /// Combines the results for two parts of one dead letter.
     fn and(self, other: Self) -> Self {
         match (self, other) {
             (Self::Failed(why), _) | (_, Self::Failed(why)) => Self::Failed(why),
@@ -25,12 +26,14 @@ impl Deletion {
     }
 }
 
-/// Deletes dead letters with all their parts. The second result is the error that ended the wait for the responses.
+/// Deletes dead letters with all their parts. Returns one result for each letter, in order, and the
+/// error that cut the wait for the server's responses short, if any.
 pub(super) async fn delete<'a>(
     session: &mut DlqSession,
     requests: &mut Requests,
     letters: impl IntoIterator<Item = &'a Letter>,
 ) -> (Vec<Deletion>, Result<(), NatsError>) {
+    // Send all requests before awaiting any response. A ticket matches a response to its request.
     let mut sent = Vec::new();
     for letter in letters {
         let mut tickets = Vec::new();
@@ -43,6 +46,7 @@ pub(super) async fn delete<'a>(
         sent.push(tickets);
     }
     let (mut responses, ended) = session.responses(requests).await;
+    // After one failed request, further reads would probably each wait for their timeout.
     let mut may_read = ended.is_ok();
     let mut deletions = Vec::new();
     for tickets in sent {
@@ -51,7 +55,8 @@ pub(super) async fn delete<'a>(
             let of_part = match ticket.map(|ticket| responses.remove(&ticket)) {
                 Ok(Some(Answer::Deleted(Ok(true)))) => Deletion::Deleted,
                 Ok(Some(Answer::Deleted(Ok(false)))) => Deletion::GoneAlready,
-                // Servers have one error for a missing message and for a deletion that fails. Only a read tells them apart.
+                // Servers have one error for a missing message and for a deletion that fails. Only
+                // a read tells them apart.
                 Ok(Some(Answer::Deleted(Err(refused @ Refused::Server { .. })))) if may_read => {
                     let read = session.pages.get(sequence).await;
                     may_read = read.is_ok();

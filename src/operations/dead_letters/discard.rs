@@ -1,4 +1,5 @@
-//! Deletes dead letters for good. Each gets an audit line with the reason.
+//! `jetsink dlq discard`: deletes dead letters permanently. Before a letter is deleted, an audit
+//! line (one JSON object) records the letter and the operator's reason.
 
 use std::fs::{File, OpenOptions};
 use std::io::Write as _;
@@ -20,13 +21,14 @@ use crate::base::text::json_for_terminal;
 use crate::nats::Requests;
 use crate::operations::discards::DiscardRecorder;
 
-/// Stored messages that are deleted together. The audit lines of their dead letters are synced together too.
+/// About this many stored messages are deleted as a group, after one sync of the audit file.
 const GROUP_MESSAGES: usize = 256;
 
 /// Which dead letters to discard, and why.
 pub(crate) struct DiscardRequest {
     pub(crate) chosen: ChosenLetters,
     pub(crate) limit: u64,
+    /// The operator's reason, for the audit lines.
     pub(crate) because: String,
     /// Without a file, the session's reporter gets the audit lines.
     pub(crate) audit_file: Option<PathBuf>,
@@ -35,10 +37,11 @@ pub(crate) struct DiscardRequest {
 /// A discard that the stream allows. Nothing is deleted yet.
 pub(crate) struct DiscardPlan(DiscardRequest);
 
-/// Counts of what was done.
+/// The numbers of dead letters by their result.
 #[derive(Debug, Default)]
 pub(crate) struct DiscardCounts {
     pub(crate) discarded: CountsByDurable,
+    /// Letters whose deletion failed.
     pub(crate) kept: u64,
     pub(crate) gone_already: u64,
     /// Skipped, since a newer jetsink made them.
@@ -48,7 +51,7 @@ pub(crate) struct DiscardCounts {
 /// How a discard ended.
 pub(crate) struct DiscardReport {
     pub(crate) outcome: DiscardCounts,
-    /// The error that ended it early. The counts are correct all the same.
+    /// The error that ended the discard early, if any. The counts are valid in either case.
     pub(crate) ended: Result<(), DlqError>,
 }
 
@@ -62,6 +65,7 @@ pub(crate) fn open_audit_file(path: &Path) -> Result<File, DlqError> {
 }
 
 impl DiscardRequest {
+    /// Checks that the stream allows deletions.
     pub(crate) fn plan(self, session: &DlqSession) -> Result<DiscardPlan, DlqError> {
         session.require_deletable()?;
         Ok(DiscardPlan(self))
@@ -100,6 +104,7 @@ impl DiscardPlan {
 }
 
 impl DiscardRequest {
+    /// Audits and deletes the letters group by group, and counts the results in `outcome`.
     async fn discard(
         &self,
         session: &mut DlqSession,
@@ -117,8 +122,8 @@ impl DiscardRequest {
             DiscardRecorder::new(&session.connection, session.pages.stream(), &self.because);
         let mut left = self.limit;
         letters.begin_phase("discarding", left, session);
-        // Ctrl-C ends the command only between two groups, so that every dead letter with an audit line is also deleted and
-        // counted.
+        // Ctrl-C ends the command only between two groups, so that every dead letter with an audit
+        // line is also deleted and counted.
         let mut interrupted = pin!(async {
             interrupted.await;
         });
@@ -137,12 +142,14 @@ impl DiscardRequest {
             }
             let lines = group.iter().map(|letter| (letter.facts(), "discard"));
             self.audit(session, file.as_mut(), lines)?;
+            // Leave a record in NATS too, so that `jetsink audit` can account for the messages.
             let summaries: Vec<_> = group.iter().map(|letter| &letter.summary).collect();
             if let Err(error) = recorder.record(&summaries).await {
                 session.reporter.say(&format!("warning: {error}"));
             }
             let (deletions, ended) = delete(session, &mut requests, &group).await;
-            // The audit already says that each dead letter was discarded. A second line corrects that.
+            // The audit already says that each dead letter was discarded. A second line corrects
+            // that.
             let mut corrections = Vec::new();
             for (letter, deletion) in group.iter().zip(deletions) {
                 left -= 1;
@@ -166,7 +173,8 @@ impl DiscardRequest {
         }
     }
 
-    /// Writes an audit line for each dead letter. An audit file is synced when this function returns.
+    /// Writes an audit line for each dead letter. An audit file is synced when this function
+    /// returns.
     fn audit(
         &self,
         session: &DlqSession,
@@ -198,7 +206,7 @@ impl DiscardRequest {
     }
 }
 
-/// The next dead letters to delete together.
+/// Reads the next group of at most `limit` dead letters. An empty group means the end.
 async fn next_group(
     letters: &mut LetterReader,
     session: &mut DlqSession,

@@ -1,4 +1,5 @@
-//! The durables whose dead letters a command works on. Several pipelines can share one dead-letter stream.
+//! Counts dead letters by the durable consumer that they come from. Several pipelines can share one
+//! dead-letter stream, so a command tells the operator whose letters it affects.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,7 +8,7 @@ use super::session::DlqSession;
 use crate::base::text::on_one_line;
 use crate::dead_letter::Summary;
 
-/// Durables that are named. The dead letters of further ones are counted together.
+/// The most durables that are counted separately. All further durables share one count.
 const MAX_NAMED: usize = 10;
 
 /// How many dead letters each durable has.
@@ -29,6 +30,7 @@ impl CountsByDurable {
         }
     }
 
+    /// Returns the total number of dead letters.
     pub(crate) fn letters(&self) -> u64 {
         self.named.values().sum::<u64>() + self.others
     }
@@ -44,7 +46,8 @@ impl CountsByDurable {
         !pipelines.is_empty() && !self.named.keys().all(is_own)
     }
 
-    /// Names the durables to the operator if there are several, or if it is not the one of the configuration.
+    /// Shows the counts to the operator if there are several durables, or one that is not
+    /// configured.
     pub(crate) fn report(&self, session: &DlqSession) {
         if self.named.len() > 1 || self.has_foreign(session) {
             session

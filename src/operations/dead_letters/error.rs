@@ -1,4 +1,5 @@
-//! What can go wrong in an operation on dead letters.
+//! The errors of operations on dead letters. A [`KeepReason`] concerns a single letter, and every
+//! other error ends the operation.
 
 use std::io;
 use std::path::Path;
@@ -23,7 +24,7 @@ pub(crate) enum DlqError {
         cause: String,
         remedy: String,
     },
-    /// The caller cannot take a result.
+    /// The operation's output cannot be written.
     #[error("cannot write the output: {0}")]
     Output(#[from] io::Error),
     #[error(transparent)]
@@ -59,7 +60,8 @@ impl DlqError {
     }
 }
 
-/// Separates what concerns one dead letter from an error that ends the operation.
+/// Moves a [`KeepReason`] into the inner result, so that `?` on the outer result propagates only
+/// the errors that end the operation.
 pub(crate) fn separate_kept<T>(
     result: Result<T, DlqError>,
 ) -> Result<Result<T, KeepReason>, DlqError> {

@@ -1,7 +1,7 @@
 //! Writes dead letters as lines of JSON, from which `import` can publish them again unchanged.
 //!
-//! Each line is one stored message: its place in the stream, and its header block and body in base64. A letter in several parts
-//! has a line for each.
+//! Each line is one stored message: its place in the stream, and its header block and body in
+//! base64. A letter in several parts has a line for each.
 
 use std::fs::{File, remove_file};
 use std::io::{self, BufWriter, ErrorKind, Write as _};
@@ -22,7 +22,7 @@ use crate::nats::StreamMessage;
 
 /// The `schema` of a line.
 const SCHEMA: &str = "jetsink.dlq_export.v1";
-/// What the schemas of all versions begin with.
+/// The prefix of `schema` in all versions of the format.
 const ANY_SCHEMA: &str = "jetsink.dlq_export.";
 
 /// One exported message.
@@ -67,13 +67,13 @@ impl ExportedLine {
     }
 }
 
-/// What was exported.
+/// The numbers of exported letters, and of the messages that were read or skipped.
 pub(crate) struct LetterExportReport {
     pub(crate) exported: CountsByDurable,
     pub(crate) tally: ReadTally,
 }
 
-/// Calls `write` with each line, which has its line break.
+/// Exports the chosen letters by calling `write` for each line, including its line break.
 pub(crate) async fn export(
     session: &mut DlqSession,
     chosen: &ChosenLetters,
@@ -125,6 +125,7 @@ pub(crate) async fn export_to_file(
     synced
 }
 
+/// Creates a new file that only its owner and group can read.
 fn create(path: &Path) -> Result<File, DlqError> {
     // The letters can have credentials in their headers.
     let mut options = File::options();

@@ -1,4 +1,4 @@
-//! Follows a dead-letter stream as it grows. It needs no consumer.
+//! `jetsink dlq tail`: polls a dead-letter stream for new letters, without creating a consumer.
 
 use std::io;
 use std::time::Duration;
@@ -14,9 +14,9 @@ use crate::jetstream::api::nanoseconds;
 use crate::nats::NatsError;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// How long the server may be away.
+/// Reads may fail for this long before the command gives up.
 const MAX_SERVER_OUTAGE: Duration = Duration::from_secs(30);
-/// How long the stream may be away: somebody may create it again.
+/// The stream may be missing for this long, in case somebody is recreating it.
 const MAX_STREAM_ABSENCE: Duration = Duration::from_secs(5);
 
 /// Calls `on_letter` for each new dead letter, until that fails or the stream is gone.
@@ -39,7 +39,7 @@ pub(crate) async fn follow(
     }
 }
 
-/// How long jetsink goes on without a successful read.
+/// Returns how long this error is tolerated after the last successful read.
 const fn max_outage(error: &NatsError) -> Duration {
     if matches!(error, NatsError::Missing(_)) {
         MAX_STREAM_ABSENCE
@@ -48,6 +48,7 @@ const fn max_outage(error: &NatsError) -> Duration {
     }
 }
 
+/// Calls `on_letter` for each selected letter that was stored since the last poll.
 async fn read_new(
     selection: &LetterSelection,
     session: &mut DlqSession,
@@ -75,7 +76,8 @@ async fn read_new(
     Ok(())
 }
 
-/// Whether the stream is another one than at the last read. Some servers change its `created` when they restart.
+/// Whether the stream was deleted and created again since the last poll. A new creation time alone
+/// does not prove that, because some servers change it when they restart.
 async fn is_recreated(session: &DlqSession) -> Result<bool, NatsError> {
     let stream = session.connection.stream(session.pages.stream()).await?;
     Ok(!stream.is_same_as(nanoseconds(&session.state.created)))

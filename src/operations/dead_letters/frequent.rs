@@ -1,4 +1,5 @@
-//! Finds the most frequent values in bounded memory. The publishers of dead letters decide how many different values there are.
+//! Finds the most frequent values in bounded memory. The publishers of dead letters decide how many
+//! different values there are.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -8,22 +9,23 @@ const DEFAULT_MAX_BYTES: usize = 64 << 20;
 /// Bytes that a value takes besides its text.
 const OVERHEAD_BYTES: usize = 64;
 
-/// How often a value occurred. Both numbers are the same as long as all values fit into the memory.
+/// Bounds for how often a value occurred. They are equal as long as all values fit into memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CountBounds {
     pub(crate) at_least: u64,
     pub(crate) at_most: u64,
 }
 
-/// The counts of all values. When the memory is full, the rarer half is forgotten. So a frequent value is found, however late it
-/// first occurs.
+/// The counts of all values. When the memory is full, the rarer half is forgotten. So a frequent
+/// value is found, however late it first occurs.
 #[derive(Debug)]
 pub(crate) struct FrequentValues {
     values: BTreeMap<String, CountBounds>,
     max_bytes: usize,
     bytes: usize,
     total: u64,
-    /// How often a forgotten value can have occurred.
+    /// An upper bound for the count of any forgotten value. A value that looks new may have
+    /// occurred this often before.
     forgotten: u64,
 }
 
@@ -34,7 +36,7 @@ impl Default for FrequentValues {
 }
 
 impl FrequentValues {
-    /// Counts in this much memory.
+    /// Creates a counter that uses about `max_bytes` of memory at most.
     pub(crate) const fn within(max_bytes: usize) -> Self {
         Self {
             values: BTreeMap::new(),
@@ -78,7 +80,8 @@ impl FrequentValues {
         self.forgotten = median;
     }
 
-    /// The most frequent values, and how much of the total their counts leave.
+    /// Returns the `limit` most frequent values, and the number of occurrences that their lower
+    /// bounds do not account for.
     pub(crate) fn top(&self, limit: usize) -> (Vec<(&str, CountBounds)>, u64) {
         let mut all: Vec<_> = self
             .values

@@ -1,5 +1,8 @@
-//! Publishes exported dead letters again. The server confirms each of them. A letter is not stored again
-//! while the stream still has it, nor within the duplicate window.
+//! `jetsink dlq import`: publishes the lines of an export to a dead-letter stream, and checks the
+//! server's confirmation of each.
+//!
+//! An import can be repeated. A message is not stored again while the stream still has the exported
+//! message, nor within the stream's duplicate window.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -21,16 +24,17 @@ use crate::nats::{
     find_capturing_stream, found,
 };
 
-/// Bytes of a line. No server accepts a message above 64 MiB, which are 86 MiB in base64, and twice that in UTF-16.
+/// The longest line. No server accepts a message above 64 MiB, which is 86 MiB in base64, and twice
+/// that in UTF-16.
 pub(crate) const MAX_LINE_BYTES: u64 = 192 << 20;
-/// The lines of a group are published together. It ends with the line that reaches one of these.
+/// Lines are published in groups. A group ends at this many lines, or at `GROUP_BYTES`.
 const GROUP_LINES: usize = 256;
 const GROUP_BYTES: usize = 2 << 20;
 
 /// The lines to import.
 pub(crate) struct ImportRequest {
     pub(crate) lines: Lines,
-    /// What the lines are read from, for errors.
+    /// The name of the input, for error messages.
     pub(crate) source: String,
     /// The subject to publish to, instead of the one in each line.
     pub(crate) to: Option<String>,
@@ -49,25 +53,28 @@ pub(crate) struct ImportCounts {
 /// How an import ended.
 pub(crate) struct ImportReport {
     pub(crate) outcome: ImportCounts,
-    /// The error that ended it early. The counts are correct all the same.
+    /// The error that ended the import early, if any. The counts are valid in either case.
     pub(crate) ended: Result<(), DlqError>,
 }
 
 /// The message of a line.
 struct ImportedMessage {
-    /// The sequence and time that it had, if it was exported from a stream of this name.
+    /// The sequence and time of the exported message, if it came from a stream with the
+    /// destination's name.
     exported_as: Option<(u64, Timestamp)>,
     subject: String,
     headers: Headers,
     body: Bytes,
 }
 
-/// Lines by their numbers.
+/// The number of each line, with its message or the reason why it is not imported.
 type LineGroup = Vec<(u64, Result<ImportedMessage, KeepReason>)>;
 
+/// The state of a running import.
 struct LetterImporter<'a> {
     session: &'a mut DlqSession,
     requests: Requests,
+    /// Reads stored messages in batches, to compare them with the imported messages.
     reads: ReadAhead,
     destinations: DestinationStreams,
     outcome: ImportCounts,
@@ -96,13 +103,13 @@ pub(crate) fn unreadable(source: &str, error: &InputError) -> DlqError {
     DlqError::refused(format!("cannot read {source}: {error}"))
 }
 
-/// Reads the line with this number.
+/// Parses one line. A newer format refuses only this line, whereas invalid JSON ends the import.
 fn parse(text: &str, number: u64) -> Result<ExportedLine, DlqError> {
     if ExportedLine::is_newer(text) {
         return Err(DlqError::kept(ParseError::Newer.to_string()));
     }
     serde_json::from_str(text).map_err(|error| {
-        // The position in the text is within this one line.
+        // Drop the parser's "at line 1", which would contradict the line number in the file.
         let text = json::describe(&error);
         let cause = text.rsplit_once(" at line ").map_or(text.as_str(), |(cause, _)| cause);
         DlqError::refused(format!(
@@ -162,6 +169,7 @@ impl LetterImporter<'_> {
         Ok(true)
     }
 
+    /// Parses and decodes one line.
     fn entry(
         &self,
         text: &str,
@@ -247,7 +255,8 @@ impl LetterImporter<'_> {
         }
     }
 
-    /// `None` if the stream still has the very message that was exported.
+    /// Publishes a message, and returns the ticket that identifies the server's response. Returns
+    /// `None` without publishing if the stream still has the exported message.
     async fn publish(&mut self, entry: &ImportedMessage) -> Result<Option<Ticket>, DlqError> {
         if let Some((sequence, stored_at)) = entry.exported_as
             && let Some(stored) = self.read(sequence).await?
@@ -296,7 +305,8 @@ impl LetterImporter<'_> {
         if !stored.is_duplicate() {
             return Ok(false);
         }
-        // The server knows the id from its duplicate window, but the message may have been deleted since.
+        // The server knows the id from its duplicate window, but the message may have been deleted
+        // since.
         let (stream, sequence) = (stored.stream(), stored.sequence());
         let why = match self.read(sequence).await? {
             Some(found) if is_same(&found, &entry.headers, &entry.body) => return Ok(true),
@@ -309,7 +319,8 @@ impl LetterImporter<'_> {
         Err(DlqError::kept(why))
     }
 
-    /// Whether a message on this subject can reach the stream. A subject that no stream captures can be mapped to one of its subjects.
+    /// Whether a message on this subject can reach the stream. A subject that no stream captures is
+    /// tried too, because the server may map it to one of the stream's subjects.
     async fn may_capture(&self, subject: &str) -> bool {
         let captures = |filter: &String| {
             SubjectPattern::parse(filter).is_ok_and(|pattern| pattern.matches(subject))
@@ -350,8 +361,8 @@ fn is_same(found: &StreamMessage, headers: &Headers, body: &Bytes) -> bool {
     found.body == *body && lines(&found.headers) == lines(headers)
 }
 
-/// The message to publish. The only header that the server obeys is a new message id,
-/// since the duplicate window may still have the id that the daemon gave it.
+/// Returns the subject, headers and body to publish. Headers that are commands to the server are
+/// dropped. The message gets a new id, because the duplicate window may still have the old id.
 fn message(
     line: &ExportedLine,
     to: Option<&str>,

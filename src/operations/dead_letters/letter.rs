@@ -1,4 +1,8 @@
-//! One dead letter, and how its stored messages and its original are read.
+//! A dead letter as the operations see it: its summary, and where it is stored. Its *original*, the
+//! rejected message, is read only on demand.
+//!
+//! A dead letter that is too large for one message is stored as a chain of *parts*, in which each
+//! part identifies the next.
 
 use serde_json::{Map, Value, json};
 
@@ -9,7 +13,8 @@ use crate::dead_letter::{Form, PartId, Recovered, Summary, parse, part};
 use crate::nats::StreamMessage;
 use crate::stages::encryption::MessageName;
 
-/// Most bytes of all parts of a dead letter, since they are in memory at once. No server accepts a message of more than 64 MiB.
+/// The limit for all parts of a dead letter together, which are in memory at once. No server
+/// accepts an original of more than 64 MiB.
 const MAX_LETTER_BYTES: usize = 65 << 20;
 
 /// One dead letter.
@@ -28,10 +33,12 @@ pub(crate) struct Letter {
     pub(crate) summary: Summary,
 }
 
-/// A dead letter, and the message of the dead-letter stream that holds it. `None` if the dead letter is split over several messages.
+/// A dead letter, and the message of the dead-letter stream that holds it. `None` if the dead
+/// letter is split over several messages.
 pub(crate) type FoundLetter = (Letter, Option<StreamMessage>);
 
 impl Letter {
+    /// Creates a letter from its first stored message. The reader adds any further parts.
     pub(super) fn new(message: &StreamMessage, summary: Summary) -> Self {
         Self {
             sequence: message.sequence,
@@ -52,8 +59,8 @@ impl Letter {
         }
     }
 
-    /// The sequences that go when the dead letter is deleted. Parts that two dead letters claim stay: one of the two may be forged,
-    /// and the other one must stay complete.
+    /// Returns the sequences to delete with this letter. Parts that two letters claim are left out:
+    /// one of the letters may be forged, and the genuine letter must stay complete.
     pub(crate) fn own_sequences(&self) -> impl Iterator<Item = u64> {
         let parts: &[u64] = if self.shares_parts { &[] } else { &self.others };
         std::iter::once(self.sequence).chain(parts.iter().copied())
@@ -78,7 +85,7 @@ impl Letter {
         self.summary.failed_at.unwrap_or(self.stored_at)
     }
 
-    /// The facts of a dead letter by their names. A missing fact is null.
+    /// Returns the letter's metadata as a JSON object, with null for unknown values.
     pub(crate) fn facts(&self) -> Map<String, Value> {
         let of_stream = [
             ("sequence", json!(self.sequence)),
@@ -94,7 +101,8 @@ impl Letter {
             .collect()
     }
 
-    /// Every stored message of the dead letter. A letter without parts has only `message`, which is read already.
+    /// Returns all stored messages of the letter. `message` is the second element of a
+    /// [`FoundLetter`]; if it is set, nothing has to be read.
     pub(crate) async fn messages(
         &self,
         session: &mut DlqSession,
@@ -126,8 +134,8 @@ impl Letter {
         Ok(messages)
     }
 
-    /// The original, as far as the dead letter has it. An encrypted body is opened if the session has
-    /// keys.
+    /// The original, as far as the dead letter has it. An encrypted body is opened if the session
+    /// has keys.
     pub(crate) async fn original(
         &self,
         session: &mut DlqSession,
@@ -152,6 +160,7 @@ impl Letter {
         Ok(original)
     }
 
+    /// Like [`Self::original`], but does not decrypt the body.
     pub(super) async fn as_stored(
         &self,
         session: &mut DlqSession,

@@ -1,4 +1,6 @@
-//! What an operator can do with the dead letters of a stream. `jetsink dlq` and the console call it.
+//! The operations on a dead-letter stream, for `jetsink dlq` and the web console. A *dead letter*
+//! records a message that a pipeline has rejected, which is called its *original*. To *redrive* a
+//! letter is to send its original again.
 //!
 //! | file | what it does |
 //! |---|---|

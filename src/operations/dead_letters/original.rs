@@ -1,5 +1,7 @@
-//! Finds the complete original of a dead letter. What the letter does not have comes from the source stream, if the message there
-//! is still the same: stream, sequence, time and subject must match.
+//! Finds the complete *original* of a dead letter: the message that was rejected.
+//!
+//! A dead letter can lack the payload, or have redacted headers. The original is then read from the
+//! source stream, provided that the message there has the letter's sequence, time and subject.
 
 use std::sync::Arc;
 
@@ -12,7 +14,8 @@ use crate::dead_letter::Recovered;
 use crate::nats::{ApiError, Connection, ReadAhead};
 use crate::operations::message::OperationMessage;
 
-/// The complete original of a dead letter in a stream. `sequences` are those of one or more of its parts.
+/// The complete original of a dead letter in a stream. `sequences` are those of one or more of its
+/// parts.
 pub(crate) async fn original(
     connection: &Connection,
     stream: &str,
@@ -36,7 +39,7 @@ pub(crate) async fn original(
         .map_err(DlqError::Kept)
 }
 
-/// Why the source stream does not give the original.
+/// The reason why an original cannot be taken from the source stream.
 enum MissingOriginal {
     /// The stream no longer has it.
     Gone(String),
@@ -44,7 +47,7 @@ enum MissingOriginal {
     Unproven(String),
 }
 
-/// Finds originals.
+/// Finds the originals of successive dead letters, and batches the reads from their source streams.
 #[derive(Debug)]
 pub(crate) struct OriginalFinder {
     connection: Connection,
@@ -53,7 +56,8 @@ pub(crate) struct OriginalFinder {
     has_read: bool,
     /// The last stream that was found to have partitions.
     partitioned: Option<String>,
-    /// The last stream that could not be read, with the reason. It is not asked again for the next dead letter.
+    /// The last stream that could not be read, with the reason. It is not asked again for the next
+    /// dead letter.
     unreadable: Option<(String, String)>,
 }
 
@@ -68,7 +72,8 @@ impl OriginalFinder {
         }
     }
 
-    /// If the last dead letter has needed its source stream, the next ones probably do too.
+    /// Plans to read the originals of the upcoming letters if the last letter needed its source
+    /// stream, since the next letters probably do too.
     pub(super) fn read_ahead(&mut self, letters: &LetterReader) {
         if std::mem::take(&mut self.has_read) && self.reads.is_finished() {
             let unreadable = self.unreadable.as_ref().map(|(stream, _)| stream);
@@ -79,8 +84,8 @@ impl OriginalFinder {
         }
     }
 
-    /// The original from the dead letter, or else from the source stream; or why there is none. Where only the body is wanted,
-    /// its headers may be incomplete.
+    /// Returns the original from the dead letter, or from the source stream if the letter is
+    /// incomplete. With `body_only`, incomplete headers are accepted.
     pub(crate) async fn find_complete(
         &mut self,
         letter: &Recovered,
@@ -89,7 +94,8 @@ impl OriginalFinder {
         require_opened(letter)?;
         let lack = match original_in_letter(letter, body_only) {
             Ok(message) => return Ok(message),
-            // The header block is malformed, so no client can send it, even if the source stream has it.
+            // The header block is malformed, so no client can send it, even if the source stream
+            // has it.
             Err(lack) if letter.summary.headers_unread => return Err(lack),
             Err(lack) => lack,
         };
@@ -106,8 +112,9 @@ impl OriginalFinder {
         }
     }
 
-    /// The original that goes into the sink. If the source stream still has the message, jetsink takes it from there. The sink
-    /// remembers the identity of each message, and a forged dead letter must not use the identity of a genuine one.
+    /// Returns the original for a direct write into a sink. The dead letter is trusted only if the
+    /// source stream no longer has the message. The sink deduplicates by sequence and time, so a
+    /// forged letter could otherwise displace a genuine message.
     pub(crate) async fn find_verified(
         &mut self,
         letter: &Recovered,
@@ -125,6 +132,7 @@ impl OriginalFinder {
         self.stored(letter).await.is_ok()
     }
 
+    /// Reads the original from the source stream, and verifies that it is the letter's message.
     async fn stored(&mut self, letter: &Recovered) -> Result<OperationMessage, MissingOriginal> {
         let summary = &letter.summary;
         let (Some(stream), Some(sequence)) = (&summary.stream, summary.stream_sequence) else {
@@ -171,8 +179,8 @@ impl OriginalFinder {
             let partition = partition_of(&found.subject);
             found.subject = without_partition(found.subject, partition);
         }
-        // Anybody who can write to the dead-letter stream can name a message that he must not read. So the subject in the letter
-        // must be that of the message.
+        // Whoever can write to the dead-letter stream could name a message that they may not read.
+        // So the letter's subject must match too.
         if found.subject != summary.subject {
             return Err(MissingOriginal::Unproven(another));
         }
@@ -180,7 +188,8 @@ impl OriginalFinder {
             .map_err(|error| MissingOriginal::Unproven(format!("no client can send it: {error}")))
     }
 
-    /// Whether the stream puts a partition before its subjects, which dead letters then lack.
+    /// Whether the stream prefixes its subjects with a partition number. Dead letters have the
+    /// subject without that prefix.
     async fn has_partitions(&mut self, stream: &str) -> bool {
         if self.partitioned.as_deref() != Some(stream) {
             let found = self.connection.stream(stream).await;
@@ -200,7 +209,8 @@ const REDACTED_ADVICE: &str = " (to keep these values in future dead letters, re
 pub(crate) const NEEDS_KEY: &str =
     "its payload is encrypted; jetsink dlq show, redrive and ui open it with --key-file FILE";
 
-/// Without the key the source stream is not asked either: the operator was not meant to see the body.
+/// Fails if the letter's body is still encrypted. The source stream is not a fallback then, because
+/// an operator without the key is not meant to see the body.
 fn require_opened(letter: &Recovered) -> Result<(), KeepReason> {
     match letter.sealed {
         Some(_) => Err(KeepReason(NEEDS_KEY.into())),
@@ -208,7 +218,7 @@ fn require_opened(letter: &Recovered) -> Result<(), KeepReason> {
     }
 }
 
-/// The original as the dead letter has it, or what the letter lacks.
+/// Builds the original from the dead letter alone. The error says what the letter lacks.
 pub(crate) fn original_in_letter(
     letter: &Recovered,
     body_only: bool,

@@ -1,5 +1,5 @@
-//! The pipelines whose dead letters an operation knows about: none, that of one file, or those of a
-//! directory.
+//! The pipelines that the operator has passed with `-c`: none, one file, or a directory of files.
+//! Operations use them to find the server, and the pipeline that has made a dead letter.
 
 use std::path::{Path, PathBuf};
 
@@ -32,11 +32,12 @@ pub(crate) struct KnownPipelines {
     connected: Option<Box<ConnectedServer>>,
 }
 
-/// The server that an operation stays on when it reads the configuration again.
+/// The connection that an operation has made, which outlasts a reload of the configuration.
 #[derive(Clone, Debug)]
 struct ConnectedServer {
+    /// The settings from which the connection was made, for comparison with reloaded settings.
     as_configured: Settings,
-    /// With the values of the context, if there is one.
+    /// The effective settings, including the values from a NATS context.
     connection: ConnectionSettings,
 }
 
@@ -45,12 +46,12 @@ impl KnownPipeline {
         &self.loaded.settings
     }
 
-    /// Whether its file has been renamed so that a daemon does not run it.
+    /// Whether the file was renamed to `.toml.off`, so that no daemon runs the pipeline.
     pub(crate) fn is_stopped(&self) -> bool {
         self.file.to_string_lossy().ends_with(STOPPED_SUFFIX)
     }
 
-    /// Whether a daemon that runs it keeps other writers out of its destination.
+    /// Whether the running pipeline locks its output directory against other writers.
     pub(crate) fn locks_directory(&self) -> bool {
         let settings = self.settings();
         let exclusive = settings
@@ -60,7 +61,7 @@ impl KnownPipeline {
         exclusive.is_some_and(|exclusive| exclusive.key == "directory")
     }
 
-    /// How to stop it in a daemon that runs a directory.
+    /// Returns instructions for stopping only this pipeline in a daemon that runs a directory.
     pub(super) fn how_to_stop(&self) -> String {
         let file = self.file.to_string_lossy();
         let file = file.strip_suffix(".off").unwrap_or(&file);
@@ -88,8 +89,8 @@ impl KnownPipelines {
         }
     }
 
-    /// The valid pipelines of a directory. Stopped ones count too, since a pipeline that locks its
-    /// directory must be stopped for a redrive.
+    /// Loads the valid pipelines of a directory. Stopped pipelines are included, because a pipeline
+    /// that locks its output must be stopped for a redrive.
     pub(crate) fn of_directory(path: &Path) -> Result<Self, ConfigError> {
         Self::read_directory(path, &Environment::of_process())
     }
@@ -118,6 +119,7 @@ impl KnownPipelines {
         Ok(pipelines)
     }
 
+    /// Adds the pipelines of the directory's `.toml.off` files.
     fn add_stopped(&mut self, directory: &Path, environment: &Environment) {
         let entries = expand_home(directory)
             .read_dir()
@@ -138,7 +140,7 @@ impl KnownPipelines {
                 })
             });
         let stopped: Vec<_> = stopped.collect();
-        // Where two files have one durable, a running one wins. Of two stopped ones, neither does.
+        // A stopped pipeline is used only if no other file has the same durable.
         let is_unambiguous = |pipeline: &&KnownPipeline| {
             let consumer = &pipeline.settings().consumer;
             let all = self.list.iter().chain(&stopped);
@@ -158,8 +160,9 @@ impl KnownPipelines {
         Ok(Some(first.settings().clone()))
     }
 
-    /// Another account can have a stream and a durable of the same names, and its sink must not get
-    /// the dead letters of this one.
+    /// Fails if a pipeline of the directory uses another server or account than `settings`. That
+    /// account could have a stream and a durable of the same names, and its sink must not get these
+    /// dead letters.
     fn require_account_of(&self, settings: &Settings) -> Result<(), DlqError> {
         let mut pipelines = self.list.iter().filter(|pipeline| pipeline.name.is_some());
         match pipelines.find(|pipeline| !uses_same_account(settings, pipeline.settings())) {
@@ -255,6 +258,7 @@ impl KnownPipelines {
     }
 }
 
+/// Fails if the letter comes from another stream or durable than the pipeline's.
 fn require_same_durable(letter: &Summary, settings: &Settings) -> Result<(), KeepReason> {
     let pipeline_stream = &settings.consumer.stream;
     let pipeline_durable = &settings.consumer.durable;

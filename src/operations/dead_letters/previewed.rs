@@ -1,4 +1,5 @@
-//! The exact set of dead letters that a preview has shown, so that a confirmation acts on no other.
+//! The exact set of dead letters that a preview has shown. When the operator confirms, the
+//! operation acts on this set, and not on letters that have arrived since.
 
 use roaring::RoaringTreemap;
 
@@ -9,13 +10,14 @@ use crate::base::clock::Timestamp;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PreviewedLetters {
     sequences: RoaringTreemap,
-    /// When the newest one was stored. A stream that is recreated or restored uses sequences again,
-    /// but for messages with later times.
+    /// The time at which the newest letter of the set was stored. A recreated or restored stream
+    /// reuses sequences, and the later times of its messages keep them out of the set.
     newest: Timestamp,
 }
 
 impl PreviewedLetters {
-    /// The dead letters that have these sequences now, as the starting point of a preview.
+    /// Creates a set from sequences alone. It matches the letters at these sequences whatever their
+    /// times.
     pub(crate) fn named(sequences: &[u64]) -> Self {
         Self {
             sequences: sequences.iter().copied().collect(),

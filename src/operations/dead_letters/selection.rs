@@ -1,4 +1,5 @@
-//! Which dead letters an operation works on.
+//! Describes which dead letters an operation works on, and matches letters against the operator's
+//! filters. A letter's *original* is the rejected message that it records.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -23,10 +24,10 @@ const MAX_CLOCK_SKEW: Duration = Duration::from_secs(300);
 /// The dead letters that an operation changes or exports.
 #[derive(Clone, Debug)]
 pub(crate) enum ChosenLetters {
-    /// A sequence without a dead letter is an error.
+    /// The letters at these sequences. A sequence without a dead letter is an error.
     Sequences(BTreeSet<u64>),
     Selected(Box<LetterSelection>),
-    /// Those of a preview that are still in the stream.
+    /// The letters that a preview has shown, as far as they are still in the stream.
     Previewed(Arc<PreviewedLetters>),
 }
 
@@ -51,7 +52,7 @@ pub(crate) struct LetterSelection {
     pub(crate) since: Option<Timestamp>,
     /// Rejected before this time.
     pub(crate) until: Option<Timestamp>,
-    /// A header of the original; upper and lower case of the name are the same.
+    /// Name and value of a header of the original. The name is case-insensitive.
     pub(crate) header: Vec<(String, String)>,
     /// Idempotency key.
     pub(crate) key: Vec<String>,
@@ -82,7 +83,8 @@ impl LetterSelection {
         *self == Self::default()
     }
 
-    /// The first and the last sequence of the dead-letter stream to read. Messages that are stored later are not read.
+    /// The first and the last sequence of the dead-letter stream to read. Messages that are stored
+    /// later are not read.
     pub(crate) async fn range(&self, session: &mut DlqSession) -> Result<(u64, u64), DlqError> {
         let (first, last) = self.sequence.clone().unwrap_or(0..=u64::MAX).into_inner();
         let first = first.max(session.state.first).max(1);
@@ -90,20 +92,21 @@ impl LetterSelection {
         let Some(since) = self.since else {
             return Ok((first, last));
         };
-        // A dead letter is stored after its message was rejected, and an imported one long after, so `until` does not limit
-        // what is read.
+        // A dead letter is stored after its message was rejected, and an imported one long after,
+        // so `until` does not limit what is read.
         let margin = i64::try_from(MAX_CLOCK_SKEW.as_nanos()).unwrap_or(i64::MAX);
         let since = Timestamp(since.0.saturating_sub(margin));
         Ok((session.pages.first_since(since, (first, last)).await?, last))
     }
 
-    /// Whether the whole stream is read. If not, the other parts of a dead letter may be outside the range, and are not reported
-    /// as missing.
+    /// Whether the whole stream is read. If not, the other parts of a dead letter may be outside
+    /// the range, and are not reported as missing.
     pub(crate) const fn reads_whole_stream(&self) -> bool {
         self.sequence.is_none() && self.since.is_none()
     }
 
-    /// Whether the dead letter matches, without the original's headers. `stored_at` is used where the letter has no time.
+    /// Whether the letter matches the filters that need only its summary. `stored_at` is used if
+    /// the letter does not say when its message was rejected.
     pub(crate) fn matches(&self, summary: &Summary, stored_at: Timestamp) -> bool {
         let one_of = |wanted: &[String], value: Option<&String>| {
             wanted.is_empty() || value.is_some_and(|value| wanted.contains(value))
@@ -208,6 +211,7 @@ fn evaluate(condition: &Expression, original: &Recovered) -> OriginalMatch {
     }
 }
 
+/// Builds the message that an expression sees. Missing values get their defaults.
 fn envelope(original: &Recovered) -> Envelope {
     let summary = &original.summary;
     let message = OperationMessage {

@@ -1,4 +1,5 @@
-//! The open dead-letter stream, and where an operation reports to.
+//! The context of an operation on dead letters: the connection, the dead-letter stream, the
+//! configured pipelines, and the receiver of its reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -28,12 +29,13 @@ pub(crate) trait Reporter: ProgressReporter {
     fn audit_lines(&self, lines: &str);
 }
 
-/// What has become of one dead letter. The text can contain whatever a publisher has sent.
+/// A remark about the result for one dead letter. The text can contain whatever a publisher has
+/// sent.
 #[derive(Clone, Debug)]
 pub(crate) struct LetterNote {
     pub(crate) sequence: u64,
     pub(crate) text: String,
-    /// The new dead letter of a message that was rejected again.
+    /// The sequence of the new dead letter, if the message was rejected again.
     pub(crate) successor: Option<u64>,
 }
 
@@ -47,10 +49,12 @@ impl fmt::Display for LetterNote {
     }
 }
 
-/// The open connection, what is known about the stream, and where to report.
+/// An open dead-letter stream, with everything that an operation on it needs.
 pub(crate) struct DlqSession {
     pub(crate) connection: Connection,
+    /// Reads the messages of the stream.
     pub(crate) pages: StreamPages,
+    /// The state of the stream when it was last read, usually at the start.
     pub(crate) state: StreamState,
     pub(crate) pipelines: KnownPipelines,
     pub(crate) request_timeout: Duration,
@@ -143,7 +147,8 @@ impl DlqSession {
         Ok(())
     }
 
-    /// All responses to the requests that were sent. The second result is the error that ended the wait.
+    /// Awaits the responses to all sent requests. Returns those that arrived, by their tickets, and
+    /// an error if the wait failed or a permission was denied.
     pub(super) async fn responses(
         &self,
         requests: &mut Requests,
@@ -152,7 +157,8 @@ impl DlqSession {
         let mut refused = None;
         let ended = loop {
             match requests.next(self.request_timeout).await {
-                // All later requests of this kind would be denied too. But others may have been done.
+                // A denial ends the operation. Collect the other responses first, since those
+                // requests may have succeeded.
                 Ok(Some((
                     _,
                     Answer::Published(Err(denied @ Refused::Denied))

@@ -1,4 +1,4 @@
-//! Counts dead letters by what they have in common.
+//! `jetsink dlq stats`: counts dead letters by reason, cause, stage, durable and subject.
 
 use super::DlqError;
 use super::cause::cause;
@@ -17,12 +17,13 @@ pub(crate) struct Stats {
     pub(crate) oldest: Option<Timestamp>,
     pub(crate) newest: Option<Timestamp>,
     pub(crate) reasons: FrequentValues,
+    /// By the error text without its variable parts.
     pub(crate) causes: FrequentValues,
     pub(crate) stages: FrequentValues,
     /// By `stream > durable`.
     pub(crate) origins: FrequentValues,
     pub(crate) subjects: FrequentValues,
-    /// The tally of each dead-letter stream.
+    /// For each dead-letter stream, the numbers of messages that were read and skipped.
     pub(crate) tallies: Vec<ReadTally>,
 }
 

@@ -1,7 +1,8 @@
-//! Creates a stream within the limits of server and account. Defaults give way to a limit; what a flag says does not.
+//! Creates a stream within the limits of the server and the account.
 //!
-//! The server tells the limits of the account, but neither its own nor how much storage is reserved already. So jetsink asks for
-//! less after each refusal.
+//! The server does not reveal all of those limits. So after each refusal, jetsink lowers the
+//! refused value and tries again. Only defaults are lowered, never a value that the operator has
+//! set.
 
 use std::time::Duration;
 
@@ -15,7 +16,8 @@ use crate::operations::dead_letters::DlqError;
 pub(super) const DEFAULT_BYTES: u64 = 1 << 30;
 /// A default size does not shrink below this.
 pub(super) const MIN_DEFAULT_BYTES: u64 = 1 << 20;
-/// A default size takes at most this fraction of the account's storage, since the server reserves all of it.
+/// A default size takes at most this fraction of the account's storage, since the server reserves
+/// all of it.
 pub(super) const STORAGE_DIVISOR: u64 = 10;
 
 // Errors of the server.
@@ -57,6 +59,7 @@ pub(super) async fn create(
     }
 }
 
+/// Returns the largest default size that the account's storage limit allows.
 fn largest_default(account: &AccountInfo, replicas: u32) -> u64 {
     let stream = StreamConfig {
         num_replicas: usize::try_from(replicas).unwrap_or(1),
@@ -68,7 +71,8 @@ fn largest_default(account: &AccountInfo, replicas: u32) -> u64 {
     })
 }
 
-/// Changes the default that the server has refused. Returns false if there is none, or if it cannot give way any further.
+/// Adjusts the default that caused the server's `error`. Returns false if no default can be
+/// adjusted further. A size that the server demands is set to at most `largest`.
 fn relax_default(plan: &mut StreamPlan, error: u64, largest: u64) -> bool {
     match (error, plan.max_bytes) {
         (MAX_BYTES_REQUIRED, None) => plan.max_bytes = Some(DEFAULT_BYTES.min(largest)),
@@ -87,7 +91,7 @@ fn relax_default(plan: &mut StreamPlan, error: u64, largest: u64) -> bool {
     true
 }
 
-/// Whether the server refuses a stream with this error for its size.
+/// Whether this error code can mean that the stream is too large.
 pub(super) const fn lacks_storage(error: u64) -> bool {
     matches!(
         error,
@@ -95,7 +99,7 @@ pub(super) const fn lacks_storage(error: u64) -> bool {
     )
 }
 
-/// The flag that helps against an error.
+/// Returns advice for the operator about a server's error code.
 fn remedy(plan: &StreamPlan, error: u64) -> Option<&'static str> {
     Some(match error {
         NOT_CLUSTERED | NO_SUCH_TIER => "choose another number with --replicas",

@@ -1,5 +1,9 @@
-//! Creates the streams for dead letters and for advisories. An existing stream is never changed,
-//! except that a shared advisory stream gets further subjects.
+//! `jetsink dlq init`: creates the streams for dead letters and for advisories. An existing stream
+//! is never changed, except that a shared advisory stream gets further subjects.
+//!
+//! An *advisory* is the server's notice that a message has exceeded `max_deliver` or was
+//! terminated. It is lost unless a stream captures it. A *watcher* is a pipeline without a sink,
+//! which makes dead letters from the advisories of an application's durable.
 
 mod creation;
 mod request;
@@ -22,7 +26,7 @@ use crate::nats::{
     create_advisory_durable_for, find_capturing_stream, stream_configuration, update_stream,
 };
 
-/// What was found and created.
+/// The result of a [`ProvisionRequest`].
 #[derive(Debug, Default)]
 pub(crate) struct ProvisionReport {
     /// In the order in which they happened.
@@ -31,6 +35,7 @@ pub(crate) struct ProvisionReport {
     pub(crate) errors: Vec<DlqError>,
 }
 
+/// A finding or a change to report. The strings are lines for the operator.
 #[derive(Debug)]
 pub(crate) enum ProvisionEvent {
     /// A stream was created for these contents.
@@ -47,6 +52,7 @@ pub(crate) enum ProvisionEvent {
     Warning(String),
 }
 
+/// Creates streams and durables, and collects the events for the report.
 struct StreamProvisioner<'a> {
     connection: &'a Connection,
     account: AccountInfo,
@@ -54,7 +60,8 @@ struct StreamProvisioner<'a> {
 }
 
 impl ProvisionRequest {
-    /// Creates what is missing.
+    /// Creates the missing streams and durables. `settings` are those of the pipeline, if the
+    /// operator has passed a configuration.
     pub(crate) async fn run(
         &self,
         connection: &Connection,
@@ -79,6 +86,7 @@ impl ProvisionRequest {
         };
         let is_accepted = self.accepts_existing && existing.is_some();
         let mut plan = self.dead_letters(settings, existing, replicas)?;
+        // A new stream for several source streams gets their highest number of replicas.
         if let (None, Some(sharing)) = (self.replicas, &self.sharing)
             && stream_configuration(connection, &plan.name)
                 .await?
@@ -105,7 +113,8 @@ impl ProvisionRequest {
     }
 }
 
-/// The stream that already captures the dead letters of the configuration. The daemon also finds it by their subject.
+/// The stream that already captures the dead letters of the configuration. The daemon also finds it
+/// by their subject.
 async fn existing(
     connection: &Connection,
     settings: &Settings,
@@ -169,8 +178,8 @@ impl StreamProvisioner<'_> {
         Ok(())
     }
 
-    /// Whether a stream can capture the advisories of all consumers of `source`. The subjects of two
-    /// streams must not overlap, and server 2.9 refuses a durable's filter on such a wildcard.
+    /// Whether a stream can capture the advisories of all consumers of `source`. The subjects of
+    /// two streams must not overlap, and server 2.9 refuses a durable's filter on such a wildcard.
     async fn is_wildcard_free(&self, source: &str) -> Result<bool, NatsError> {
         if version(&self.connection.server_version()).is_some_and(|version| version < (2, 10, 0)) {
             return Ok(false);
@@ -186,8 +195,8 @@ impl StreamProvisioner<'_> {
         Ok(true)
     }
 
-    /// The replicas of the source stream. The dead-letter stream needs as many, since jetsink settles an original once that stream
-    /// has confirmed its dead letter.
+    /// The replicas of the source stream. The dead-letter stream needs as many, since jetsink
+    /// settles an original once that stream has confirmed its dead letter.
     async fn replicas_of(&mut self, stream: &str) -> u32 {
         let why = match stream_configuration(self.connection, stream).await {
             Ok(Some(config)) => {
@@ -206,8 +215,9 @@ impl StreamProvisioner<'_> {
         1
     }
 
-    /// Creates the stream if it is missing. `fits` is the text about a suitable stream.
-    /// `named_by` is the flag or the key that names another stream.
+    /// Creates the stream if it is missing, and fails if an existing stream is unsuitable. `fits`
+    /// completes the line "stream X exists and …". `named_by` is the flag or key with which the
+    /// operator can choose another stream.
     async fn ensure_stream(
         &mut self,
         plan: &StreamPlan,
@@ -286,7 +296,8 @@ impl StreamProvisioner<'_> {
     }
 }
 
-/// The durable has one filter for both kinds of advisories.
+/// Adds advice if the server has refused the filter of an advisory durable. That filter has a
+/// wildcard for the kind of advisory, which nats-server 2.9 does not accept on every stream.
 fn explain_filter(error: NatsError) -> DlqError {
     const FILTER_OUTSIDE_STREAM: u64 = 10093;
     if matches!(&error, NatsError::Api(ApiError::Refused(refusal)) if refusal.err_code == FILTER_OUTSIDE_STREAM)

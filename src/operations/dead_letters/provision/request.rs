@@ -1,4 +1,8 @@
-//! The streams that a request and a configuration ask for together. Pure.
+//! Plans the streams of `jetsink dlq init` from its flags and the configuration, without I/O.
+//!
+//! A pipeline needs a stream for its dead letters, and one for *advisories*: the server's notices
+//! about messages that it no longer delivers. The pipelines of a directory can share both. A
+//! *watcher* is a pipeline without a sink, which only turns advisories into dead letters.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,7 +23,8 @@ const RESTART_TIME: Duration = Duration::from_secs(60);
 const DEFAULT_ACK_WAIT: Duration = Duration::from_secs(30);
 const MIN_DUPLICATE_WINDOW: Duration = Duration::from_secs(300);
 
-/// The dead-letter stream to create. What is not set comes from the configuration or is a default.
+/// The options of `jetsink dlq init`. An option that is not set comes from the configuration or has
+/// a default.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ProvisionRequest {
     pub(crate) stream: Option<String>,
@@ -33,19 +38,20 @@ pub(crate) struct ProvisionRequest {
     pub(crate) accepts_existing: bool,
     /// Whether pipelines share one advisory stream, as the watchers of a directory always do.
     pub(crate) share_advisories: bool,
-    /// What the pipeline shares with the others of its directory. `None` for a single file.
+    /// Set by [`Self::for_each`] for a pipeline of a directory.
     pub(crate) sharing: Option<SharedStreams>,
 }
 
-/// What the streams of one pipeline must offer to the other pipelines of a directory.
+/// The needs of the other pipelines of a directory, which share streams with this pipeline.
 #[derive(Clone, Debug)]
 pub(crate) struct SharedStreams {
     /// The source streams whose dead letters go to the same stream.
     pub(super) sources: BTreeSet<String>,
-    /// The subjects of each shared advisory stream, for printed commands. At a server, each
-    /// pipeline adds its own subjects.
+    /// The subjects of each shared advisory stream, by its name. Only printed commands need them:
+    /// when jetsink creates the streams, each pipeline adds its own subjects.
     advisory_subjects: BTreeMap<String, Vec<String>>,
-    /// Whether every file that reads this pipeline's stream is a watcher on the shared advisory stream.
+    /// Whether every file that reads this pipeline's stream is a watcher on the shared advisory
+    /// stream.
     has_only_watchers: bool,
 }
 
@@ -58,6 +64,7 @@ pub(super) struct AdvisoryPlan<'a> {
     pub(super) plan: StreamPlan,
     /// The configuration names the stream.
     pub(super) is_named: bool,
+    /// Whether the pipeline is a watcher.
     pub(super) watches: bool,
     /// Whether the stream may capture the advisories of all consumers of the source.
     pub(super) may_use_wildcard: bool,
@@ -81,6 +88,8 @@ impl ProvisionRequest {
             }
             planned.push((pipeline, plan));
         }
+        // Builds a pipeline's request, with the subjects of all pipelines that use the stream
+        // `name`.
         let request_for = |pipeline: &KnownPipeline, name: &str| {
             let sharing = planned.iter().filter(|(_, plan)| plan.name == name);
             let sources = sharing
@@ -112,7 +121,7 @@ impl ProvisionRequest {
         Ok(requests.collect())
     }
 
-    /// As [`commands`](Self::commands), with each stream once.
+    /// Returns the [`commands`](Self::commands) of all pipelines, with a shared stream only once.
     pub(crate) fn commands_for_all<'a>(
         &self,
         pipelines: impl Iterator<Item = &'a KnownPipeline>,
@@ -161,6 +170,8 @@ impl ProvisionRequest {
         Ok(commands)
     }
 
+    /// Plans the advisory stream. Returns `None` with `--without-advisories`, or without a
+    /// `[dead_letter]` section.
     pub(super) fn advisories<'a>(
         &self,
         settings: Option<&'a Settings>,
@@ -216,8 +227,10 @@ impl ProvisionRequest {
         self.stream.clone().or_else(configured)
     }
 
-    /// The plan of the dead-letter stream. A full stream refuses new dead letters, so it never removes an older one. The rejected
-    /// messages wait on the source stream.
+    /// Plans the dead-letter stream. `existing` names a stream that already captures its subjects.
+    ///
+    /// A full stream refuses new dead letters rather than removing old letters. The rejected
+    /// messages then wait in the source stream.
     pub(super) fn dead_letters(
         &self,
         settings: Option<&Settings>,
@@ -256,6 +269,8 @@ impl ProvisionRequest {
         } else {
             max_age
         };
+        // A message that is redelivered after a crash makes the same dead letter again. The
+        // duplicate window must last until then.
         let default_window = (2 * ack_wait + RESTART_TIME)
             .max(MIN_DUPLICATE_WINDOW)
             .min(max_window);

@@ -1,5 +1,9 @@
-//! Gives a new stream its share of the storage. With that limit an incident cannot fill the server,
-//! and the reservation leaves room for other streams.
+//! Chooses the default `max_bytes` of a new stream: a tenth of the available storage, within
+//! bounds. The limit keeps a flood of dead letters from filling the server. It is only a share,
+//! because the server reserves all of `max_bytes`.
+//!
+//! If the account states no storage limit, the stream is created small, enlarged to find out how
+//! much the server allows, and then resized to its share.
 
 use super::creation::{DEFAULT_BYTES, MAX_BYTES_TOO_LARGE, STORAGE_DIVISOR, create, lacks_storage};
 use super::streams::StreamPlan;
@@ -10,7 +14,7 @@ use crate::jetstream::preflight::resize_command;
 use crate::nats::{ApiError, NatsError, stream_configuration, update_stream};
 use crate::operations::dead_letters::DlqError;
 
-/// What a dead letter needs beside its payload in Base64.
+/// The room that a dead letter needs in addition to its payload in Base64.
 const LETTER_OVERHEAD_BYTES: u64 = 128 << 10;
 /// The size of a stream whose share is not known yet. It stays if the user may not update streams.
 const INITIAL_BYTES: u64 = 64 << 20;
@@ -58,6 +62,7 @@ impl StreamProvisioner<'_> {
         let name = &wanted.name;
         let mut created = match create(self.connection, &plan, &AccountInfo::default()).await {
             Err(DlqError::NotCreated { .. }) if wanted.max_bytes.is_none() => {
+                // Not even the minimum can be reserved, so try without a size.
                 let created = create(self.connection, wanted, &self.account).await?;
                 self.events.push(ProvisionEvent::Warning(format!(
                     "warning: no storage is left to reserve for stream {name}; free some, then run: {}",
@@ -74,7 +79,8 @@ impl StreamProvisioner<'_> {
         Ok(created)
     }
 
-    /// Returns the size that the stream has afterwards.
+    /// Probes the server's free storage, and resizes the stream to its share. Returns the resulting
+    /// size. A failure only causes a warning.
     async fn resize_to_share(&mut self, name: &str, initial: u64, bounds: SizeBounds) -> u64 {
         let (reserved, last_refusal) = match self.reserve_most(name, initial, bounds).await {
             Ok(found) => found,
@@ -103,8 +109,8 @@ impl StreamProvisioner<'_> {
     }
 
     /// A server does not state its own limit, but refuses a reservation beyond it. So this function
-    /// enlarges the stream as far as the server allows. It returns that size, and the error code for
-    /// the next larger size.
+    /// enlarges the stream as far as the server allows. It returns that size, and the error code
+    /// for the next larger size.
     async fn reserve_most(
         &self,
         name: &str,

@@ -1,5 +1,8 @@
-//! The streams that `jetsink dlq init` creates: what they should be, how an existing one differs, and the `nats` commands that
-//! create the same. Pure.
+//! Describes a stream that `jetsink dlq init` creates, compares an existing stream with that plan,
+//! and prints the equivalent `nats` commands. Does no I/O.
+//!
+//! Such a stream holds either dead letters or *advisories*, the server's notices about messages
+//! that have exceeded `max_deliver` or were terminated.
 
 use std::time::Duration;
 
@@ -12,7 +15,7 @@ use crate::base::text::quoted;
 use crate::jetstream::api::StreamConfig;
 use crate::nats::{advisory_stream, advisory_subjects};
 
-/// What a dead-letter stream must have to be suitable.
+/// The configuration fields in which an existing dead-letter stream must satisfy the plan.
 pub(super) const DEAD_LETTERS_NEED: [&str; 9] = [
     "retention",
     "storage",
@@ -25,16 +28,19 @@ pub(super) const DEAD_LETTERS_NEED: [&str; 9] = [
     "max_age",
 ];
 
-/// The name and the description of the advisory stream that the watchers of a directory share.
+/// The name and description of the advisory stream that the watchers of a directory share. A
+/// watcher is a pipeline without a sink, which makes dead letters for an application's durable.
 pub(super) const SHARED_BY_WATCHERS: (&str, &str) = (
     "advisories-watchers",
     "Advisories for the watchers of jetsink; dlq init adds subjects",
 );
-/// The same for pipelines with a sink. A failing application cannot evict their advisories.
+/// The name and description of the advisory stream that pipelines with a sink share. It is
+/// separate, so that a failing application cannot evict their advisories.
 pub(super) const SHARED_BY_PIPELINES: (&str, &str) = (
     "advisories-pipelines",
     "Advisories for the pipelines of jetsink; dlq init adds subjects",
 );
+/// The prefix of advisories about terminated messages. A stream that lacks them is still suitable.
 const TERMS_PREFIX: &str = "$JS.EVENT.ADVISORY.CONSUMER.MSG_TERMINATED.";
 
 /// A stream for dead letters, or for advisories.
@@ -50,24 +56,24 @@ pub(super) struct StreamPlan {
     pub(super) max_age: Duration,
     /// `None`: no limit.
     pub(super) max_bytes: Option<u64>,
-    /// A flag has set `max_bytes`. Otherwise it is a default, which gives way to the limits of the server.
+    /// Whether a flag has set `max_bytes`. A default is lowered if the server refuses it.
     pub(super) has_chosen_size: bool,
-    /// A default size does not give way below this.
+    /// A default size is never lowered below this.
     pub(super) min_default_bytes: u64,
     /// Zero: the server's default.
     pub(super) duplicate_window: Duration,
     /// A flag has set `duplicate_window`.
     pub(super) has_chosen_window: bool,
     pub(super) allow_direct: bool,
-    /// The fields that an existing stream must have as well.
+    /// The configuration fields in which an existing stream must satisfy this plan.
     pub(super) needed: &'static [&'static str],
-    /// What to do where the server has no room for the stream.
+    /// The advice to show if the server has no room for the stream or its subjects.
     pub(super) no_room_advice: &'static str,
 }
 
 impl StreamPlan {
-    /// The stream for the advisories about messages that exceeded `max_deliver`. Each pipeline has one of its own, even where
-    /// several share a dead-letter stream.
+    /// The stream for the advisories about messages that exceeded `max_deliver`. Each pipeline has
+    /// one of its own, even where several share a dead-letter stream.
     pub(super) fn advisories(
         name: Option<String>,
         source: &str,
@@ -79,8 +85,8 @@ impl StreamPlan {
             description: "Advisories about messages that exceeded max_deliver, for jetsink",
             subjects: advisory_subjects(source, durable).into(),
             replicas,
-            // Room for some hundred thousand advisories. The limits matter only while the daemon is down, and it may be down for
-            // days, not for months.
+            // Room for some hundred thousand advisories. The limits matter only while the daemon is
+            // down, and it may be down for days, not for months.
             discard: "old",
             max_age: Duration::from_secs(30 * 24 * 3600),
             max_bytes: Some(256 << 20),
@@ -131,7 +137,7 @@ impl StreamPlan {
         })
     }
 
-    /// How an existing stream differs, as sentences; empty where it is suitable.
+    /// Returns one line for each setting that makes an existing stream unsuitable.
     pub(super) fn differences(&self, existing: &Value) -> Vec<String> {
         let wanted = self.config();
         let mut found = Vec::new();
@@ -141,7 +147,8 @@ impl StreamPlan {
             let has = existing.get(field).unwrap_or(&unset);
             let needs = wanted.get(field).unwrap_or(&unset);
             let is_enough = match *field {
-                // The server may allow no longer one.
+                // The server may not allow the default window, so a shorter window only causes a
+                // warning.
                 "duplicate_window" if !self.has_chosen_window => true,
                 "duplicate_window" | "num_replicas" => has.as_i64() >= needs.as_i64(),
                 "max_age" if self.max_age.is_zero() => true,
@@ -167,7 +174,7 @@ impl StreamPlan {
         found
     }
 
-    /// What would make a suitable stream better, each with its command.
+    /// Returns optional improvements of a suitable stream, each with the command that applies it.
     pub(super) fn improvements(&self, existing: &Value) -> Vec<String> {
         let config = parsed(existing);
         let mut found = Vec::new();
@@ -196,7 +203,8 @@ impl StreamPlan {
         found
     }
 
-    /// The subjects of the stream, with those that it lacks. `None` if it lacks none.
+    /// Returns the existing subjects plus the planned subjects that are missing, or `None` if none
+    /// is missing.
     pub(super) fn widened_subjects(&self, existing: &Value) -> Option<Vec<String>> {
         let config = parsed(existing);
         let all = config.subjects.iter().chain(self.uncaptured(&config));
@@ -225,7 +233,8 @@ fn parsed(config: &Value) -> StreamConfig {
     StreamConfig::deserialize(config).unwrap_or_default()
 }
 
-/// The `nats` command that creates a stream or a durable with this configuration. `what` is `stream` or `consumer`.
+/// The `nats` command that creates a stream or a durable with this configuration. `what` is
+/// `stream` or `consumer`.
 pub(super) fn command(what: &str, stream: &str, config: &Value) -> String {
     let config = quoted(&config.to_string());
     format!(

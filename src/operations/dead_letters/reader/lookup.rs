@@ -1,4 +1,7 @@
 //! Finds the dead letter at one sequence.
+//!
+//! A large dead letter is stored as several messages, its *parts*, with other messages in between.
+//! If the sequence is that of a part, the other parts are searched in ever wider ranges around it.
 
 use std::iter::successors;
 
@@ -14,7 +17,8 @@ use crate::operations::dead_letters::session::DlqSession;
 /// Messages that are read at a time in a search for parts.
 const SEARCH_PAGE_MESSAGES: usize = 16;
 
-/// The dead letter at a sequence. For a letter in several parts, `sequence` may be that of any part.
+/// The dead letter at a sequence. For a letter in several parts, `sequence` may be that of any
+/// part.
 pub(crate) async fn letter_at(
     session: &mut DlqSession,
     sequence: u64,
@@ -23,7 +27,8 @@ pub(crate) async fn letter_at(
     complete(session, sequence, message).await
 }
 
-/// As [`letter_at`], with what the stream has at that sequence.
+/// Like [`letter_at`], for a caller that has already read `message` at that sequence. If the other
+/// parts are not found, returns an incomplete letter.
 pub(super) async fn complete(
     session: &mut DlqSession,
     sequence: u64,
@@ -52,7 +57,8 @@ pub(super) async fn complete(
     if !alone.is_incomplete() {
         return Ok((alone, Some(message)));
     }
-    // The parts of other dead letters can be in between, so the first part is further away from a part with a high number.
+    // The parts of other dead letters can be in between, so the first part is further away from a
+    // part with a high number.
     let number = part_number(&message.headers)
         .and_then(|number| u64::try_from(number).ok())
         .unwrap_or(1);

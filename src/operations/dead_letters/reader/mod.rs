@@ -1,4 +1,8 @@
 //! Reads the chosen dead letters of a stream, oldest first, in constant memory.
+//!
+//! A [`LetterReader`] either fetches a list of *named* sequences, or scans a range page by page and
+//! applies a selection. A large dead letter is stored as several messages, its *parts*. A scan
+//! joins them, and reads past the end of its range to complete a letter.
 
 mod lookup;
 mod newest_first;
@@ -23,13 +27,13 @@ use super::{DlqError, separate_kept};
 use crate::dead_letter::{Summary, summarise};
 use crate::nats::{NatsError, StreamMessage};
 
-/// How many messages before and after a part jetsink searches first for the other parts. Each further search is this many times
-/// as wide.
+/// How many messages before and after a part jetsink searches first for the other parts. Each
+/// further search is this many times as wide.
 const SEARCH_RADIUS: u64 = 8;
 /// How many named dead letters are read together.
 const MAX_NAMED_AHEAD: usize = 500;
 
-/// What the progress of a reader counts.
+/// The unit in which a reader reports its progress.
 #[derive(Clone, Copy, Debug)]
 enum ProgressUnit {
     MessagesRead,
@@ -50,19 +54,20 @@ pub(crate) struct LetterReader {
     pub(crate) last: u64,
     /// jetsink reads later parts up to this sequence.
     parts_up_to: u64,
-    /// The next page begins at this sequence and ends at `up_to`.
+    /// The first sequence of the next page. `None` when everything up to `up_to` is read.
     next: Option<u64>,
+    /// The end of the current scan: first `last`, and then `parts_up_to`.
     up_to: u64,
     /// How many messages jetsink may read ahead.
     ahead: usize,
     prefetch: Prefetch,
     /// How many messages there are to read, for the progress.
     total: u64,
-    /// What the progress counts. `None` for a search on the side, which neither shows progress nor
-    /// is stopped.
+    /// `None` for an auxiliary search, which shows no progress and ignores a request to stop.
     measure: Option<ProgressUnit>,
     /// Dead letters that were returned.
     returned: u64,
+    /// Messages that were fetched and are not processed yet.
     read: VecDeque<StreamMessage>,
     assembler: LetterAssembler,
     /// The end is not read yet, so the parts that unfinished letters wait for may still come.
@@ -70,7 +75,7 @@ pub(crate) struct LetterReader {
 }
 
 impl LetterReader {
-    /// The dead letters that the operator has chosen.
+    /// Creates a reader for the dead letters that the operator has chosen.
     pub(crate) async fn chosen(
         chosen: &ChosenLetters,
         session: &mut DlqSession,
@@ -86,7 +91,7 @@ impl LetterReader {
         })
     }
 
-    /// The dead letters with these sequences, in this order, as far as they still exist.
+    /// Creates a reader for these sequences, in this order. It skips deleted letters.
     pub(super) fn in_order(sequences: Vec<u64>) -> Self {
         Self {
             total: sequences.len() as u64,
@@ -96,7 +101,7 @@ impl LetterReader {
         }
     }
 
-    /// All selected dead letters.
+    /// Creates a reader for all dead letters that match the selection.
     pub(super) async fn selected(
         selection: &LetterSelection,
         session: &mut DlqSession,
@@ -105,7 +110,7 @@ impl LetterReader {
         Ok(Self::between(selection, range, session))
     }
 
-    /// The dead letters of a preview that are still in the stream.
+    /// Creates a reader for the dead letters of a preview that are still in the stream.
     fn only(previewed: &Arc<PreviewedLetters>, session: &DlqSession) -> Self {
         let (first, last) = previewed.range();
         let range = (
@@ -119,7 +124,8 @@ impl LetterReader {
         }
     }
 
-    /// Makes reading these dead letters a phase of the command, which takes at most `limit` of them.
+    /// Starts to report progress under the label `phase`, and lets the session stop this reader.
+    /// `limit` is the most letters that the caller will take.
     pub(crate) fn begin_phase(&mut self, phase: &'static str, limit: u64, session: &DlqSession) {
         self.measure = Some(if self.only.is_some() || limit < self.total {
             ProgressUnit::LettersReturned
@@ -139,7 +145,7 @@ impl LetterReader {
         }
     }
 
-    /// The selected dead letters that begin between two sequences, both included.
+    /// Creates a reader for the selected letters that begin in an inclusive range of sequences.
     fn between(
         selection: &LetterSelection,
         (first, last): (u64, u64),
@@ -156,8 +162,8 @@ impl LetterReader {
         }
     }
 
-    /// The dead letters that are stored after a sequence, up to the end that
-    /// [`LetterReader::extend_to`] sets.
+    /// Creates a reader for the letters after a sequence. It returns nothing until
+    /// [`Self::extend_to`] sets its end.
     pub(crate) fn following(selection: &LetterSelection, after: u64) -> Self {
         Self {
             selection: selection.clone(),
@@ -189,8 +195,8 @@ impl LetterReader {
         }
     }
 
-    /// Reads ahead only as many messages as the command handles in about a second. A slow command would otherwise work on dead
-    /// letters that were deleted long ago.
+    /// Reads ahead only as many messages as the command handles in about a second. A slow command
+    /// would otherwise work on dead letters that were deleted long ago.
     pub(crate) fn at_rate(mut self, rate: Option<u32>) -> Self {
         self.ahead = rate.map_or(self.ahead, |rate| {
             usize::try_from(rate).unwrap_or(usize::MAX)
@@ -273,7 +279,7 @@ impl LetterReader {
             && self.only.as_ref().is_none_or(|only| only.contains(letter))
     }
 
-    /// The dead letters that are read already, and that [`next`](Self::next) will probably return.
+    /// Returns the prefetched letters that [`next`](Self::next) will probably return.
     pub(super) fn upcoming(&self) -> impl Iterator<Item = Summary> {
         self.read.iter().filter_map(|message| {
             let letter = Letter::new(message, summarise(&message.headers, &message.body)?);
@@ -281,7 +287,8 @@ impl LetterReader {
         })
     }
 
-    /// Reads a named message. If it is not read yet, a page of the following ones comes with it.
+    /// Returns the message at a named sequence. Unless it is buffered, fetches it together with the
+    /// next named messages.
     async fn read_named(
         &mut self,
         session: &DlqSession,
@@ -303,6 +310,8 @@ impl LetterReader {
         Ok(is_there.then(|| self.read.pop_front()).flatten())
     }
 
+    /// Whether the letter's original matches the selection. Counts the letters for which that
+    /// cannot be decided.
     async fn matches_original(
         &mut self,
         session: &mut DlqSession,
@@ -323,7 +332,8 @@ impl LetterReader {
         Ok(found == OriginalMatch::Yes)
     }
 
-    /// Where the next page begins. After the range, jetsink reads on only while a letter of the range lacks a part.
+    /// Returns the first sequence of the next page, or `None` at the end. Reading continues past
+    /// the range only while a letter of the range lacks a part.
     fn next_page(&mut self) -> Option<u64> {
         if self.next.is_none() && self.up_to < self.parts_up_to {
             self.next = Some(self.up_to + 1);
@@ -333,13 +343,15 @@ impl LetterReader {
         if let Some(only) = &self.only
             && !self.assembler.has_unfinished()
         {
-            // Begins a little earlier, to see another dead letter that claims the same parts.
+            // Skip to the next previewed letter. Begin a little earlier, to notice another dead
+            // letter that claims the same parts.
             next = next.max(only.first_from(next)?.saturating_sub(SEARCH_RADIUS));
         }
         (next <= self.last || self.assembler.expects_part_at(next, self.last)).then_some(next)
     }
 
-    /// Counts of what was read.
+    /// Returns the counts of read and skipped messages. Parts without a letter are counted only in
+    /// a scan of the whole stream.
     pub(crate) fn tally(&self) -> ReadTally {
         let mut tally = if self.is_midway {
             self.assembler.tally

@@ -18,7 +18,8 @@ const MAX_WINDOW_BYTES: usize = 4 << 20;
 const MAX_SPARSE_BYTES: usize = MAX_WINDOW_BYTES / 8;
 const WIDENING_FACTOR: u64 = 4;
 
-/// Calls `on_letter` for at most `limit` selected dead letters, the newest first.
+/// Calls `on_letter` for at most `limit` selected dead letters, the newest first. Returns the
+/// counts of read and skipped messages.
 pub(crate) async fn newest_first(
     session: &mut DlqSession,
     selection: &LetterSelection,
@@ -38,6 +39,7 @@ pub(crate) async fn newest_first(
         let low = first.max((high + 1).saturating_sub(width));
         let mut letters = LetterReader::between(selection, (low, high), session);
         letters.measure = Some(ProgressUnit::MessagesRead);
+        // Each window continues the counts of the previous windows, so that progress accumulates.
         letters.assembler.tally = tally;
         let mut window = Vec::new();
         let mut bytes = 0;
@@ -49,6 +51,7 @@ pub(crate) async fn newest_first(
             }
         }
         if bytes > MAX_WINDOW_BYTES && high > low {
+            // The window needs too much memory. Read it again at half the width.
             width = (width / 2).max(1);
             continue;
         }

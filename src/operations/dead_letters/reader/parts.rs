@@ -1,4 +1,8 @@
-//! Joins the parts of large dead letters, which can lie between other messages. Pure.
+//! Joins the parts of large dead letters. Does no I/O.
+//!
+//! A letter that is too large for one message is stored as a chain of parts, in which each part
+//! identifies the next. Other messages can lie in between. The reader wants only the letters that
+//! begin in its *range*, which ends at the sequence `last`, but their parts can come later.
 
 use std::collections::VecDeque;
 
@@ -7,15 +11,17 @@ use crate::dead_letter::{Form, PartId, is_newer, summarise};
 use crate::nats::StreamMessage;
 use crate::operations::dead_letters::letter::{FoundLetter, Letter};
 
-/// How many dead letters may wait for their next part. A daemon publishes 256 letters side by side. jetsink gives up the letter
-/// that has waited longest.
+/// The most letters that may wait for their next part. Beyond that, the letter that has waited
+/// longest counts as unfinished. A daemon publishes up to 256 letters concurrently.
 const MAX_WAITING_LETTERS: usize = 512;
-/// How many sequences after one part jetsink searches for the next, where it does not read the whole stream.
+/// How many sequences after one part jetsink searches for the next, where it does not read the
+/// whole stream.
 pub(super) const MAX_PART_GAP: u64 = 1024;
 
-/// Makes dead letters of stored messages, which it gets in the order of the stream.
+/// Assembles dead letters from stored messages, which it must get in the order of the stream.
 #[derive(Debug, Default)]
 pub(super) struct LetterAssembler {
+    /// Dead letters that wait for their next part.
     unfinished: Vec<Letter>,
     /// Dead letters in several parts that are complete.
     whole: VecDeque<Letter>,
@@ -23,8 +29,8 @@ pub(super) struct LetterAssembler {
 }
 
 impl LetterAssembler {
-    /// Takes the next stored message, and returns it if it is a whole dead letter. Dead letters that
-    /// begin after the sequence `last` are never returned.
+    /// Takes the next stored message, and returns it if it is a whole dead letter. Dead letters
+    /// that begin after the sequence `last` are never returned.
     pub(super) fn take(&mut self, message: StreamMessage, last: u64) -> Option<FoundLetter> {
         let is_in_range = message.sequence <= last;
         self.tally.messages += u64::from(is_in_range);
@@ -51,7 +57,8 @@ impl LetterAssembler {
                 let has_letter = self.join(&message, letter.next.as_ref(), last);
                 self.tally.orphans += match (has_letter, is_in_range) {
                     (false, true) => 1,
-                    // Reading the next range counts this part as an orphan, which this cancels.
+                    // The scan of the next range counts this part as an orphan (a part without a
+                    // letter). Subtracting it here corrects the total.
                     (true, false) => -1,
                     (true, true) | (false, false) => 0,
                 };
@@ -63,8 +70,8 @@ impl LetterAssembler {
         }
     }
 
-    /// Gives the part to every dead letter that expects exactly this part, so a forged letter cannot take it away from the
-    /// genuine one. Returns whether a letter of the range expected it.
+    /// Gives the part to every dead letter that expects exactly this part, so a forged letter
+    /// cannot take it away from the genuine one. Returns whether a letter of the range expected it.
     fn join(&mut self, message: &StreamMessage, next: Option<&PartId>, last: u64) -> bool {
         let Some(id) = PartId::of(&message.headers, &message.body) else {
             return false;
@@ -105,7 +112,7 @@ impl LetterAssembler {
         })
     }
 
-    /// The counts when no further part will come.
+    /// Returns the final counts, in which the letters that still wait for a part are unfinished.
     pub(super) fn tally_at_end(&self, last: u64) -> ReadTally {
         let unfinished = self
             .unfinished
@@ -197,7 +204,8 @@ mod tests {
         );
     }
 
-    /// One of the two dead letters may be forged. After either of them is deleted, the other one must still be complete.
+    /// One of the two dead letters may be forged. After either of them is deleted, the other one
+    /// must still be complete.
     #[test]
     fn parts_that_two_letters_wait_for_go_with_neither() {
         let mut messages = parts(2);

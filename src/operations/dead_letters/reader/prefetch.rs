@@ -1,4 +1,4 @@
-//! Reads the next page of a long range while a command handles the last page.
+//! Reads the next page of a stream in the background while a command handles the current page.
 
 use std::ops::RangeInclusive;
 
@@ -6,12 +6,14 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::nats::{NatsError, Outages, Page, PageRequest, StreamPages};
 
-/// A page with fewer messages has large messages, so no second page is kept beside it.
+/// Nothing is prefetched after a page with fewer messages. Its messages are probably large, so a
+/// second page would take much memory.
 const MIN_MESSAGES: usize = 100;
 
 #[derive(Debug, Default)]
 pub(super) struct Prefetch {
-    /// Many commands need only their first page.
+    /// Whether a page has been read. Prefetching starts only after the second page, because many
+    /// commands need just the first.
     has_read: bool,
     in_flight: Option<NextPage>,
 }
@@ -23,7 +25,8 @@ struct NextPage {
 }
 
 impl Prefetch {
-    /// The first page of these sequences. A caller with a `limit` wants nothing read beyond it.
+    /// Returns the first page of `sequences`, with at most `limit` messages. Starts to prefetch the
+    /// next page only if `limit` is `usize::MAX`.
     pub(super) async fn read(
         &mut self,
         pages: &StreamPages,
@@ -56,7 +59,8 @@ impl Prefetch {
     }
 }
 
-/// A bulk read would bring dead letters that the command has deleted meanwhile.
+/// Reads one page. It does not use a bulk read, which could return dead letters that the command
+/// has deleted meanwhile.
 async fn read(
     pages: StreamPages,
     sequences: RangeInclusive<u64>,

@@ -1,26 +1,29 @@
 //! Counts the messages of a dead-letter stream that a reader had to skip.
+//!
+//! A large dead letter is stored as several messages, its *parts*, some of which can be missing.
 
 use crate::base::text::counted;
 
-/// Counts of what was read.
+/// The number of messages that were read, and the numbers of those skipped, by cause.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ReadTally {
-    /// Stored messages.
+    /// All stored messages that were read.
     pub(crate) messages: u64,
     /// Messages that are not dead letters.
     pub(crate) non_letters: u64,
-    /// The sequences of the first three of them; 0 = none.
+    /// The sequences of the first three such messages, as examples. An unused slot is 0.
     named: [u64; 3],
     /// Dead letters in a later version of the format, and their parts.
     pub(crate) newer: u64,
-    /// Dead letters that lack what the selection reads.
+    /// Dead letters that lack the payload or the headers that the operator's filter needs.
     pub(crate) unsearched: u64,
     /// Dead letters for which the expression of the selection fails.
     pub(crate) without_result: u64,
     /// Dead letters whose later parts are missing.
     pub(super) unfinished: u64,
-    /// Later parts whose first part was not found. The newer window counts a part whose dead letter begins in an older window.
-    /// The older window subtracts it again, so the count of one window can be negative.
+    /// Later parts whose first part was not found. If a stream is read in several ranges, one range
+    /// counts such a part, and the range with its first part subtracts it again. So the count can
+    /// be negative.
     pub(super) orphans: i64,
 }
 

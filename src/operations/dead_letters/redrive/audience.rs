@@ -1,5 +1,9 @@
 //! Tells the operator which other consumers get the messages of a redrive, and which of them would
 //! store a message a second time.
+//!
+//! A redrive publishes a *copy* of a rejected message, its *original*. Every consumer with a
+//! matching filter gets that copy. For a consumer that had accepted the original, the copy is a
+//! *repeat*.
 
 use std::collections::BTreeMap;
 
@@ -32,16 +36,18 @@ pub(super) struct Audience {
     reader: FactsReader,
     /// By stream; `None` if its consumers cannot be listed.
     streams: BTreeMap<String, Option<Vec<ReceivingConsumer>>>,
+    /// Whether `--through-pipeline` was recommended already, or should not be recommended.
     has_recommended: bool,
     /// Whether the operator has chosen `--keep-message-id`, or was told of it.
     knows_of_kept_ids: bool,
     has_warned_of_repeats: bool,
 }
 
-/// A consumer. The sets have the sequences of originals in its stream.
+/// A consumer of a stream that gets copies. Both sets hold the stream sequences of originals.
 #[derive(Debug)]
 struct ReceivingConsumer {
     info: ConsumerInfo,
+    /// Whether a warning has named this consumer.
     is_named: bool,
     /// The originals whose copies the consumer gets.
     copied: RoaringTreemap,
@@ -60,8 +66,8 @@ impl Audience {
         }
     }
 
-    /// Notes that the message of a dead letter goes to this stream and subject. Warns of the
-    /// consumers that get it, but for the durable of the letter, and names each consumer once.
+    /// Records that the copy for a dead letter goes to this stream and subject. Warns, once for
+    /// each, about the consumers that get the copy, other than the letter's own durable.
     pub(super) async fn add(
         &mut self,
         session: &DlqSession,
@@ -69,9 +75,10 @@ impl Audience {
         stream: &str,
         subject: &str,
     ) {
-        // A watcher has no pipeline through which the message could go.
+        // Do not recommend `--through-pipeline` for a watcher, which is a pipeline without a sink.
         self.has_recommended |= is_from_watcher(session, letter);
-        // A lock refuses a second writer, but a broker would disconnect the daemon instead.
+        // Nor for a sink at which a second writer could disconnect the daemon, as at a broker. A
+        // locked directory is harmless, since it only refuses the second writer.
         self.has_recommended |= session
             .pipelines
             .of_letter(letter)
@@ -140,8 +147,8 @@ impl Audience {
             .any(|receivers| receivers.as_ref().is_none_or(has_others))
     }
 
-    /// Notes a further dead letter. Returns whether its durable gets a copy that was so far taken
-    /// for a repeat.
+    /// Records a dead letter that the operator has not selected. Returns true if its durable gets a
+    /// copy of the same original, which then no longer counts as a repeat.
     pub(super) fn note_unselected(&mut self, letter: &Summary) -> bool {
         let receivers = letter
             .stream
@@ -193,8 +200,8 @@ impl Audience {
         }
     }
 
-    /// Why the durable of a letter may lack the copy that an earlier redrive has stored at this
-    /// time, perhaps for the letter of another pipeline.
+    /// Returns a reason why the letter's durable may have missed the copy that an earlier redrive
+    /// stored at `copied_at`, perhaps for another pipeline's letter.
     pub(super) fn doubts_earlier_copy(
         &self,
         session: &DlqSession,
@@ -218,6 +225,7 @@ impl Audience {
             .then_some("the keep condition of its pipeline may have skipped that copy")
     }
 
+    /// Prints a warning. The first warning also gets the advice on how to avoid repeats.
     fn warn(&mut self, session: &DlqSession, warning: &str) {
         let mut line = format!("warning: {}", on_one_line(warning));
         if !self.has_recommended {
@@ -234,6 +242,7 @@ impl Audience {
         }
     }
 
+    /// Lists the consumers of a stream. If that fails, warns and returns `None`.
     async fn list(&mut self, session: &DlqSession, stream: &str) -> Option<Vec<ReceivingConsumer>> {
         let consumers = match self.reader.consumers(stream).await {
             FetchResult::Found(consumers) => consumers,

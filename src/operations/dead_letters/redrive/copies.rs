@@ -1,8 +1,8 @@
-//! Remembers which originals a redrive has published, so that it sends one copy however many
-//! pipelines have rejected the original. Pure.
+//! Remembers which rejected messages (*originals*) a redrive has published again. If several
+//! pipelines have rejected one original, a single copy then serves all their dead letters.
 //!
-//! The stream recognises a repeated id too, but only within its duplicate window, and a stream that
-//! removes settled messages cannot show afterwards that it had the copy.
+//! The stream's deduplication is not enough. It works only within the duplicate window, and a
+//! stream that removes acknowledged messages cannot show afterwards that it had the copy.
 
 use std::collections::HashMap;
 
@@ -12,11 +12,12 @@ use crate::message::envelope::Origin;
 use crate::nats::Confirmed;
 use crate::operations::message::OperationMessage;
 
-/// About 50 MiB. Beyond that, only the stream recognises a repeat.
+/// The most copies to remember, which take about 50 MiB. Beyond that, only the stream detects
+/// duplicates.
 const MAX_COPIES: usize = 400_000;
 
-/// The place and the content of an original. The content counts, since a dead letter may only be
-/// deleted for a copy of the very message that it holds.
+/// A digest of an original's position in its stream and of its content. The content is included
+/// because a dead letter may be deleted only for a copy of exactly the message that it holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct OriginalId([u8; 16]);
 
@@ -46,6 +47,7 @@ impl OriginalId {
 /// The copy of an original.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum KnownCopy {
+    /// A stream has confirmed that it stores the copy.
     Confirmed(Confirmed),
     /// A dry run would send it, to this stream if that is known.
     Planned(Option<String>),
@@ -60,7 +62,7 @@ impl KnownCopy {
     }
 }
 
-/// Where the copies are stored.
+/// The copies that this redrive has published or planned.
 #[derive(Debug, Default)]
 pub(super) struct PublishedCopies {
     by_original: HashMap<OriginalId, KnownCopy>,

@@ -1,4 +1,8 @@
 //! Decides which stream has to confirm a message, and whether the message may go there.
+//!
+//! A redrive publishes a *copy* of a rejected message, the *original*, and then deletes the dead
+//! letter. So it must be sure that the right stream has kept the copy. In a key-value bucket, the
+//! copy also must not replace a newer value.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,18 +26,19 @@ use crate::operations::message::OperationMessage;
 
 /// jetsink reads a stream and its consumers again after this time, since they can change.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
-/// A stream that keeps at most this many messages of each subject stores current values, not a history. A key-value bucket keeps
-/// at most 64.
+/// A stream that keeps at most this many messages of each subject stores current values, not a
+/// history. A key-value bucket keeps at most 64.
 const MAX_VALUES_PER_KEY: i64 = 64;
 const EXPECTED_NEWEST: &str = "Nats-Expected-Last-Subject-Sequence";
 
-/// What is known about the streams.
+/// Checks copies against the streams that they go to, and caches the state of those streams.
 #[derive(Debug)]
 pub(in crate::operations::dead_letters) struct DestinationStreams {
     connection: Connection,
     reader: FactsReader,
     streams: BTreeMap<String, StreamFacts>,
-    /// Whether the server may be asked which stream captures a subject.
+    /// False once the server has failed to say which stream captures a subject. It is not asked
+    /// again.
     may_ask_server: bool,
 }
 
@@ -49,8 +54,8 @@ struct StreamFacts {
 #[derive(Debug)]
 pub(super) struct AddressedMessage {
     pub(super) message: OperationMessage,
-    /// The stream that must confirm it; `None` for any. jetsink compares the PubAck, and sends no `Nats-Expected-Stream`: a stream
-    /// that captures a `republish` would drop the message.
+    /// The stream that must confirm it; `None` for any. jetsink compares the PubAck, and sends no
+    /// `Nats-Expected-Stream`: a stream that captures a `republish` would drop the message.
     pub(super) stream: Option<String>,
 }
 
@@ -130,7 +135,7 @@ impl DestinationStreams {
         found.is_some_and(|found| found.config.retention == "interest")
     }
 
-    /// A stream as it was a moment ago.
+    /// Returns the cached state of a stream.
     pub(super) async fn stream(&mut self, name: &str) -> Option<&StreamInfo> {
         self.facts_of(name).await?.stream.found()
     }
@@ -159,7 +164,7 @@ impl DestinationStreams {
             .map_or(Captured::ByNone, Captured::By)
     }
 
-    /// The stream that a message would go to, as far as its dead letter tells.
+    /// Predicts the stream that a copy would go to, from the dead letter's summary alone.
     pub(super) async fn expected(
         &mut self,
         original: &Summary,
@@ -229,8 +234,8 @@ impl DestinationStreams {
         })
     }
 
-    /// Checks that a copy replaces no newer value in a key-value bucket, and has the server repeat
-    /// that check, since a newer message can arrive first.
+    /// Checks that a copy replaces no newer value in a key-value bucket. Adds a header that makes
+    /// the server repeat the check, since a newer message can arrive first.
     pub(super) async fn protect_bucket(
         &mut self,
         original: &Summary,
@@ -258,7 +263,8 @@ impl DestinationStreams {
         Ok(())
     }
 
-    /// Whether the stream republishes its messages. They keep their conditions, so a stream that captures them would drop them.
+    /// Whether the stream has `republish`. Republished messages keep their `Nats-Expected-*`
+    /// headers, so a stream that captures them would drop them.
     async fn republishes(&self, stream: &str) -> bool {
         let config = stream_configuration(&self.connection, stream).await;
         config.is_ok_and(|config| {
@@ -266,7 +272,8 @@ impl DestinationStreams {
         })
     }
 
-    /// The stream that has to confirm: the one of the original, unless a stream or a subject is named.
+    /// Returns the stream that has to confirm the copy, or `None` if any stream may. That is the
+    /// original's stream, unless the operator has named a stream or another subject.
     async fn stream_for(
         &mut self,
         original: &Summary,
@@ -302,7 +309,8 @@ impl DestinationStreams {
         };
         let shown = on_one_line(subject);
         let name = on_one_line(stream);
-        // If the stream renames subjects, the dead letter has the new name, and jetsink does not know the published one.
+        // If the stream renames subjects, the dead letter has the new name, and jetsink does not
+        // know the published one.
         if let Some(transform) = found.and_then(|found| found.config.own_transform())
             && *subject == original.subject
             && !lacks_partition(original, transform)
@@ -320,7 +328,8 @@ impl DestinationStreams {
         let Some(other) = other else {
             return Ok(Some(stream.clone()));
         };
-        // Whether the stream takes over the messages of the other one unchanged, as a mirror or from a source.
+        // Another stream captures the subject. That is fine if the wanted stream mirrors or sources
+        // its messages unchanged.
         let feeds = found
             .into_iter()
             .flat_map(|found| found.config.mirror.iter().chain(&found.config.sources));
@@ -357,12 +366,13 @@ impl DestinationStreams {
         }
     }
 
-    /// Why a stream that has confirmed a message did not keep it.
+    /// Returns the reason if the stream confirms messages on this subject without keeping them.
     async fn forgets(&mut self, stream: &str, subject: &str) -> Option<String> {
         let facts = self.facts_of(stream).await?;
         forgets(facts.stream.found()?, &facts.consumers, subject)
     }
 
+    /// Returns the state of a stream, which is read again after [`REFRESH_INTERVAL`].
     async fn facts_of(&mut self, stream: &str) -> Option<&StreamFacts> {
         if self
             .streams
@@ -389,8 +399,8 @@ impl DestinationStreams {
         self.streams.get(stream)
     }
 
-    /// Whether some stream deletes messages that its consumers have settled. Such a stream does not show
-    /// later whether it had a message.
+    /// Whether some stream deletes messages that its consumers have settled. Such a stream does not
+    /// show later whether it had a message.
     pub(super) fn any_removes_settled(&self) -> bool {
         let mut streams = self
             .streams
@@ -401,11 +411,9 @@ impl DestinationStreams {
 }
 
 impl StreamFacts {
-    /// The sequence that the newest message of the subject must have when this one is stored, 0 for none. `None` where the stream
-    /// keeps a history, so that nothing is replaced.
-    ///
-    /// # Errors
-    /// Why this message must not become the newest one.
+    /// Returns the value for the header [`EXPECTED_NEWEST`]: the sequence of the subject's newest
+    /// message, or 0 if there is none. Returns `None` if the stream keeps a history, in which a
+    /// copy replaces nothing. Fails if the copy could replace a newer value.
     async fn expected_newest(
         &self,
         reader: &StreamReader,
@@ -432,6 +440,7 @@ impl StreamFacts {
         );
         let returns_to_source =
             original.stream.as_deref() == Some(stream) && original.subject == message.subject;
+        // In this case the original is still the newest message, unless it was replaced or deleted.
         let must_be_there = returns_to_source && config.keeps_what_is_settled();
         let is_stored_name = |transform| returns_to_source && !lacks_partition(original, transform);
         if !config.own_transform().is_none_or(is_stored_name) {
@@ -468,8 +477,8 @@ impl StreamFacts {
     }
 }
 
-/// Whether the dead letter is from the durable of a partition, and so has its subject as it was
-/// published.
+/// Whether the letter's subject lacks the partition number that the stream's transform prepends.
+/// The durable of a partition records subjects as they were published.
 fn lacks_partition(original: &Summary, transform: SubjectTransform<'_>) -> bool {
     let durable = original.consumer.as_deref().unwrap_or_default();
     let Some(partition) = super::partition_of_durable(durable) else {

@@ -1,4 +1,7 @@
-//! A corrected payload for the message of one dead letter.
+//! Lets the operator replace the payload of one dead letter's message during a redrive.
+//!
+//! The redrive deletes the dead letter, which may hold the last copy of the original payload. So
+//! the new payload is checked first, and the edit is recorded.
 
 use std::fmt;
 
@@ -19,7 +22,7 @@ use crate::operations::discards::DiscardRecorder;
 #[derive(Clone)]
 pub(crate) struct PayloadEdit {
     pub(crate) payload: Bytes,
-    /// Send the payload even if it looks like an accident, and no copy of the original remains.
+    /// Whether `--force-payload` has turned off the check for accidents.
     pub(crate) is_forced: bool,
 }
 
@@ -54,7 +57,7 @@ impl PayloadEdit {
         Ok(())
     }
 
-    /// Why the new payload looks like the output of a failed tool.
+    /// Returns the reason if the new payload looks like the output of a failed tool.
     fn flaw(&self, original: &[u8]) -> Option<&'static str> {
         let is_json = |payload: &[u8]| serde_json::from_slice::<IgnoredAny>(payload).is_ok();
         if self.payload.trim_ascii().is_empty() && !original.trim_ascii().is_empty() {
@@ -66,6 +69,8 @@ impl PayloadEdit {
         }
     }
 
+    /// Replaces the payload, drops a `Content-Encoding` that no longer fits, and marks the message
+    /// as edited.
     pub(super) fn apply(&self, headers: &mut Headers, payload: &mut Bytes) {
         payload.clone_from(&self.payload);
         for (name, value) in std::mem::replace(headers, Headers::new()).iter() {
@@ -86,7 +91,7 @@ async fn outlasts_redrive(pass: &mut RedrivePass<'_>, letter: &Recovered) -> boo
         && let Ok(stream) = pass.session.connection.stream(name).await
         && keeps_current_values(&stream.config)
     {
-        // The copy can take the original's place.
+        // In a key-value bucket, the edited copy can evict the original.
         return false;
     }
     pass.originals.is_stored(letter).await
@@ -103,7 +108,9 @@ fn lacks_encoding(payload: &[u8], encoding: &[u8]) -> bool {
     }
 }
 
-/// An edit that is rejected again would take the place of the only letter with the real payload.
+/// Fails unless the pipeline is predicted to accept the edited message. Otherwise a dead letter
+/// with the edit would replace the only letter with the real payload. A watcher, which makes dead
+/// letters for another application, has no checks, so its letters pass.
 pub(super) fn require_accepted(
     session: &DlqSession,
     letter: &Summary,

@@ -1,5 +1,5 @@
-//! What a configuration would do with the message of a dead letter. Nothing is written, and the
-//! sink stays closed.
+//! Predicts whether a pipeline would accept the message of a dead letter now, for dry runs, edits
+//! and the console. It runs the pipeline's checks without opening the sink.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ use crate::operations::preview::{
 pub(crate) enum Prediction {
     /// The pipeline is not known, or its keys or schemas cannot be read.
     Unchecked,
-    /// An application gets the message, so there is nothing to check.
+    /// The pipeline only watches another application's durable, so it has no checks.
     Watched,
     Passes,
     Rejected(Box<Rejection>),
@@ -46,7 +46,8 @@ pub(super) struct Forecasts {
 }
 
 impl Forecasts {
-    /// The copy is checked with the headers that the redrive adds, since these count too.
+    /// Predicts what the letter's pipeline does with `copy`, the message to publish. The copy
+    /// includes the headers that the redrive adds, since the checks see those too.
     pub(super) fn predict(
         &mut self,
         session: &DlqSession,
@@ -85,7 +86,8 @@ impl Forecasts {
             .outcome
         {
             PreviewOutcome::Stored(_) => Prediction::Passes,
-            // `Skips` has let it pass, so `keep` depends on something that only the server knows.
+            // An earlier check found that the original is not skipped. So the `keep` condition
+            // depends on a value that the server will assign, such as the copy's time.
             PreviewOutcome::Skipped => Prediction::Unchecked,
             PreviewOutcome::Rejected(rejection) | PreviewOutcome::Refused(rejection) => {
                 Prediction::Rejected(Box::new(rejection))
@@ -94,8 +96,8 @@ impl Forecasts {
     }
 }
 
-/// The forecast for one dead letter of this pipeline, or why there is none. It reads only the keys and schemas for
-/// the letter's subject.
+/// Predicts the outcome for a single dead letter of the pipeline with these settings. Loads only
+/// the keys and schemas for the letter's subject.
 pub(crate) async fn forecast(
     letter: &Recovered,
     originals: &mut OriginalFinder,

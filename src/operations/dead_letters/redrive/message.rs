@@ -1,12 +1,15 @@
-//! Makes the message that a redrive publishes. Pure.
+//! Builds the *copy* that a redrive publishes from the *original*, the rejected message. Does no
+//! I/O.
 //!
-//! The original's headers are repeated, except for commands to the server (`Nats-*`, `Nmqtt-*`). Those could delete messages, or
-//! the duplicate window of the stream could drop the message for its old `Nats-Msg-Id`. They get another name instead. The old id
-//! stays the message's own id under that name ([`message_id`](crate::message::envelope::Envelope::message_id)). `Nats-Sinks-*` and
-//! `Nats-Message-Id` are not commands. A message that has another meaning without its command is not sent.
+//! The copy repeats the original's headers, but renames the *commands* to the server (`Nats-*` and
+//! `Nmqtt-*`, except for `Nats-Sinks-*` and `Nats-Message-Id`). A command could delete messages,
+//! and the old `Nats-Msg-Id` could make the stream drop the copy as a duplicate. Pipelines still
+//! report the renamed id as the [`message_id`](crate::message::envelope::Envelope::message_id). A
+//! message that would mean something else without its command is not sent.
 //!
-//! Servers up to 2.9 search the whole header block for the text `Nats-Msg-Id`. If it first occurs within a line, they miss the id
-//! (measured with 2.9.10). So the other names are in lower case, and a message whose own headers have the text is sent alone.
+//! Servers up to 2.9 search the whole header block for the text `Nats-Msg-Id`, and miss the id if
+//! that text first occurs inside another line (measured with 2.9.10). So renamed commands are in
+//! lower case, and a message whose own headers contain the text is sent alone.
 
 use std::time::Duration;
 
@@ -26,7 +29,7 @@ use crate::operations::dead_letters::KeepReason;
 use crate::operations::message::OperationMessage;
 
 pub(crate) const DEFAULT_MAX_REDRIVES: u64 = 3;
-/// How often a message was redriven.
+/// The header that counts how often a message was redriven.
 pub(super) const COUNT_HEADER: &str = REDRIVE_COUNT_HEADER;
 /// The subject of the original, in a copy that has another subject.
 const ORIGINAL_SUBJECT: &str = "Jetsink-Original-Subject";
@@ -38,8 +41,8 @@ const TTL: &str = "Nats-TTL";
 const PIPELINE_ADVICE: &str = "--through-pipeline writes it into the sink and publishes nothing";
 const BODY_ONLY: &str = "--without-headers sends its payload as an ordinary message";
 
-/// Headers that give a message another meaning, and why jetsink does not send it again: without the header it would do harm. The
-/// other commands can be left out.
+/// The commands without which a message means something else, each with the explanation for the
+/// operator. Such a message is not published again.
 const MEANINGS: [(&str, &str); 5] = [
     (
         SCHEDULE,
@@ -60,10 +63,11 @@ const MEANINGS: [(&str, &str); 5] = [
     ),
 ];
 
-/// What the message needs from its dead letter.
+/// The facts that a copy depends on, besides its original and the operator's options.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CopyContext<'a> {
-    /// Where the dead letter is stored. Its place gives the id if that of the original is not known.
+    /// The dead-letter stream. With the letter's `sequence` and `stored_at`, it determines the
+    /// copy's id if `origin` is not known.
     pub(super) stream: &'a str,
     pub(super) sequence: u64,
     pub(super) stored_at: Timestamp,
@@ -104,7 +108,7 @@ impl Default for PublishOptions {
     }
 }
 
-/// Makes the message, or says why the dead letter has to stay.
+/// Builds the copy of an original. The error says why the dead letter has to stay.
 pub(super) fn rebuild(
     original: OperationMessage,
     letter: CopyContext<'_>,
@@ -121,7 +125,8 @@ pub(super) fn rebuild(
     let redriven = received
         .get(COUNT_HEADER)
         .and_then(|value| std::str::from_utf8(value).ok()?.trim().parse().ok());
-    // Only 32 bits: a publisher can set the header too, and `--max-redrives` must be able to go above every value.
+    // Only 32 bits: a publisher can set the header too, and `--max-redrives` must be able to go
+    // above every value.
     let redriven = redriven.map_or(0, |count: u32| u64::from(count));
     if redriven >= options.max_redrives {
         return Err(KeepReason(format!(
@@ -179,8 +184,8 @@ pub(super) fn rebuild(
         headers.append(COUNT_HEADER, count.to_string());
         message(headers)
     };
-    // If the message is too large, headers that only inform are left out. An original that fills `max_payload` has no headers, so
-    // only the id is left out.
+    // Take the first form that fits into `max_payload`: with all headers, without the informational
+    // headers, or, for an original without headers, with no header at all.
     let bare = || message(received.clone());
     let mut candidates = [true, false]
         .into_iter()
@@ -252,9 +257,10 @@ pub(super) fn original_id(
     OriginalId::of(first.unwrap_or(stored), &content)
 }
 
-/// The same for all dead letters of one original, so that the stream stores one copy. A copy with
-/// another subject or without headers cannot stand for this one, and has another id. Body and
-/// headers are not part of it, since their digest would confirm a guess of a masked value.
+/// Returns the `Nats-Msg-Id` of a copy. All dead letters of one original get the same id, so the
+/// stream stores one copy. A copy with another subject or without headers gets another id. The id
+/// has no digest of the body or headers, which would let somebody confirm a guess of a masked
+/// value.
 fn copy_id(letter: CopyContext<'_>, count: u64, subject: &str, options: &PublishOptions) -> String {
     let Some(origin) = letter.origin else {
         let CopyContext {
@@ -292,7 +298,8 @@ impl OperationMessage {
         wire_bytes(&self.headers, &self.payload)
     }
 
-    /// Adds a condition that the server checks. Returns `false` where there is no room for it.
+    /// Adds a `Nats-Expected-*` header. Returns false and changes nothing if that would exceed
+    /// `max_payload`.
     pub(super) fn expect(&mut self, name: &str, value: String, max_payload: usize) -> bool {
         self.headers.append(name, value);
         let fits = self.wire_bytes() <= max_payload;
@@ -302,12 +309,13 @@ impl OperationMessage {
         fits
     }
 
-    /// Whether it has no room for an id, so that the server cannot recognise a repeat.
+    /// Whether the copy had no room for an id, so that the server cannot recognise a duplicate.
     pub(super) fn is_bare(&self) -> bool {
         self.headers.get(MESSAGE_ID).is_none()
     }
 
-    /// Whether a header other than the id has the text `Nats-Msg-Id`. An old server may miss the id then.
+    /// Whether a header other than the id has the text `Nats-Msg-Id`. An old server may miss the id
+    /// then.
     pub(super) fn hides_id(&self) -> bool {
         let holds = |bytes: &[u8]| {
             bytes
@@ -337,10 +345,8 @@ fn require_same_meaning(headers: &Headers) -> Result<(), KeepReason> {
     )))
 }
 
-/// What is left of the `Nats-TTL` of a message, in the server's notation; `None` where it has none.
-///
-/// # Errors
-/// Why the message cannot be sent: its time is over, or the rest is not known.
+/// Returns the remaining `Nats-TTL` in the server's notation, or `None` for a message without that
+/// header. Fails if the lifetime is over or cannot be computed.
 fn time_left(
     headers: &Headers,
     stored_at: Option<Timestamp>,
@@ -368,6 +374,7 @@ fn time_left(
     Ok(Some(format!("{left}s")))
 }
 
+/// Returns the id that the first publisher gave the message, if `--keep-message-id` is set.
 fn kept_id(received: &Headers, options: &PublishOptions) -> Option<Bytes> {
     if !options.keep_message_id {
         return None;
@@ -384,15 +391,17 @@ fn kept_id(received: &Headers, options: &PublishOptions) -> Option<Bytes> {
     id.cloned()
 }
 
-/// Whether jetsink has published this message before. Only then did jetsink write the header with the old id.
+/// Whether jetsink has published this message before. Only then did jetsink write the header with
+/// the old id.
 fn is_redriven(received: &Headers) -> bool {
     received
         .all_ignoring_case(MESSAGE_ID)
         .any(|id| is_id_of_jetsink(id))
 }
 
-/// The headers to repeat. Commands to the server get another name, or are left out where `with_commands` is false. The message id
-/// always stays, since signatures cover it and records have it.
+/// The headers to repeat. Commands to the server get another name, or are left out where
+/// `with_commands` is false. The message id always stays, since signatures cover it and records
+/// have it.
 fn repeated_headers(received: &Headers, keep_message_id: bool, with_commands: bool) -> Headers {
     let is_redriven = is_redriven(received);
     let mut headers = Headers::new();
@@ -615,7 +624,8 @@ mod tests {
         );
     }
 
-    /// What the daemon takes for the message id is the same before and after, however often the message is redriven.
+    /// What the daemon takes for the message id is the same before and after, however often the
+    /// message is redriven.
     #[test]
     fn the_message_id_stays_that_of_the_original() {
         let id_of = |headers: &Headers| {

@@ -1,12 +1,12 @@
-//! Sends originals again: to their subject, to another subject, or through the pipeline into its
-//! sink.
+//! `jetsink dlq redrive`: sends the *originals* of dead letters, the rejected messages, again.
 //!
-//! One pass reads the dead letters in their order, or in that of their originals where the last write wins.
-//! For each, [`OriginalFinder`] finds the complete
-//! message. Then `publish` sends it to a stream, or `pipeline` writes it into the sink. jetsink deletes a letter only when its
-//! message is confirmed. If the command is killed and run again, it publishes the originals of the remaining letters again with
-//! the same message ids, and the stream recognises the repeats. An id comes from the original, so the letters of
-//! several pipelines for one original make one copy.
+//! A redrive reads the chosen letters, and finds the complete original of each. Then `publish`
+//! publishes a *copy* to a stream, or `pipeline` writes the original directly into the sink. If a
+//! write can replace a newer value, `overwrites` first sorts and checks the letters.
+//!
+//! A letter is deleted only when its message is confirmed. A copy's message id is derived from its
+//! original. So the stream drops the duplicates if the command is killed and run again, or if
+//! several pipelines have rejected the same original.
 
 mod audience;
 mod copies;
@@ -55,7 +55,8 @@ use crate::delivery::Rejection;
 use crate::nats::Requests;
 use crate::operations::pacer::Pacer;
 
-/// How often jetsink awaits the confirmations, and deletes the dead letters of the confirmed messages.
+/// How often jetsink awaits the confirmations, and deletes the dead letters of the confirmed
+/// messages.
 const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Which dead letters to redrive, and how.
@@ -65,9 +66,9 @@ pub(crate) struct RedriveRequest {
     /// The most messages to send.
     pub(crate) limit: u64,
     pub(crate) route: RedriveRoute,
-    /// The worst class of letters to send. With `Outdated`, no letter is checked.
+    /// The highest accepted risk of replacing a newer value. With `Outdated`, no letter is checked.
     pub(crate) accepted: Safety,
-    /// Needs exactly one chosen dead letter.
+    /// A replacement for the payload, which needs exactly one chosen dead letter.
     pub(crate) edit: Option<PayloadEdit>,
     /// The most messages to send in a second. Not zero.
     pub(crate) rate: Option<u32>,
@@ -97,17 +98,17 @@ pub(crate) struct RedrivePlan {
 /// How a redrive ended.
 pub(crate) struct RedriveReport {
     pub(crate) outcome: RedriveCounts,
-    /// Of the confirmed messages, or of those that a dry run would send.
+    /// The confirmed messages, or those that a dry run would send, counted by durable.
     pub(crate) durables: CountsByDurable,
     pub(crate) tally: ReadTally,
     /// The sink writes to standard output, so nothing else should be written there.
     pub(crate) uses_stdout: bool,
-    /// The error that ended it early. The counts are correct all the same.
+    /// The error that ended the redrive early, if any. The counts are valid in either case.
     pub(crate) ended: Result<(), DlqError>,
 }
 
-/// Receives each dead letter of a dry run, with its class, and where its message would go or why it
-/// would stay.
+/// Receives each dead letter of a dry run, with its risk of replacing a newer value, and with its
+/// destination or the reason why it would stay.
 pub(crate) type DryRunCallback<'a> = dyn FnMut(&Letter, Safety, &Result<RedriveDestination, KeepReason>) -> io::Result<()>
     + Send
     + 'a;
@@ -126,7 +127,8 @@ pub(crate) struct RedriveDestination {
 }
 
 impl RedriveDestination {
-    /// Why the dead letter would stay: a pipeline deletes it only when its sink has the message.
+    /// Returns the predicted rejection of a write through the pipeline, after which the dead letter
+    /// would stay. The letter of a published copy is deleted whatever the prediction.
     pub(crate) fn expected_refusal(&self) -> Option<&Rejection> {
         if self.subject.is_some() {
             return None;
@@ -135,7 +137,7 @@ impl RedriveDestination {
     }
 }
 
-/// How the messages are sent again.
+/// The implementation of the chosen [`RedriveRoute`].
 enum RedriveSender {
     Publish(Box<CopyPublisher>),
     Pipeline(Box<ThroughPipeline>),
@@ -162,7 +164,9 @@ impl RedriveSender {
         }
     }
 
-    /// Confirms what is left. Then awaits the verdicts (`--wait`), or closes the sink.
+    /// Awaits the last confirmations. Then waits for the pipelines to process the copies
+    /// (`--wait`), or closes the sinks. `selected` has the sequences of the letters that the
+    /// redrive has handled.
     async fn end(
         &mut self,
         pass: &mut RedrivePass<'_>,
@@ -318,7 +322,8 @@ impl RedriveRequest {
             session.require_deletable()?;
         }
         if let RedriveRoute::Publish { wait: Some(_), .. } = self.route {
-            // An application's dead letter comes after its settlement, so a settled copy proves nothing.
+            // A pipeline without a sink makes dead letters for an application, and only after that
+            // has settled the message. So a settled copy would not prove that it was accepted.
             for pipeline in session.pipelines.all() {
                 let allowed = pipeline.settings().require_sink("--wait");
                 allowed.map_err(|error| DlqError::refused(error.to_string()))?;
@@ -336,6 +341,8 @@ impl RedriveRequest {
         })
     }
 
+    /// Sends the messages of the letters up to the limit, and adds each letter's sequence to
+    /// `selected`.
     async fn redrive_all(
         &self,
         pass: &mut RedrivePass<'_>,
@@ -400,7 +407,7 @@ async fn count_unsent(
     Ok(count)
 }
 
-/// The partition that a durable of this name would have (`ConsumerSettings::durable_of`).
+/// Returns the partition number at the end of a durable's name, such as 3 for `archive-3`.
 fn partition_of_durable(name: &str) -> Option<u32> {
     name.rsplit_once('-')?.1.parse().ok()
 }

@@ -1,5 +1,7 @@
-//! One pass over the dead letters: its counts, and the deletion of the letters whose messages are
-//! confirmed.
+//! The state that all steps of one redrive share, and its last step: deleting the dead letters.
+//!
+//! A letter is a [`PendingLetter`] while its message is on its way. With the confirmation of a
+//! stream or a sink it becomes a [`RedrivenLetter`], and only those can be deleted.
 
 use serde::Serialize;
 use tokio::time::Instant;
@@ -17,14 +19,15 @@ use crate::operations::dead_letters::original::OriginalFinder;
 use crate::operations::dead_letters::session::DlqSession;
 use crate::operations::dead_letters::{DlqError, KeepReason};
 
-/// Counts of what was done.
+/// The numbers of dead letters by their result.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub(crate) struct RedriveCounts {
     /// Confirmed, and the dead letter deleted.
     pub(crate) redriven: u64,
-    /// How many of these the stream or the sink had already.
+    /// Redriven letters whose message the stream or the sink had already.
     pub(crate) already_there: u64,
-    /// How many of these had the same original as an earlier letter, whose copy serves both.
+    /// Redriven letters with the same original as an earlier letter, so that one published copy
+    /// serves both.
     pub(crate) shared_copies: u64,
     /// Unselected dead letters that were deleted, since their durables get the copies too.
     pub(crate) replaced: u64,
@@ -34,7 +37,8 @@ pub(crate) struct RedriveCounts {
     pub(crate) raced: u64,
     /// Confirmed, but the dead letter could not be deleted.
     pub(crate) not_deleted: u64,
-    /// Confirmed messages that came from the source stream, since their dead letters lack something.
+    /// Confirmed messages that came from the source stream, since their dead letters lack
+    /// something.
     from_source_stream: u64,
     /// In a dry run: messages that would be sent, and that their pipeline would reject again.
     #[serde(skip)]
@@ -42,15 +46,16 @@ pub(crate) struct RedriveCounts {
     /// In a dry run: messages that would be sent, and that no known pipeline has checked.
     #[serde(skip)]
     pub(crate) unchecked: u64,
-    /// The letters by their class. `None` where no message can replace a value, and with `--overwrite`.
+    /// The letters by their risk of replacing a newer value. `None` where no message can replace a
+    /// value, and with `--overwrite`.
     #[serde(flatten)]
     pub(crate) safety: Option<SafetyCounts>,
-    /// What the pipeline did with them, with `--wait`.
+    /// With `--wait`: how many messages the pipelines have accepted or rejected again.
     #[serde(flatten)]
     pub(crate) verdicts: Option<VerdictCounts>,
 }
 
-/// What one pass over the dead letters works with.
+/// The state of one pass over the chosen dead letters.
 pub(super) struct RedrivePass<'a> {
     pub(super) session: &'a mut DlqSession,
     pub(super) request: &'a RedriveRequest,
@@ -59,10 +64,10 @@ pub(super) struct RedrivePass<'a> {
     pub(super) requests: Requests,
     pub(super) is_dry_run: bool,
     pub(super) outcome: RedriveCounts,
-    /// The class of the letter that is being sent.
+    /// The risk that the current letter replaces a newer value.
     pub(super) safety: Safety,
     pub(super) safety_counts: SafetyCounts,
-    /// Of the confirmed messages, or of those that a dry run would send.
+    /// The confirmed messages, or those that a dry run would send, counted by durable.
     pub(super) durables: CountsByDurable,
 }
 
@@ -74,8 +79,8 @@ pub(super) struct PendingLetter {
     pub(super) verdict: OverwriteVerdict,
 }
 
-/// A dead letter that may be deleted. Each way to make one takes the proof that a stream or the sink
-/// has its message.
+/// A dead letter that may be deleted. Each constructor demands the proof that a stream or the sink
+/// has the message.
 pub(super) struct RedrivenLetter {
     pending: PendingLetter,
     receipt: Receipt,
@@ -138,7 +143,8 @@ enum Receipt {
 }
 
 impl RedrivePass<'_> {
-    /// What the dead letter and the operator's edit have of the message.
+    /// Reads the original from a dead letter, and inserts the operator's new payload if there is
+    /// one.
     pub(super) async fn recover(
         &mut self,
         letter: &Letter,
@@ -156,7 +162,7 @@ impl RedrivePass<'_> {
         self.safety = self.safety.max(safety);
     }
 
-    /// Classifies the current letter, and fails if a guard keeps it.
+    /// Records the risk of the current letter, and fails if the verdict forbids sending it.
     pub(super) fn require_sendable(
         &mut self,
         mut verdict: OverwriteVerdict,
@@ -179,6 +185,7 @@ impl RedrivePass<'_> {
         }
     }
 
+    /// Counts a letter that stays in the stream, and tells the operator why.
     pub(super) fn keep(&mut self, letter: &Letter, why: &str) {
         self.outcome.kept += 1;
         self.session.note(letter.sequence, format!("kept: {why}"));
@@ -205,6 +212,8 @@ impl RedrivePass<'_> {
         }
     }
 
+    /// Records the confirmed writes, and warns if a newer message arrived between a check and its
+    /// write.
     async fn report_races(&mut self, confirmed: &[RedrivenLetter]) {
         let confirmed_at = Instant::now();
         for RedrivenLetter { pending, receipt } in confirmed {
@@ -220,7 +229,8 @@ impl RedrivePass<'_> {
                 .await
             {
                 self.outcome.raced += 1;
-                // Notes can be cut off after the first few.
+                // This is not a note about the letter, because the reporter may show only the first
+                // few notes.
                 self.session
                     .reporter
                     .say(&format!("warning: {}: {text}", pending.letter.sequence));
@@ -228,6 +238,7 @@ impl RedrivePass<'_> {
         }
     }
 
+    /// Deletes the dead letters of confirmed messages, and counts the results.
     pub(super) async fn delete(&mut self, confirmed: &[RedrivenLetter]) -> Result<(), DlqError> {
         let letters = confirmed.iter().map(|message| &message.pending.letter);
         if let (Some(_), Some(edited)) = (&self.request.edit, confirmed.first()) {
@@ -264,7 +275,8 @@ impl RedrivePass<'_> {
         }
         ended?;
         if self.outcome.not_deleted > failed_before {
-            // The next redrive sends the messages of these letters once more. So jetsink stops if no letter can be deleted.
+            // The next redrive would send these messages again. So stop if the stream now forbids
+            // all deletions.
             self.session.state.keeps_all = self.session.pages.state().await?.keeps_all;
             self.session.require_deletable()?;
         }

@@ -1,10 +1,10 @@
 //! Redrives each dead letter through the checks of its own pipeline, and into that sink. Other
 //! consumers of the stream see nothing.
 //!
-//! Each message keeps its identity (stream, sequence and time of its original). So a sink with a
-//! memory writes it once, also after a crash. A dead letter is deleted only when the sink has
-//! committed its message. A letter that is rejected again or skipped stays. So does a letter of
-//! an unknown durable, whose own sink still lacks the message.
+//! Each message keeps its identity (stream, sequence and time of its original). So a sink that
+//! deduplicates writes it once, even after a crash. A dead letter is deleted only when the sink has
+//! committed its message. A letter stays if it is rejected again or skipped, or if no configured
+//! pipeline has its durable.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -19,8 +19,9 @@ use crate::operations::dead_letters::session::DlqSession;
 
 /// Sends the originals of dead letters into the sinks of their pipelines.
 pub(super) struct ThroughPipeline {
-    /// By the index of the pipeline; `None` if it could not be opened. A sink of a directory opens
-    /// with its first dead letter, so that a pipeline without dead letters need not be stopped.
+    /// The redrive of each pipeline, by the pipeline's index; `None` if it could not be opened.
+    /// With a directory of pipelines, a sink is opened only at its first dead letter, so a pipeline
+    /// without dead letters need not be stopped.
     redrives: BTreeMap<usize, Option<PipelineRedrive>>,
 }
 

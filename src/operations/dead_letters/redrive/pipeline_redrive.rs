@@ -1,6 +1,10 @@
-//! The way of redriven messages through one pipeline: its checks, its batch and its sink.
-//! A `PipelineRedrive` here is one pipeline's share of a redrive, not an ordered queue of the
-//! runner.
+//! One pipeline's part of `dlq redrive --through-pipeline`. It runs the messages of dead letters
+//! through the pipeline's checks, writes them to its sink in batches, and deletes the letters of
+//! the committed messages.
+//!
+//! In some sinks, a write replaces the value of a *target*, such as a row or a key. There each
+//! message is first compared with newer messages, and a batch has at most one write for each
+//! target.
 
 use std::sync::Arc;
 
@@ -28,7 +32,8 @@ use crate::stages::Gate;
 
 /// How many dead letters are deleted together if the sink has their messages already.
 const MAX_FOUND: usize = 256;
-/// Where the last write wins, small batches keep each write close to its check for newer messages.
+/// The most writes in a batch that can replace a value. A small batch keeps the time short between
+/// the check for newer messages and the write.
 const MAX_OVERWRITING: usize = 16;
 /// The same limit if the writes of a batch are concurrent.
 const MAX_CONCURRENT_OVERWRITING: usize = 192;
@@ -36,7 +41,7 @@ const MAX_CONCURRENT_OVERWRITING: usize = 192;
 pub(super) struct PipelineRedrive {
     pipeline: KnownPipeline,
     mode: SinkAccess,
-    /// The dead letters whose messages are in the batch of the replay.
+    /// The dead letters whose messages wait in the current batch.
     batched: Vec<(Identity, PendingLetter)>,
     /// The dead letters whose messages the sink had already. They are not deleted yet.
     found: Vec<RedrivenLetter>,
@@ -47,10 +52,12 @@ pub(super) struct PipelineRedrive {
 enum SinkAccess {
     /// Only checks. The sink stays closed, since a daemon may have it open.
     DryRun(Box<Previewer>),
+    /// The pipeline's checks, its open sink and the current batch.
     Write(Box<OpenReplay>),
 }
 
 impl PipelineRedrive {
+    /// Loads the pipeline's checks and, unless this is a dry run, opens its sink.
     pub(super) async fn open(
         session: &DlqSession,
         pipeline: &KnownPipeline,
@@ -94,7 +101,8 @@ impl PipelineRedrive {
         self.pipeline.settings().sink.chosen().writes_to_stdout()
     }
 
-    /// Checks the message of a dead letter, and prepares it for the sink.
+    /// Checks the message of a dead letter, and adds it to the batch. A dry run only predicts the
+    /// result.
     pub(super) async fn redrive(
         &mut self,
         pass: &mut RedrivePass<'_>,
@@ -256,7 +264,8 @@ impl PipelineRedrive {
         })
     }
 
-    /// Ends the redrive, or in a directory only that of this pipeline.
+    /// Handles a failure of the sink. With a single configuration file, returns an error that ends
+    /// the redrive. With a directory, only this pipeline stops.
     fn fail(&mut self, session: &DlqSession, why: String) -> Result<(), DlqError> {
         let Some(name) = &self.pipeline.name else {
             return Err(DlqError::Refused(why));
@@ -338,6 +347,7 @@ fn predict(envelope: Envelope, previewer: &Previewer) -> Result<Prediction, DlqE
     }
 }
 
+/// Tells the operator in a dry run that the real run needs the pipeline stopped.
 fn warn_of_lock(session: &DlqSession, pipeline: &KnownPipeline) {
     if let Some(name) = &pipeline.name
         && pipeline.locks_directory()

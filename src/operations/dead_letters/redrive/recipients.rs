@@ -1,4 +1,5 @@
-//! Checks that the durable of a dead letter can receive the copy, before the letter is deleted.
+//! Checks that the durable which rejected a message can receive the *copy* that a redrive
+//! publishes. Otherwise deleting the dead letter would lose the message.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use crate::jetstream::preflight::FetchResult;
 use crate::nats::FactsReader;
 use crate::operations::dead_letters::session::DlqSession;
 
-/// An application can delete its durable during a redrive.
+/// A durable is read again after this time, since an application can delete it during a redrive.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 const MAX_CACHED: usize = 4096;
 
@@ -30,7 +31,7 @@ pub(super) enum MissReason {
     Unseen(String),
 }
 
-/// The durables of the dead letters, as they were read last.
+/// A cache of the durables that the dead letters name.
 #[derive(Debug)]
 pub(super) struct Recipients {
     reader: FactsReader,
@@ -81,7 +82,8 @@ impl Recipients {
         }
     }
 
-    /// A user can have the permission for either request.
+    /// Reads a durable directly, or else from the list of consumers. A NATS user may have the
+    /// permission for only one of the two requests.
     async fn read(&self, stream: &str, durable: &str) -> FetchResult<ConsumerInfo> {
         let response = self.reader.consumer(stream, durable).await;
         if matches!(response, FetchResult::Unseen(_))
@@ -94,7 +96,8 @@ impl Recipients {
     }
 }
 
-/// Whether a watcher has made the letter. Without its configuration, the reason decides.
+/// Whether the letter comes from a *watcher*: a pipeline without a sink, which makes dead letters
+/// for an application's durable. If the pipeline is not known, the letter's reason code decides.
 pub(super) fn is_from_watcher(session: &DlqSession, letter: &Summary) -> bool {
     let reasons = [
         ReasonCode::DeliveriesExhausted,
@@ -108,7 +111,8 @@ pub(super) fn is_from_watcher(session: &DlqSession, letter: &Summary) -> bool {
     }
 }
 
-/// What to do with a letter whose published copy could replace a newer value elsewhere.
+/// Returns the advice for a letter that stays because its copy could replace a newer value
+/// elsewhere.
 pub(super) fn advice_against_copy(
     session: &DlqSession,
     letter: &Summary,

@@ -1,10 +1,11 @@
-//! Whether the message of a dead letter can replace a newer value, and which risk the operator accepts.
+//! Classifies dead letters by the risk that sending their old message again replaces a newer value,
+//! such as a row in a table or a key in a bucket.
 
 use std::fmt;
 
 use serde::Serialize;
 
-/// The class of a dead letter, from the best to the worst.
+/// The risk of redriving a dead letter, from the lowest to the highest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Safety {
@@ -13,12 +14,12 @@ pub(crate) enum Safety {
     Safe,
     /// A newer value cannot be ruled out.
     Uncertain,
-    /// The target has a newer value.
+    /// A newer value exists, and the message would replace it.
     Outdated,
 }
 
 impl Safety {
-    /// How to send a letter of this class all the same, and at what risk.
+    /// Returns the advice that names the flag for sending such a letter anyway.
     pub(super) const fn override_advice(self) -> &'static str {
         match self {
             Self::Outdated => "--overwrite sends it anyway, and sets the newer value back",

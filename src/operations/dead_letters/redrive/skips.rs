@@ -1,5 +1,6 @@
-//! Keeps a dead letter whose message the transform would skip now. The letter can be the only copy,
-//! and a filter must not delete it.
+//! Holds back a dead letter whose message the pipeline's `keep` condition would now filter out. A
+//! redrive would delete the letter and the pipeline would skip the message, so its last copy could
+//! be lost.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,7 @@ use crate::operations::preview::{
 /// Predicts the skips of the configured pipelines, for a redrive that publishes.
 #[derive(Default)]
 pub(super) struct SkipPredictor {
-    /// By the index of each pipeline that can skip. They need no key.
+    /// The transform of each pipeline that can skip messages, by the pipeline's index.
     previewers: BTreeMap<usize, Previewer>,
 }
 
@@ -68,6 +69,7 @@ impl SkipPredictor {
     }
 }
 
+/// Returns the error for a letter whose message would be skipped.
 pub(super) fn kept() -> DlqError {
     DlqError::kept(
         "a keep condition now skips its message; if that is intended, run jetsink dlq discard",

@@ -1,7 +1,9 @@
-//! `--wait`: whether the pipeline accepted or rejected the redriven messages.
+//! `dlq redrive --wait`: finds out whether the pipeline accepts or rejects each *copy*, a message
+//! that the redrive has published again.
 //!
-//! The daemon acknowledges a message when the sink has it, or when its dead letter is confirmed. So once the durable has settled
-//! the messages, new dead letters show which of them were rejected again.
+//! The daemon acknowledges a message when the sink has it, or when its dead letter is confirmed. So
+//! once the durable has settled the messages, new dead letters show which of them were rejected
+//! again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,14 +25,14 @@ use crate::operations::dead_letters::{DlqError, KeepReason};
 
 /// How often the durable is read.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// A longer wait is named in the progress.
+/// After this time, the progress display says that the redrive waits for the pipeline.
 const STALL_DELAY: Duration = Duration::from_millis(500);
 /// How many messages jetsink waits for at once.
 const MAX_AWAITED: usize = 1000;
 const NEEDS_DEAD_LETTERS: &str =
     "--wait needs a configuration with a [dead_letter] section: -c FILE";
 
-/// What the pipeline did with the messages.
+/// The numbers of copies by what the pipeline did with them.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub(crate) struct VerdictCounts {
     pub(crate) accepted: u64,
@@ -42,15 +44,15 @@ pub(crate) struct VerdictCounts {
 /// Follows the messages of a redrive at the durables of the configured pipelines.
 #[derive(Debug)]
 pub(super) struct Verdicts {
-    /// By the index of the pipeline, or why its durable cannot be followed. `KeepReason` is the
-    /// error that concerns only some dead letters, and does not end the redrive.
+    /// For each pipeline, in order: its durable, or the reason why that cannot be followed.
     durables: Vec<Result<AwaitedDurable, KeepReason>>,
-    /// Messages that no durable is followed for.
+    /// The number of copies whose durable is unknown or cannot be followed.
     unfollowed: u64,
 }
 
 impl Verdicts {
-    /// Reads the durables first. If that of a single file cannot be read, nothing is sent.
+    /// Reads the durables of the pipelines. A failure is an error for a single configuration file.
+    /// In a directory, it only leaves that pipeline's copies undecided.
     pub(super) async fn open(session: &DlqSession, max_wait: Duration) -> Result<Self, DlqError> {
         if session.pipelines.is_absent() {
             return Err(DlqError::refused(NEEDS_DEAD_LETTERS));
@@ -70,10 +72,9 @@ impl Verdicts {
         })
     }
 
-    /// Notes a copy that a stream has confirmed. In a directory, each dead letter is followed at
-    /// its own pipeline. The pipeline of a single file is followed once for each copy.
-    ///
-    /// `reuses_earlier_copy`: an earlier dead letter has the same original, so one copy serves both.
+    /// Starts to follow a confirmed copy at the letter's pipeline, or at the only pipeline.
+    /// `reuses_earlier_copy` means that the copy was published for an earlier letter of the same
+    /// original.
     pub(super) async fn sent(
         &mut self,
         session: &DlqSession,
@@ -114,11 +115,13 @@ impl Verdicts {
         );
     }
 
+    /// Whether the caller should await the verdicts before it sends more.
     pub(super) fn is_full(&self) -> bool {
         self.durables.iter().flatten().any(AwaitedDurable::is_full)
     }
 
-    /// Waits until the durables have settled the messages, and reports those that were rejected again.
+    /// Waits until the durables have settled the messages, and reports those that were rejected
+    /// again.
     pub(super) async fn await_verdicts(
         &mut self,
         session: &mut DlqSession,
@@ -143,7 +146,7 @@ impl Verdicts {
     }
 }
 
-/// Messages that one durable has not settled yet.
+/// One durable, with the copies that it has not settled yet.
 #[derive(Debug)]
 struct AwaitedDurable {
     reader: FactsReader,
@@ -219,7 +222,8 @@ impl AwaitedDurable {
         })
     }
 
-    /// Notes a message that a stream has confirmed.
+    /// Starts to follow a confirmed copy, or counts it as undecided if the durable will not get it.
+    /// `letter` is the sequence of its dead letter.
     async fn sent(&mut self, session: &DlqSession, letter: u64, subject: &str, stored: &Confirmed) {
         if stored.stream() != self.stream {
             self.counts.undecided += 1;
@@ -275,7 +279,8 @@ impl AwaitedDurable {
         self.sent.len() >= MAX_AWAITED
     }
 
-    /// Waits until the durable has settled the messages, and reports those that were rejected again.
+    /// Waits until the durable has settled the messages, and reports those that were rejected
+    /// again.
     async fn await_verdicts(&mut self, session: &mut DlqSession) -> Result<(), DlqError> {
         let Some(last) = self.sent.last_key_value().map(|(last, _)| *last) else {
             return Ok(());
@@ -313,6 +318,7 @@ impl AwaitedDurable {
         Ok(())
     }
 
+    /// Searches the new dead letters for awaited copies, and reports those as rejected again.
     async fn find_rejected(&mut self, session: &mut DlqSession) -> Result<(), DlqError> {
         let newest = session.pages.state().await?.last;
         let everything = LetterSelection::default();

@@ -1,4 +1,6 @@
-//! Why a message is not sent to a sink in which the last write wins, and what the operator can do.
+//! The reasons for holding back a redriven message that could replace a newer value, each with
+//! advice for the operator. A message's *target* is what its write replaces in the sink, such as a
+//! row or a key.
 
 use crate::operations::dead_letters::redrive::Safety;
 
@@ -23,7 +25,7 @@ pub(crate) enum OverwriteConflict {
     Unknown(String),
 }
 
-/// What the operator can do about a conflict.
+/// The action that resolves a conflict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Remedy {
     /// The target has a newer value, so only the operator knows whether the letter still matters.
@@ -32,10 +34,13 @@ pub(crate) enum Remedy {
     SendTogether,
     /// Deal with the older letter first. This has no risk.
     OlderFirst,
+    /// Send the message with `--include-uncertain`.
     AcceptUncertainty,
 }
 
 impl OverwriteConflict {
+    /// Returns the risk of replacing a newer value. `BehindOlder` has no such risk: the message
+    /// only has to wait for the older letter.
     pub(crate) const fn safety(&self) -> Safety {
         match self {
             Self::Newer(_) => Safety::Outdated,

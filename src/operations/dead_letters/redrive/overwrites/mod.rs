@@ -1,7 +1,11 @@
-//! Keeps a dead letter whose message could set a newer value back, in a configured pipeline where
-//! the last write wins. `destinations.rs` does the same for a source that is a key-value bucket.
+//! Prevents a redrive from replacing a newer value with the old message of a dead letter.
 //!
-//! `survey` reads the letters and `check` reads the stream. `versions` decides from both.
+//! This concerns sinks in which the last write to a *target*, such as a row or a key, wins. Each
+//! such pipeline gets a [`NewerMessageCheck`]. `survey` gives it the dead letters, `newer_messages`
+//! reads its source stream, and `versions` decides from both. A published copy can reach several
+//! pipelines, so this file combines their decisions.
+//!
+//! Streams that are key-value buckets are protected in `destinations.rs`.
 
 pub(super) mod conflict;
 mod newer_messages;
@@ -28,24 +32,27 @@ use crate::operations::dead_letters::session::DlqSession;
 use crate::operations::dead_letters::{DlqError, KeepReason};
 use crate::operations::message::OperationMessage;
 
+/// The checks of all pipelines in whose sinks the last write wins.
 pub(super) struct OverwriteChecks {
     /// By the index of the pipeline.
     checks: BTreeMap<usize, NewerMessageCheck>,
+    /// The highest risk that the operator accepts. `Outdated` turns the comparison off.
     accepted: Safety,
 }
 
-/// What the checks say about one message.
+/// The combined decision of all checks about one message.
 #[derive(Default)]
 pub(super) struct OverwriteVerdict {
     /// The writes of the message, by the index of the pipeline.
     writes: Vec<(usize, TargetWrite)>,
-    /// The class of the letter in its own pipeline.
+    /// The risk of replacing a newer value in the letter's own pipeline.
     pub(super) safety: Safety,
     /// Why the letter must stay.
     pub(super) kept: Option<KeepReason>,
     /// Whether the confirmation of earlier copies can change the result.
     pub(super) may_change: bool,
-    /// Whether newer letters wait until the letter's own pipeline has this message.
+    /// Whether the message changes only a part of its target in its own pipeline. Newer letters of
+    /// that target then wait until the pipeline has this message.
     pub(super) is_partial: bool,
     /// Whether the pipeline is expected to reject the copy, so that those letters keep waiting.
     pub(super) will_be_rejected: bool,
@@ -108,8 +115,9 @@ impl OverwriteChecks {
         Some((index, self.checks.get(&index)?))
     }
 
-    /// The sort key of a letter with this first original. Sequences decide where a check knows the
-    /// age of the stream. Otherwise times decide, because a recreated stream repeats its sequences.
+    /// Returns the key that sorts letters by the age of their originals. Sequences decide where a
+    /// check knows when the stream was created. Otherwise times decide, because a recreated stream
+    /// repeats its sequences.
     fn position(&self, letter: &Summary, original: Identity) -> (Identity, u64) {
         let mut checks = self.checks.values();
         let check = checks.find(|check| letter.stream.as_ref() == Some(&check.source().stream));
@@ -181,6 +189,8 @@ impl OverwriteChecks {
         }
     }
 
+    /// Records the sequence of a published copy, so that no check mistakes it for an unknown
+    /// message.
     pub(super) fn note_copy(&mut self, copy: &Confirmed) {
         for check in self.checks.values_mut() {
             if check.source().stream == copy.stream() {
@@ -189,8 +199,8 @@ impl OverwriteChecks {
         }
     }
 
-    /// No lock keeps producers from publishing between a check and its write. Returns what to tell
-    /// the operator if one has. `copy` is the sequence of a published copy.
+    /// Returns a warning if a producer may have published a newer message between a check and its
+    /// write, which no lock prevents. `copy` is the sequence of the copy, if one was published.
     pub(super) async fn find_race(
         &mut self,
         session: &DlqSession,
@@ -212,7 +222,8 @@ impl OverwriteChecks {
         None
     }
 
-    /// Describes each target that got an older message, and then not the newer one that was to follow.
+    /// Returns a warning for each target that got an older message, while the newer message that
+    /// should have followed was not written.
     pub(super) fn not_rewritten(&self) -> impl Iterator<Item = String> {
         self.checks.values().flat_map(|check| {
             let durable = &check.source().consumer;
@@ -226,7 +237,8 @@ impl OverwriteChecks {
     }
 }
 
-/// Adds the decision of one check to `checked`.
+/// Adds the decision of the pipeline at `index` to `verdict`. If several pipelines object, the
+/// reason of the letter's own pipeline is the one shown.
 async fn add_decision(
     index: usize,
     check: &mut NewerMessageCheck,

@@ -1,4 +1,9 @@
-//! Reads the stream of one pipeline, and computes the targets of its messages and dead letters.
+//! Searches one pipeline's source stream for newer messages that a redriven message would
+//! overwrite.
+//!
+//! A message's *target* is a hash of what its write replaces in the sink, such as a row or a key.
+//! Its *version* is its position in the stream; a redriven copy has the version of its original.
+//! This file reads the stream and computes both. [`TargetVersions`] stores them and decides.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::ops::RangeInclusive;
@@ -32,27 +37,31 @@ use crate::operations::preview::{
 };
 use crate::sinks::LastWriteWins;
 
-/// New messages are read after this time.
+/// A check reads the stream's new messages if the last read is older than this.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
-/// A stop does not end a read of up to this many messages, so the writes in flight are still checked.
+/// A read of up to this many messages completes even if the operator stops the redrive, so that the
+/// writes in flight are still checked.
 const SHORT_READ: u64 = 256;
 
+/// The check for one pipeline with a sink in which the last write wins.
 pub(super) struct NewerMessageCheck {
     source: Arc<SourceNames>,
-    /// Only its filters count.
+    /// The configuration of the pipeline's durable, of which only the subject filters are used.
     durable: ConsumerConfig,
     has_partitions: bool,
     /// Messages from before this time were in an earlier stream of the same name.
     pub(super) exists_since: Timestamp,
     is_concurrent: bool,
+    /// Applies the pipeline's transform, on whose result the target depends.
     previewer: Previewer,
     sink: Box<dyn LastWriteWins>,
     pub(super) versions: TargetVersions,
-    /// `Err` once the stream could not be read, so that no further letter waits for it.
+    /// The range that was read so far, if any. After a failed read this stays `Err`, so that later
+    /// letters do not each wait for a timeout.
     read: Result<Option<ScannedRange>, String>,
 }
 
-/// The part of the stream that `versions` knows.
+/// The sequences that were added to `versions`, and the time of the last read.
 #[derive(Clone, Copy)]
 struct ScannedRange {
     first: u64,
@@ -83,7 +92,7 @@ impl NewerMessageCheck {
                 durable.clone_from(&found.config);
             }
         }
-        // Without the key for `hash`, all hashed targets look equal.
+        // If the key of the transform `hash` cannot be read, all hashed targets look equal.
         let open = |keys| Previewer::open(settings, PreviewStages::TransformOnly, keys);
         let with_hash_key = open(PreviewKeys::ExceptEncryption);
         let are_targets_exact = with_hash_key.is_ok() && sink.is_exact();
@@ -134,11 +143,14 @@ impl NewerMessageCheck {
         self.is_concurrent
     }
 
+    /// Whether the pipeline would receive a message with this stream and subject.
     pub(super) fn receives(&self, stream: &str, subject: &str) -> bool {
         self.source.stream == stream && self.durable.delivers(subject)
     }
 
-    /// Describes a dead letter of this durable. `complete` is its message, if that can be sent.
+    /// Computes the target and version of a dead letter. `complete` is its message, if that can be
+    /// sent. `rejected` identifies the rejected message, and differs from `original` if that
+    /// message was a copy from an earlier redrive.
     pub(super) fn letter_facts(
         &self,
         letter: &Recovered,
@@ -151,6 +163,8 @@ impl NewerMessageCheck {
         let (target, reaches_sink) = message.map_or((None, false), |message| {
             self.target_of(message.envelope(Arc::clone(&self.source)))
         });
+        // Only a failure at the delivery stage, such as a timeout, leaves open whether the sink has
+        // the message.
         let was_never_stored = Stage::ALL.iter().any(|stage| {
             *stage != Stage::Delivery && letter.summary.stage.as_deref() == Some(stage.as_str())
         });
@@ -163,8 +177,9 @@ impl NewerMessageCheck {
         }
     }
 
-    /// Decides about a message. Returns `None` if it overwrites nothing. `is_from_own_stream` says
-    /// whether the identity of the message is one of the pipeline's stream.
+    /// Decides whether a message may be written. Returns `None` if it overwrites nothing. Unless
+    /// the message `is_from_own_stream`, its sequence cannot be compared with those of the
+    /// pipeline's stream.
     pub(super) async fn decide(
         &mut self,
         session: &DlqSession,
@@ -258,7 +273,7 @@ impl NewerMessageCheck {
             self.scan(session, &scanner, sequence..=first - 1).await?;
         }
         self.scan(session, &scanner, known_last + 1..=last).await?;
-        // A long scan leaves new messages behind it.
+        // More messages can have arrived during a long scan.
         let newest = session
             .connection
             .stream(&self.source.stream)
@@ -273,6 +288,7 @@ impl NewerMessageCheck {
         })
     }
 
+    /// Reads a range of the stream into `versions`.
     async fn scan(
         &mut self,
         session: &DlqSession,
@@ -330,7 +346,8 @@ impl NewerMessageCheck {
         }
     }
 
-    /// `None` if the message does not reach the sink.
+    /// Returns the message as the sink would get it, or `None` if the transform skips or rejects
+    /// it.
     fn transformed(&self, message: Envelope) -> Option<Record> {
         match self.previewer.preview(message, SinkCheck::Nothing).outcome {
             PreviewOutcome::Stored(stored) => Some(stored.record),

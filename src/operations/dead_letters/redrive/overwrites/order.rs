@@ -1,8 +1,10 @@
-//! The order in which a redrive sends its letters. Pure.
+//! Reorders the letters of a redrive so that more of them can be written concurrently. Writes to
+//! the same *target*, such as a URL or a row, must happen one after another.
 
 use std::collections::HashMap;
 
-/// Letters change places only within this many, so an interrupted redrive leaves few old letters behind.
+/// Letters are reordered only within chunks of this size, so an interrupted redrive leaves few old
+/// letters behind.
 const INTERLEAVED_LETTERS: usize = 2000;
 
 /// Rearranges letters that are in the order of their originals, so that neighbours have different
@@ -10,6 +12,8 @@ const INTERLEAVED_LETTERS: usize = 2000;
 /// those for which `target_of` returns `None`.
 pub(crate) fn interleave<T: Copy>(letters: &mut [T], target_of: impl Fn(&T) -> Option<u64>) {
     for chunk in letters.chunks_mut(INTERLEAVED_LETTERS) {
+        // The nth letter of each target gets the rank n. A stable sort by rank turns `a1 a2 b1 b2`
+        // into `a1 b1 a2 b2`.
         let mut counts: HashMap<u64, usize> = HashMap::new();
         let mut ranks = Vec::with_capacity(chunk.len());
         for letter in &*chunk {

@@ -1,5 +1,8 @@
-//! Reads the dead letters before anything is sent: the checks need all letters of their durables,
-//! and the chosen letters go in the order of their originals.
+//! Reads the dead letters once before a redrive into sinks in which the last write wins.
+//!
+//! This sorts the chosen letters by the age of their originals, so that the newest value is written
+//! last. It also tells each pipeline's check for newer messages about all dead letters of that
+//! pipeline, because the check assumes that a message without a dead letter is in the sink.
 
 use roaring::RoaringTreemap;
 
@@ -12,12 +15,14 @@ use crate::operations::dead_letters::redrive::pass::RedrivePass;
 use crate::operations::dead_letters::selection::LetterSelection;
 use crate::operations::dead_letters::{DlqError, separate_kept};
 
-/// About 1 GiB. A dead-letter stream of the default size holds under a million letters.
+/// The most letters to survey, which take about 1 GiB. A dead-letter stream of the default size
+/// holds under a million letters.
 const MAX_LETTERS: usize = 4_000_000;
 
 #[derive(Clone, Copy)]
 struct SurveyedLetter {
     sequence: u64,
+    /// The sort key, which orders letters by the age of their originals.
     position: (Identity, u64),
     /// The index of the letter's pipeline, and the facts for its check.
     facts: Option<(usize, LetterFacts)>,
@@ -52,6 +57,7 @@ pub(in crate::operations::dead_letters::redrive) async fn survey(
         let sequences = chosen.iter().map(|letter| letter.sequence).collect();
         add_unselected(pass, &sequences).await?;
     }
+    // Where writes are concurrent, make neighbouring letters write to different rows or URLs.
     interleave(chosen.split_at_mut(limit).0, |letter| {
         let (index, facts) = letter.facts?;
         let check = pass.overwrites.checks.get(&index)?;
@@ -65,7 +71,8 @@ pub(in crate::operations::dead_letters::redrive) async fn survey(
     Ok((LetterReader::in_order(sequences), letters.tally()))
 }
 
-/// A letter beyond the limit stays unknown, so its message counts as stored.
+/// Tells the checks about the letters that the operator has not chosen. A letter beyond
+/// [`MAX_LETTERS`] stays unknown, so its message counts as stored.
 async fn add_unselected(
     pass: &mut RedrivePass<'_>,
     chosen: &RoaringTreemap,
@@ -90,6 +97,7 @@ async fn add_unselected(
     Ok(())
 }
 
+/// Tells the check of the letter's pipeline about the letter, and whether it will be sent.
 fn add_to_check(pass: &mut RedrivePass<'_>, letter: &SurveyedLetter, is_chosen: bool) {
     if let Some((index, mut facts)) = letter.facts
         && let Some(check) = pass.overwrites.checks.get_mut(&index)
@@ -99,6 +107,7 @@ fn add_to_check(pass: &mut RedrivePass<'_>, letter: &SurveyedLetter, is_chosen: 
     }
 }
 
+/// Computes the sort key of a letter, and the facts for the check of its pipeline.
 async fn read(
     pass: &mut RedrivePass<'_>,
     (letter, stored): FoundLetter,
@@ -125,6 +134,7 @@ async fn read(
         Some(message) => Some(&message.headers),
         None => recovered.headers.as_ref(),
     };
+    // If the rejected message was a copy from an earlier redrive, its headers name the original.
     let original = match (headers, &summary.stream) {
         (Some(headers), Some(stream)) => rejected.before_redrives(headers, stream),
         _ => rejected,

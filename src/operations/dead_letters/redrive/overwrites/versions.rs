@@ -1,5 +1,9 @@
-//! Decides whether a redriven message may be written, from the messages of its stream and the dead
-//! letters of one durable (adr/0037). Pure.
+//! Decides whether a redriven message would replace a newer value in a sink, from the messages of
+//! its stream and the dead letters of one durable (adr/0037). Does no I/O.
+//!
+//! The *target* of a message is a hash of what its write replaces, such as a row or a key. A
+//! message without a dead letter is assumed to be in the sink. A *gap* is a message that the stream
+//! has removed, so that its target is unknown. The *run* is this redrive.
 //!
 //! The *version* of a message is its identity in the stream. A redriven copy has the version of its
 //! first original, and an original from an earlier stream of the same name has the sequence 0.
@@ -13,7 +17,7 @@ use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
 use crate::operations::dead_letters::redrive::Safety;
 
-/// About 100 MiB.
+/// The most targets to track, which take about 100 MiB.
 const MAX_TARGETS: usize = 3_500_000;
 
 /// How the messages of a redrive reach the sink.
@@ -27,17 +31,18 @@ pub(crate) enum WritePath {
     UnorderedCopies,
 }
 
-/// What the pipeline, its stream and the operator's flags mean for the decisions.
+/// The properties of the pipeline, its stream and the operator's flags on which decisions depend.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct VersionRules {
     pub(crate) path: WritePath,
-    /// The worst class of letters that is sent.
+    /// The highest risk that the operator accepts.
     pub(crate) accepted: Safety,
     /// A write changes only a part of its target.
     pub(crate) is_partial: bool,
     /// Equal hashes prove equal targets.
     pub(crate) are_targets_exact: bool,
-    /// The target follows from the subject, and the stream removes each subject's oldest message first.
+    /// The target follows from the subject, and the stream removes each subject's oldest message
+    /// first.
     pub(crate) evicts_by_target: bool,
 }
 
@@ -48,7 +53,7 @@ pub(crate) struct LetterFacts {
     pub(crate) rejected: Identity,
     pub(crate) version: Identity,
     pub(crate) target: Option<u64>,
-    /// The letter comes from a timeout or an unclear error.
+    /// The sink may have the message despite the letter, as after a timeout.
     pub(crate) may_be_stored: bool,
     /// This redrive is going to send the letter.
     pub(crate) is_in_run: bool,
@@ -70,18 +75,18 @@ pub(crate) struct MessageFacts {
 pub(crate) struct TargetWrite {
     pub(crate) target: u64,
     pub(crate) version: Identity,
-    /// The last sequence of the stream that the decision about the write knows.
+    /// The last sequence of the stream that was read for the decision, or 0 if none was read.
     pub(crate) checked_up_to: u64,
 }
 
-/// The class of a letter, and why it must stay if it must.
+/// The risk of a write, and the conflict that forbids the write, if there is one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct WriteDecision {
     pub(crate) safety: Safety,
     pub(crate) conflict: Option<OverwriteConflict>,
 }
 
-/// What the stream shows of a target.
+/// A summary of the stream's messages for one target.
 #[derive(Clone, Copy, Debug)]
 struct TargetInStream {
     /// The newest version without a dead letter, or 0.
@@ -90,19 +95,22 @@ struct TargetInStream {
     has_several_subjects: bool,
 }
 
-/// What the dead letters and this redrive show of a target. Each field is the newest such version, or 0.
+/// The state of one target in this redrive. Each field is the sequence of a version, or 0 for none.
 #[derive(Clone, Copy, Debug, Default)]
 struct TargetInRun {
-    /// Has a letter that this redrive is going to send.
+    /// The newest version that this redrive is going to send.
     planned: u64,
-    /// May be stored, and this redrive will write it again and see the result.
+    /// The newest version that the sink may have, and that this redrive will write again directly.
     rewritten: u64,
-    /// May be stored, and nothing ensures that it is written last.
+    /// The newest version that the sink may have, and that is not sure to be written again.
     may_be_stored: u64,
+    /// The newest version that this redrive has sent.
     sent: u64,
+    /// The newest sent version that the stream or the sink has confirmed.
     confirmed: u64,
 }
 
+/// The known versions of each target of one pipeline.
 #[derive(Debug)]
 pub(crate) struct TargetVersions {
     rules: VersionRules,
@@ -112,7 +120,8 @@ pub(crate) struct TargetVersions {
     rejected: HashMap<Identity, u64>,
     /// For partial writes: the targets and versions of the letters that are not redriven yet.
     unsent: BTreeSet<(u64, Identity)>,
-    /// For each target, the sequence of the first newer message that arrived after a write was sent.
+    /// For each target, the sequence of the first newer message that arrived after a write was
+    /// sent.
     late_arrivals: HashMap<u64, u64>,
     /// The sequences that the stream still had when it was read.
     retained: RoaringTreemap,
@@ -142,6 +151,7 @@ impl TargetVersions {
     pub(crate) fn add_letter(&mut self, letter: LetterFacts) {
         // The letter of a copy does not say what became of the original.
         let may_be_stored = letter.may_be_stored || letter.rejected != letter.version;
+        // Without its target such a letter proves nothing, so its message counts as stored.
         if may_be_stored && letter.target.is_none() {
             return;
         }
@@ -201,8 +211,8 @@ impl TargetVersions {
         self.known.insert(sequence);
     }
 
-    /// Decides about a write. The stream must have been read from [`Self::first_needed`] on. If that was
-    /// not possible, `unread` says why.
+    /// Decides about a write. The stream must have been read from [`Self::first_needed`] on. If
+    /// that was not possible, `unread` says why.
     pub(crate) fn decide(&self, write: TargetWrite, unread: Option<String>) -> WriteDecision {
         let conflict = self
             .newer_in_stream(write)
@@ -220,6 +230,7 @@ impl TargetVersions {
         WriteDecision { safety, conflict }
     }
 
+    /// Returns a conflict if a newer version of the target is stored, or was sent by this redrive.
     fn newer_in_stream(&self, write: TargetWrite) -> Option<OverwriteConflict> {
         if !self.can_track(write.target) {
             return Some(OverwriteConflict::Unknown(
@@ -240,6 +251,7 @@ impl TargetVersions {
         }
     }
 
+    /// Returns a conflict if a gap after the write's version could hide a newer version.
     fn gap_behind(&self, write: TargetWrite) -> Option<OverwriteConflict> {
         let version = write.version.sequence;
         let is_from_this_stream = (1..=write.checked_up_to).contains(&version);
@@ -260,6 +272,8 @@ impl TargetVersions {
             && state.is_some_and(|state| !state.has_several_subjects)
     }
 
+    /// Returns a conflict if a newer dead letter of the target may be stored already, or if the
+    /// daemon could store two copies for the target in the wrong order.
     fn other_letter(&self, write: TargetWrite) -> Option<OverwriteConflict> {
         let state = self.run_state(write.target);
         let version = write.version.sequence;
@@ -275,8 +289,9 @@ impl TargetVersions {
         }
     }
 
-    /// A partial write would outdate an older letter, whose part the target then lacks for good. A
-    /// letter that is outdated already holds nothing back.
+    /// Returns a conflict if a partial write has to wait for an older letter of its target.
+    /// Otherwise that letter would become outdated, and its part would never be written. A letter
+    /// that is outdated already holds nothing back.
     fn older_letter(&self, write: TargetWrite) -> Option<OverwriteConflict> {
         let older = self.previous_unsent(write.target, write.version)?;
         let newest_stored = self.newest_stored(write.target);
@@ -284,6 +299,7 @@ impl TargetVersions {
         (!is_outdated).then_some(OverwriteConflict::BehindOlder(older))
     }
 
+    /// Returns the sequence of the target's newest unsent letter before `version`.
     fn previous_unsent(&self, target: u64, version: Identity) -> Option<u64> {
         let (other_target, older) = self.unsent.range(..(target, version)).next_back()?;
         (*other_target == target).then_some(older.sequence)

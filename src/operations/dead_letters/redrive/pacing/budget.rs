@@ -1,4 +1,6 @@
-//! Decides whether a stream has room for the next copy. Pure: the caller measures the stream.
+//! Decides whether a stream has room for the next *copy*, a message that a redrive publishes. There
+//! is room if no limit of the stream would remove an *unread* message, which a consumer still
+//! needs. Does no I/O: the caller measures the stream.
 //!
 //! A limit is *tight* if the unread messages and all copies do not fit together. The redrive then
 //! uses only half of that limit, and leaves the rest to the producers.
@@ -23,19 +25,27 @@ pub(crate) struct LackOfRoom {
     pub(crate) consumer: Option<String>,
 }
 
+/// The room in one stream: its last measurement, minus the copies that were sent since.
 #[derive(Debug)]
 pub(crate) struct CopyBudget {
+    /// All copies that the redrive is going to send.
     pub(super) demand: CopyDemand,
+    /// The last measurement of the stream and its consumers.
     pub(super) usage: StreamUsage,
+    /// The sizes and subjects of the unread messages, if the stream's totals are too imprecise.
     pub(crate) tail: UnreadTail,
-    /// Other consumers that the limits had overtaken before the redrive.
+    /// Unrelated consumers that had already lost messages to the limits before the redrive. The
+    /// redrive does not wait for them.
     overtaken: BTreeSet<String>,
+    /// The lowest sequence that a copy can have.
     first_copy: u64,
     is_tight: bool,
     /// For each subject that has had a copy, how much of its limit the redrive uses.
     usable_by_subject: HashMap<String, u64>,
+    /// The additional pacing for a stream with a short `max_age`.
     window: Option<ExpiryWindow>,
-    /// The unread messages, including the copies since the last measurement.
+    /// The unread messages, including the copies since the last measurement. `None` until the first
+    /// such copy.
     unread: Option<Amount>,
     unread_by_subject: HashMap<String, u64>,
 }
@@ -43,7 +53,8 @@ pub(crate) struct CopyBudget {
 impl CopyBudget {
     pub(crate) fn new(usage: StreamUsage, demand: CopyDemand, now: Instant) -> Self {
         let first = usage.stream.state.first_seq;
-        // Acknowledgements and purges also move the start of a stream past a consumer's position.
+        // Only a full stream can have overtaken a consumer. Acknowledgements and purges also move
+        // the start of a stream past a consumer's position.
         let is_full = room::is_full(&usage.stream);
         let overtaken = usage
             .consumers
@@ -72,7 +83,8 @@ impl CopyBudget {
         }
     }
 
-    /// Compares the first measurement with all copies. Returns whether the redrive will be slow.
+    /// Decides whether the limits of the whole stream are tight. Returns whether the redrive will
+    /// have to wait for consumers.
     pub(crate) fn plan(&mut self) -> bool {
         self.is_tight = !self
             .capacity()
@@ -106,7 +118,8 @@ impl CopyBudget {
             && self.first_unread(None) > self.usage.stream.state.first_seq
     }
 
-    /// The sequences that `tail` must be moved to, if the totals of the stream show too little room.
+    /// Returns the sequences whose sizes and subjects the caller should read into `tail`, if the
+    /// totals of the stream show too little room.
     pub(crate) fn tail_to_measure(&self) -> Option<RangeInclusive<u64>> {
         let backlog = self.backlog();
         let needs_subjects = room::subject_capacity(&self.usage.stream.config)
@@ -115,7 +128,7 @@ impl CopyBudget {
         (is_needed && backlog.messages <= MAX_TAIL_MESSAGES).then(|| self.unread_sequences())
     }
 
-    /// Takes the room for a copy.
+    /// Reserves the room for a copy, or returns the limit that prevents it.
     pub(crate) fn take(
         &mut self,
         subject: &str,
@@ -155,7 +168,8 @@ impl CopyBudget {
         Ok(())
     }
 
-    /// Without a subject, all messages count as those of one subject.
+    /// Reserves room under `max_msgs_per_subject`. If the stored subject is unknown, all messages
+    /// count as having the same subject.
     fn take_of_subject(&mut self, subject: Option<&str>, limit: u64) -> Result<(), LackOfRoom> {
         let key = subject.unwrap_or_default();
         let unread = match (self.unread_by_subject.get(key), subject) {
@@ -166,6 +180,7 @@ impl CopyBudget {
             (None, _) => self.backlog().messages,
         };
         let is_tight = unread + self.demand.copies_to(key) > limit;
+        // Whether the limit is tight is decided once, at the subject's first copy.
         let first_decision = if is_tight { limit.div_ceil(2) } else { limit };
         let usable = self
             .usable_by_subject
@@ -182,6 +197,7 @@ impl CopyBudget {
         Ok(())
     }
 
+    /// Returns the part of the stream's limits that the redrive may fill.
     fn capacity(&self) -> Amount {
         let capacity = room::capacity(&self.usage.stream.config);
         if self.is_tight {
@@ -230,6 +246,7 @@ impl CopyBudget {
             .map_or(end, |consumer| consumer.first_unread.min(end))
     }
 
+    /// Returns the consumer with the oldest unread message, among those that read `subject`.
     fn slowest_reader(&self, subject: Option<&str>) -> Option<&ConsumerPosition> {
         let readers = self
             .usage

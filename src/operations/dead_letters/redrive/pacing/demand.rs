@@ -1,4 +1,5 @@
-//! Counts what a redrive is going to send.
+//! Estimates the number and size of the *copies*, the messages that a redrive is going to publish.
+//! The redrive compares this with the limits of the stream, to decide whether it must slow down.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -15,10 +16,10 @@ use crate::operations::dead_letters::session::DlqSession;
 
 /// An estimate for the subject and the headers of a copy.
 const HEADER_BYTES: u64 = 400;
-/// A further subject counts as if all copies had it.
+/// The most subjects that are counted separately. Any further subject is assumed to get all copies.
 pub(super) const MAX_SUBJECTS: usize = 500_000;
 
-/// The remaining dead letters of one source stream.
+/// The copies for the remaining dead letters of one source stream.
 #[derive(Debug, Default)]
 pub(crate) struct CopyDemand {
     pub(super) copies: Amount,
@@ -45,7 +46,9 @@ impl CopyDemand {
             .unwrap_or(self.copies.messages)
     }
 
-    /// `to` is the subject of all copies, if the operator has named one.
+    /// Reads the chosen letters from the stream `source`, and adds up their copies. Letters of the
+    /// same original share one copy. `to` is the subject of all copies, if the operator has named
+    /// one.
     pub(super) async fn count(
         session: &mut DlqSession,
         request: &RedriveRequest,
@@ -54,7 +57,8 @@ impl CopyDemand {
         has_several_consumers: bool,
     ) -> Result<Self, DlqError> {
         let chosen = match &request.chosen {
-            // The redrive may have deleted some of them already.
+            // The redrive may have deleted some letters already. `Previewed` skips those, whereas
+            // `Sequences` would fail.
             ChosenLetters::Sequences(named) => ChosenLetters::Previewed(Arc::new(
                 PreviewedLetters::named(&Vec::from_iter(named.clone())),
             )),
@@ -79,6 +83,7 @@ impl CopyDemand {
                 demand.add_copy(to.unwrap_or(&summary.subject), bytes);
             }
         }
+        // A copy also replaces the unselected letters of its original, so their durables count too.
         if has_several_consumers && request.replaces_unselected() {
             let mut letters = LetterReader::selected(&LetterSelection::default(), session).await?;
             while let Some((letter, _)) = letters.next(session).await? {

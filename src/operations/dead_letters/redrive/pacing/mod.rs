@@ -1,6 +1,9 @@
-//! Keeps a redrive from outrunning the consumers of a stream with limits. A copy is often all that
-//! is left of its message, so no limit may remove it, or any other unread message, because of the
-//! redrive.
+//! Keeps a redrive from outrunning the consumers of a stream with limits.
+//!
+//! A redrive publishes a *copy* of each rejected message and deletes its dead letter, so the copy
+//! is often all that is left. The redrive must not make a limit remove that copy, or any other
+//! unread message. This file measures the stream and waits; [`CopyBudget`] decides whether there is
+//! room.
 
 pub(super) mod budget;
 pub(super) mod demand;
@@ -28,12 +31,13 @@ use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::session::DlqSession;
 use crate::operations::message::OperationMessage;
 
+/// The redrive gives up if the awaited consumer makes no progress for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Producers fill the stream too, so its room is measured again after this time.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The pace of a redrive at one stream.
+/// Paces the copies for one stream.
 #[derive(Debug)]
 pub(super) struct Pacing {
     pages: StreamPages,
@@ -42,8 +46,9 @@ pub(super) struct Pacing {
 }
 
 impl Pacing {
-    /// `None` if the stream has no limit that matters. `letter` is the first for this stream, and
-    /// `to` is the subject that the operator has named.
+    /// Measures the stream and counts the copies to send. Returns `None` if no limit can remove an
+    /// unread message. `letter` is the first letter for this stream, and `to` is the subject that
+    /// the operator has named.
     pub(super) async fn open(
         pass: &mut RedrivePass<'_>,
         stream: &StreamInfo,
@@ -89,7 +94,8 @@ impl Pacing {
         self.budget.follows(durable)
     }
 
-    /// Takes the room for a copy, if that needs no request.
+    /// Reserves the room for a copy if a recent measurement shows enough. Otherwise returns false,
+    /// and the caller must use [`Self::reserve`].
     pub(super) fn try_reserve(&mut self, copy: &OperationMessage) -> bool {
         self.measured_at.elapsed() < REFRESH_INTERVAL && self.take(copy).is_ok()
     }
@@ -105,6 +111,7 @@ impl Pacing {
         session: &DlqSession,
         copy: &OperationMessage,
     ) -> Result<(), DlqError> {
+        // Only a new low in the backlog of an awaited consumer counts as progress.
         let mut smallest_backlogs = BTreeMap::new();
         let mut progress_at = Instant::now();
         loop {
@@ -134,7 +141,7 @@ impl Pacing {
                 return Err(self.stalled(&lack, backlog));
             }
             if !self.budget.usage.stream.config.keeps_what_is_settled() {
-                // Acknowledgements remove messages from the middle of the tail.
+                // This stream deletes acknowledged messages, so the measured sizes are out of date.
                 self.budget.tail = UnreadTail::default();
             }
             session.reporter.stall("waiting for the consumers");
@@ -142,7 +149,8 @@ impl Pacing {
         }
     }
 
-    /// Reads messages as far as the totals of the stream show too little room.
+    /// Reads the sizes and subjects of single messages if the stream's totals show too little room.
+    /// The totals give only an upper bound for the unread messages.
     async fn measure_messages(&mut self, session: &DlqSession) {
         let budget = &mut self.budget;
         if budget.needs_sizes() && !budget.tail.is_in_use() {
@@ -160,6 +168,7 @@ impl Pacing {
         }
     }
 
+    /// Returns the error for a redrive that has waited in vain.
     fn stalled(&self, lack: &LackOfRoom, backlog: u64) -> DlqError {
         let cause = match &lack.consumer {
             Some(name) if backlog > 0 => format!(

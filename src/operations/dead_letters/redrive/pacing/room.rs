@@ -1,16 +1,19 @@
-//! The limits of a stream that can remove an unread message. Pure.
+//! Interprets the limits of a stream, so that a redrive can avoid publishing so much that they
+//! remove an unread message. Does no I/O.
 
 use std::time::Duration;
 
 use crate::jetstream::api::{StreamConfig, StreamInfo, limit};
 use crate::operations::dead_letters::redrive::destinations::keeps_current_values;
 
-/// With a lower `max_age`, copies are sent only as fast as their durables settle them.
+/// With a `max_age` below this, a redrive publishes only as fast as the durables acknowledge.
 const SHORT_AGE: Duration = Duration::from_secs(3600);
-/// What the server adds to subject, headers and payload when it counts a stored message.
+/// Bounds for the bytes that the server counts for a message besides its subject, headers and
+/// payload.
 pub(super) const MIN_OVERHEAD_BYTES: u64 = 16;
 pub(super) const MAX_OVERHEAD_BYTES: u64 = 40;
 
+/// A number of messages and their total size.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Amount {
     pub(crate) messages: u64,
@@ -42,7 +45,8 @@ impl Amount {
     }
 }
 
-/// The limit per subject. A key-value bucket has none, because it is meant to replace its values.
+/// Returns the limit per subject, if it evicts messages. That of a key-value bucket is ignored,
+/// because a bucket is meant to replace its values.
 pub(super) fn subject_capacity(config: &StreamConfig) -> Option<u64> {
     if config.evicts_per_subject() && !keeps_current_values(config) {
         limit(config.max_msgs_per_subject)
@@ -51,9 +55,10 @@ pub(super) fn subject_capacity(config: &StreamConfig) -> Option<u64> {
     }
 }
 
-/// The limits of the whole stream under which reading makes room.
+/// Returns the limits `max_msgs` and `max_bytes` that a redrive must stay within.
 pub(super) fn capacity(config: &StreamConfig) -> Amount {
-    // Such a stream refuses copies once it is full, whatever its consumers do.
+    // A full stream of this kind removes nothing and refuses new messages. Waiting for its
+    // consumers would not help.
     let stays_full = config.keeps_what_is_settled() && config.discard == "new";
     if stays_full {
         return Amount::UNLIMITED;
@@ -77,6 +82,7 @@ pub(super) fn is_full(stream: &StreamInfo) -> bool {
         })
 }
 
+/// Returns the stream's `max_age` if it is set and below [`SHORT_AGE`].
 pub(super) fn short_age(config: &StreamConfig) -> Option<Duration> {
     Some(Duration::from_nanos(config.max_age)).filter(|age| !age.is_zero() && *age < SHORT_AGE)
 }

@@ -1,4 +1,6 @@
-//! The sizes and subjects of the messages at the end of a stream. Pure.
+//! Tracks the sizes and subjects of the *tail* of a stream: the messages from the oldest unread
+//! message to the end. The server reports only totals, but a redrive needs to know how much of each
+//! limit the unread messages take. The caller reads the messages.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -7,7 +9,8 @@ use std::ops::RangeInclusive;
 /// A longer tail is not measured. This many messages need about 50 MiB.
 pub(super) const MAX_TAIL_MESSAGES: u64 = 1_000_000;
 
-/// Each message is read once, so the tail still counts messages that the stream has removed since.
+/// The measured messages. Each is read only once, so a message that the stream has removed since
+/// still counts.
 #[derive(Debug, Default)]
 pub(crate) struct UnreadTail {
     /// The sequences that are measured.
@@ -26,7 +29,8 @@ struct TailMessage {
 }
 
 impl UnreadTail {
-    /// Moves the tail to these sequences. Returns those whose messages the caller must now add.
+    /// Makes the tail cover `sequences`, and forgets the messages before them. Returns the
+    /// sequences that are not measured yet, whose messages the caller must [`add`](Self::add).
     pub(crate) fn move_to(&mut self, sequences: RangeInclusive<u64>) -> RangeInclusive<u64> {
         let (first, last) = sequences.into_inner();
         let first_unknown = match &self.covered {

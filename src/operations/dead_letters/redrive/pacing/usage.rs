@@ -1,4 +1,5 @@
-//! Reads a stream together with the positions of its consumers, and measures its messages.
+//! Measures how full a stream is, and how far its consumers have read. A redrive uses this to avoid
+//! publishing so much that the stream's limits remove unread messages.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -15,6 +16,7 @@ use crate::operations::dead_letters::session::DlqSession;
 /// How many of a stream's oldest messages are measured.
 const MEASURED_OLD_MESSAGES: usize = 256;
 
+/// A snapshot of a stream and its consumers.
 #[derive(Debug)]
 pub(crate) struct StreamUsage {
     pub(crate) stream: StreamInfo,
@@ -32,7 +34,8 @@ pub(crate) struct ConsumerPosition {
 }
 
 impl StreamUsage {
-    /// Without the permission to list consumers, only the `durables` are read.
+    /// Reads the stream and all its consumers. If the consumers cannot be listed, reads only
+    /// `durables`.
     pub(super) async fn read(
         session: &DlqSession,
         pages: &StreamPages,
@@ -62,8 +65,9 @@ impl StreamUsage {
         })
     }
 
-    /// Measures the oldest messages before this sequence. For a small redrive, that saves reading
-    /// a long tail.
+    /// Sets `settled_bytes` from a sample of the oldest messages before `first_unread`. These may
+    /// be evicted, so they can prove enough room for a small redrive without a read of all unread
+    /// messages.
     pub(super) async fn measure_settled(&mut self, pages: &mut StreamPages, first_unread: u64) {
         let first = self.stream.state.first_seq.max(1);
         if first < first_unread
@@ -80,7 +84,7 @@ impl StreamUsage {
     }
 }
 
-/// Returns `end` if the consumer needs no message.
+/// Returns the oldest sequence that the consumer may still need, or `end` if it needs no message.
 async fn first_unread(pages: &StreamPages, consumer: &ConsumerInfo, end: u64) -> u64 {
     let next = consumer.done_up_to() + 1;
     if consumer.open() == 0 {
@@ -95,7 +99,8 @@ async fn first_unread(pages: &StreamPages, consumer: &ConsumerInfo, end: u64) ->
     matches.into_iter().min().unwrap_or(next)
 }
 
-/// Returns the tail at these sequences. `None` if they cannot be read, or the redrive is stopped.
+/// Updates `tail`, the sizes and subjects of the unread messages, to cover `sequences`. Returns
+/// `None` if the messages cannot be read, or the redrive is stopped.
 pub(super) async fn measure_tail(
     session: &DlqSession,
     stream: &str,

@@ -1,5 +1,9 @@
-//! Sends copies in rounds to a stream with a short `max_age`, so that no message expires unread. The
-//! next round begins when the receivers have worked off the last one. Pure: the caller passes the time.
+//! Paces a redrive into a stream with a short `max_age`, so that no message expires unread. Does no
+//! I/O.
+//!
+//! The redriven messages (*copies*) are sent in *rounds*. A round begins when the *receivers*, the
+//! consumers that get copies, have caught up with the previous round. As with a congestion window,
+//! the size doubles after a fast round and halves after a slow round.
 //!
 //! The ack floor of a busy consumer stays behind a message that exceeded `max_deliver`. So progress
 //! is read from the numbers of delivered and unacknowledged messages.
@@ -24,7 +28,8 @@ const ACTIVE_TIME: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(super) struct ExpiryWindow {
     max_age: Duration,
-    /// The durables whose letters the copies replace. If there are none, each receiver counts as one.
+    /// The durables whose dead letters are redriven, which must be running and finish each round.
+    /// If the set is empty, that is required of every receiver.
     durables: BTreeSet<String>,
     receivers: BTreeMap<String, ReceiverProgress>,
     /// The size of the last round; 0 before the first.
@@ -32,7 +37,7 @@ pub(super) struct ExpiryWindow {
     /// How many more copies the round allows.
     left: u64,
     began: Instant,
-    /// The stream's last sequence after the last round.
+    /// The stream's last sequence after the previous round. `None` while a round is being sent.
     end: Option<u64>,
 }
 
@@ -62,8 +67,9 @@ impl ExpiryWindow {
         self.left = 0;
     }
 
-    /// Takes a place in the round for a copy. A round can only begin if the usage `is_fresh`: no
-    /// copy was sent since. The error names the consumer to wait for, if there is one.
+    /// Counts a copy against the current round. If `usage` `is_fresh`, which means that no copy was
+    /// sent since it was measured, begins a new round first. Fails if the copy has to wait, with
+    /// the name of the awaited consumer if there is one.
     pub(super) fn take(
         &mut self,
         usage: &StreamUsage,
@@ -79,6 +85,8 @@ impl ExpiryWindow {
         Ok(())
     }
 
+    /// Starts to track the consumers that get a copy with this subject, and records their usual
+    /// backlogs.
     fn add_receivers(&mut self, usage: &StreamUsage, subject: Option<&str>) {
         for info in usage.consumers.iter().map(|consumer| &consumer.info) {
             let receives = || {
@@ -98,11 +106,13 @@ impl ExpiryWindow {
         }
     }
 
+    /// Begins the next round if all receivers are ready. The error is that of [`Self::take`].
     fn begin_round(&mut self, usage: &StreamUsage, now: Instant) -> Result<(), Option<String>> {
         let has_just_ended = self.end.is_none();
         let end = *self.end.get_or_insert(usage.stream.state.last_seq);
         let elapsed = now.duration_since(self.began);
-        // Expiry empties a durable too, so only a quick round proves that a client reads.
+        // A backlog also disappears when its messages expire. So only a round that ended well
+        // within `max_age` proves that a client reads.
         let is_proven = self.size > 0 && elapsed < self.max_age / 2;
         let round_time = self.max_age / AGE_DIVISOR;
         let mut has_durable = false;
@@ -121,7 +131,8 @@ impl ExpiryWindow {
                     || info.delivered.consumer_seq > progress.deliveries;
                 is_running && !info.paused && progress.has_caught_up(info, end)
             } else {
-                // Another consumer may stay as far behind as it was, plus a message for each second of a round.
+                // Another consumer may stay as far behind as it was, plus a message for each second
+                // of a round.
                 info.open() <= progress.usual_backlog + round_time.as_secs()
                     || progress.has_caught_up(info, end)
             };
@@ -146,8 +157,8 @@ impl ExpiryWindow {
 }
 
 impl ReceiverProgress {
-    /// Whether the messages up to `end` are delivered, and later messages can explain all that is
-    /// unacknowledged.
+    /// Whether the consumer has probably processed the messages up to `end`: they are delivered,
+    /// and it has no more unacknowledged messages than it has received since.
     fn has_caught_up(self, info: &ConsumerInfo, end: u64) -> bool {
         if info.open() == 0 || info.done_up_to() >= end {
             return true;
@@ -160,6 +171,7 @@ impl ReceiverProgress {
     }
 }
 
+/// Whether a client has an open pull, or is subscribed to a push consumer.
 const fn has_client(info: &ConsumerInfo) -> bool {
     info.num_waiting > 0 || info.push_bound
 }

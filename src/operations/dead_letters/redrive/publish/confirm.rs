@@ -1,4 +1,8 @@
 //! Awaits the confirmations of published copies, and decides which dead letters may be deleted.
+//!
+//! A *copy* is a rejected message that a redrive publishes again. Its dead letter may be deleted if
+//! the expected stream has stored the copy. If the stream reports a duplicate instead, the earlier
+//! message must prove to be the same copy.
 
 use super::{CopyPublisher, UnconfirmedCopy};
 use crate::base::text::on_one_line;
@@ -24,7 +28,8 @@ const WRONG_LAST_SEQUENCE_CONSTANT: u64 = 10164;
 enum PublishFailure {
     /// The cause is this dead letter or its subject. jetsink goes on with the others.
     OfThisLetter(String),
-    /// The cause may concern all dead letters. jetsink stops after `MAX_REFUSALS_IN_A_ROW` of these.
+    /// The cause may concern all dead letters. jetsink stops after `MAX_REFUSALS_IN_A_ROW` of
+    /// these.
     Other(String),
 }
 
@@ -36,6 +41,7 @@ impl CopyPublisher {
     ) -> Result<(), DlqError> {
         let (mut responses, ended) = pass.session.responses(&mut pass.requests).await;
         let mut ended = ended.map_err(DlqError::from);
+        // Begin with the letters whose copy was already confirmed for another letter.
         let mut confirmed = std::mem::take(&mut self.sharing);
         self.bytes = 0;
         self.earlier_copies
@@ -73,7 +79,8 @@ impl CopyPublisher {
                             )
                             .await;
                     }
-                    // Whether the copy of an earlier redrive serves a letter is decided for each letter.
+                    // Later letters of this original can share a new copy. A duplicate is not
+                    // remembered, because each letter's durable may have missed that earlier copy.
                     if let Some(original) = original
                         && !stored.is_duplicate()
                     {
@@ -116,7 +123,8 @@ impl CopyPublisher {
         decided
     }
 
-    /// Where the message is stored, if its dead letter may be deleted.
+    /// Checks the server's response to one publish. Returns where the copy is stored if the dead
+    /// letter may be deleted. `expected` is the stream that has to confirm.
     async fn classify(
         &mut self,
         pass: &RedrivePass<'_>,
@@ -162,7 +170,8 @@ impl CopyPublisher {
         if !stored.is_duplicate() {
             return Ok(stored);
         }
-        // Anybody who can read the dead letter can guess the id of its message, and may have used the id for another message.
+        // Anybody who can read the dead letter can guess the id of its message, and may have used
+        // the id for another message.
         let why = match self.earlier_copies.get(stored.stream(), stored.sequence())
             .await
         {

@@ -1,5 +1,7 @@
-//! Redrives by publishing. Many messages are in flight at once. Then all confirmations are
-//! awaited, and the letters of the confirmed messages are deleted.
+//! Redrives dead letters by publishing a *copy* of each *original*, the rejected message.
+//!
+//! Many copies are in flight at once. Then `confirm` awaits their confirmations, and deletes their
+//! dead letters. If several pipelines have rejected one original, their letters *share* one copy.
 
 mod confirm;
 mod safeguards;
@@ -36,40 +38,47 @@ use crate::operations::message::OperationMessage;
 
 /// How many dead letters may be published and not yet deleted.
 const MAX_IN_FLIGHT: usize = 256;
-/// The same limit for a stream whose consumers remove messages. Such a stream does not show after a crash whether it had a
-/// message, so a person has to check each of these.
+/// The same limit for a stream whose consumers remove messages. Such a stream does not show after a
+/// crash whether it had a message, so a person has to check each of these.
 const MAX_IN_FLIGHT_TO_CONSUMERS: usize = 16;
 /// Bytes of bodies in flight at once. A single body may be larger.
 const MAX_BYTES_IN_FLIGHT: usize = 8 << 20;
 const MAX_WARNINGS: usize = 20;
 const BODY_ONLY: &str = "; --without-headers sends the payload only";
 
-/// Publishes messages.
+/// Checks and publishes the copies of one redrive.
 pub(super) struct CopyPublisher {
     options: PublishOptions,
-    /// The subjects of the dead-letter stream. A message sent there would come back as a dead letter.
+    /// The subjects of the dead-letter stream. A message sent there would come back as a dead
+    /// letter.
     forbidden: Vec<SubjectPattern>,
     /// Reads the messages for which a stream has dropped a copy as a duplicate.
     earlier_copies: ReadAhead,
     destinations: DestinationStreams,
     /// By stream; `None` for a stream that needs no pacing.
     pacings: BTreeMap<String, Option<Pacing>>,
+    /// Warns about other consumers that get the copies too.
     audience: Audience,
+    /// Checks that the letter's own durable gets the copy.
     recipients: Recipients,
     /// The warnings about durables that miss their copies, so that each is given once.
     misses: BTreeSet<String>,
     skips: SkipPredictor,
-    /// `None` if the messages go elsewhere than to their pipelines.
+    /// Predicts whether the pipelines accept the copies. `None` if the operator has named another
+    /// destination.
     forecasts: Option<Forecasts>,
     copies: PublishedCopies,
-    /// The sequences of the first originals of `copies`, in whatever stream.
+    /// The sequences of the copied originals, in whatever stream. They rule out most unselected
+    /// letters cheaply.
     copied_sequences: RoaringTreemap,
     sent: Vec<UnconfirmedCopy>,
     /// Dead letters whose copy was confirmed for another letter. They are not deleted yet.
     sharing: Vec<RedrivenLetter>,
+    /// The payload bytes in `sent`.
     bytes: usize,
+    /// The number of consecutive publishes that the server has refused.
     refusals: u32,
-    /// For `--wait`.
+    /// With `--wait`: follows the copies until the pipelines accept or reject them.
     verdicts: Option<Verdicts>,
 }
 
@@ -129,7 +138,8 @@ impl CopyPublisher {
         })
     }
 
-    /// Warns of the other consumers that the message of a dead letter would reach, before the operator is asked.
+    /// Warns of the other consumers that the message of a dead letter would reach, before the
+    /// operator is asked.
     pub(super) async fn preview(&mut self, session: &DlqSession, letter: &Summary) {
         let subject = self.options.to.as_ref().unwrap_or(&letter.subject);
         if let Some(stream) = self
@@ -144,8 +154,9 @@ impl CopyPublisher {
         }
     }
 
-    /// Why the durable of a letter would not get the copy. A pipeline's durable reads the copy
-    /// whenever it is created, except on an interest stream.
+    /// Returns the reason if the letter's durable would not get the copy. This is checked only for
+    /// an application's durable and on an interest stream. Otherwise a pipeline reads the copy even
+    /// if its durable is created later.
     async fn find_miss(&mut self, session: &DlqSession, letter: &Summary) -> Option<String> {
         let stream = letter.stream.as_deref()?;
         let durable = letter.consumer.as_deref()?;
@@ -198,7 +209,8 @@ impl CopyPublisher {
         self.audience.warn_of_repeats(session, is_sent);
     }
 
-    /// Publishes the message of a dead letter.
+    /// Builds the copy for a dead letter, checks it, and publishes it unless another letter's copy
+    /// can be shared. A dry run only predicts the result.
     pub(super) async fn redrive(
         &mut self,
         pass: &mut RedrivePass<'_>,
@@ -310,7 +322,8 @@ impl CopyPublisher {
         self.pacings.get_mut(stream)?.as_mut()
     }
 
-    /// Where this redrive has stored a copy of the original. A copy in flight is awaited first.
+    /// Returns the copy that this redrive has already made of the original. A copy in flight is
+    /// awaited first.
     async fn copy_of(
         &mut self,
         pass: &mut RedrivePass<'_>,
@@ -325,7 +338,7 @@ impl CopyPublisher {
         Ok(self.copies.find(original).cloned())
     }
 
-    /// Takes a dead letter whose copy is confirmed already.
+    /// Queues a dead letter for deletion, because a copy of its original is confirmed already.
     async fn share(
         &mut self,
         pass: &mut RedrivePass<'_>,
@@ -346,7 +359,8 @@ impl CopyPublisher {
         Ok(())
     }
 
-    /// The message to send.
+    /// Builds the copy, and checks that it can be published. With `has_copy`, the letter shares an
+    /// earlier copy.
     fn message(
         &self,
         pass: &RedrivePass<'_>,
@@ -384,6 +398,7 @@ impl CopyPublisher {
         Ok(message)
     }
 
+    /// Publishes a copy. If too much is in flight, awaits the earlier confirmations first.
     async fn send(
         &mut self,
         pass: &mut RedrivePass<'_>,
@@ -397,7 +412,8 @@ impl CopyPublisher {
         } else {
             MAX_IN_FLIGHT
         };
-        // The server may not recognise a repeat of this message. It is sent alone, so that a crash can repeat only one.
+        // The server may not recognise a repeat of this message. It is sent alone, so that a crash
+        // can repeat only one.
         let alone = message.is_bare() || message.hides_id();
         if alone
             || self.sent.len() >= max_in_flight

@@ -1,4 +1,6 @@
-//! Holds a copy back while it could revert a value, or make its stream remove an unread message.
+//! The last checks before a redrive publishes the *copy* of a rejected message. The copy must not
+//! replace a newer value, in a key-value bucket or in a pipeline's sink. Nor may it make the
+//! stream's limits remove an unread message.
 
 use super::CopyPublisher;
 use crate::dead_letter::Summary;
@@ -11,7 +13,8 @@ use crate::operations::dead_letters::redrive::recipients::advice_against_copy;
 use crate::operations::message::OperationMessage;
 
 impl CopyPublisher {
-    /// Waits until the copy displaces no unread message. Fails if it could revert a value.
+    /// Waits until the stream has room for the copy. Fails if the risk of replacing a newer value
+    /// is higher than the operator accepts.
     pub(super) async fn await_safe(
         &mut self,
         pass: &mut RedrivePass<'_>,
@@ -34,6 +37,7 @@ impl CopyPublisher {
             // A newer message can have arrived during the wait.
             verdict = self.check_pipelines(pass, letter, stream, copy).await?;
         }
+        // Newer partial updates of the same row must keep waiting if this one is rejected again.
         if verdict.is_partial
             && let Some(forecasts) = &mut self.forecasts
         {
@@ -45,6 +49,8 @@ impl CopyPublisher {
         Ok(verdict)
     }
 
+    /// Fails if the copy could replace a newer value in the sink of a pipeline. If the copies in
+    /// flight can change that verdict, awaits their confirmations and checks again.
     async fn check_pipelines(
         &mut self,
         pass: &mut RedrivePass<'_>,
@@ -66,7 +72,8 @@ impl CopyPublisher {
         Ok(pass.require_sendable(verdict)?)
     }
 
-    /// Takes the room for a copy. Returns whether it had to wait for the server.
+    /// Reserves room for the copy in the stream. Returns true if that needed a new measurement, and
+    /// so may have taken a while.
     async fn await_room(
         &mut self,
         pass: &mut RedrivePass<'_>,

@@ -1,5 +1,9 @@
-//! Other durables receive a copy too, so it also replaces their dead letters of its original.
-//! Otherwise each team's redrive would repeat the message for all.
+//! Deletes the dead letters that the operator has not selected, but that a redrive has made
+//! obsolete.
+//!
+//! Several durables can have rejected the same message, the *original*. The *copy* that a redrive
+//! publishes for one of them reaches the others too. If their letters stayed, each later redrive
+//! would deliver the message to all of them again.
 
 use roaring::RoaringTreemap;
 
@@ -18,7 +22,8 @@ use crate::operations::dead_letters::session::DlqSession;
 use crate::operations::dead_letters::{DlqError, separate_kept};
 
 impl CopyPublisher {
-    /// Tells the operator, before the question, which further dead letters the copies can replace.
+    /// Reports which unselected letters the copies can replace, before the operator is asked to
+    /// confirm.
     pub(in crate::operations::dead_letters::redrive) async fn preview_unselected(
         &mut self,
         session: &mut DlqSession,
@@ -37,8 +42,9 @@ impl CopyPublisher {
         Ok(())
     }
 
-    /// Deletes the dead letters, apart from the `selected` ones, that the confirmed copies serve.
-    /// Letters that were stored after the redrive began can be those of the copies, and are not read.
+    /// Deletes the letters outside `selected` whose durables get a confirmed copy. Letters that
+    /// were stored after the redrive began are not read, because they can be rejections of the
+    /// copies.
     pub(in crate::operations::dead_letters::redrive) async fn replace_unselected(
         &mut self,
         pass: &mut RedrivePass<'_>,
@@ -74,7 +80,8 @@ impl CopyPublisher {
         pass.delete(&confirmed).await
     }
 
-    /// The copy of the letter's message, if the letter's durable receives it and will not skip it.
+    /// Returns this redrive's copy of the letter's original, if the letter's durable receives that
+    /// copy and will not skip it.
     async fn serving_copy(
         &mut self,
         pass: &mut RedrivePass<'_>,
@@ -86,6 +93,7 @@ impl CopyPublisher {
         let Some(origin) = origin(summary) else {
             return Ok(None);
         };
+        // If the rejected message was itself a copy, its headers name the first original.
         let first = recovered
             .headers
             .as_ref()
@@ -107,6 +115,8 @@ impl CopyPublisher {
         Ok(copy.filter(|copy| is_received && copy.stream() == Some(origin.stream)))
     }
 
+    /// Whether the letter's durable is sure to get the copy: it existed before the redrive, its
+    /// filter matches, and any pacing has waited for it.
     async fn is_receiver(&mut self, stream: &str, letter: &Summary) -> bool {
         let Some(durable) = &letter.consumer else {
             return false;
