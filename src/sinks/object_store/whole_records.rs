@@ -62,7 +62,7 @@ impl BucketArchive {
                 Content::Records(format, data) => format.read_records(data, &location, visitor),
                 Content::Foreign => {
                     visitor.skipped(format!(
-                        "{location} is not read: its name is not that of records"
+                        "{location} is not read: it is not named like an archive file"
                     ));
                     Ok(())
                 }

@@ -287,7 +287,7 @@ fn repeat_warning(
     };
     let can_skip = pipeline.is_some_and(|pipeline| pipeline.settings().gate.transform.can_skip());
     let exception = if can_skip {
-        ", unless its keep skips them"
+        ", unless its keep condition skips them"
     } else {
         ""
     };

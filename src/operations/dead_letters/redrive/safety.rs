@@ -22,7 +22,7 @@ impl Safety {
     /// Returns the advice that names the flag for sending such a letter anyway.
     pub(super) const fn override_advice(self) -> &'static str {
         match self {
-            Self::Outdated => "--overwrite sends it anyway, and sets the newer value back",
+            Self::Outdated => "--overwrite sends it anyway, and replaces the newer value",
             Self::Safe | Self::Uncertain => {
                 "--include-uncertain sends it, at the risk of replacing a newer value"
             }

@@ -310,7 +310,7 @@ impl AwaitedDurable {
                 self.counts.undecided += 1;
                 session.note(letter, format!(
 "sent as message {sequence}, and not settled {waited}: does the daemon run, and does durable {} \
-                     filter its subject?",
+                     have a filter that matches its subject?",
                     self.durable
                 ));
             }

@@ -52,7 +52,7 @@ pub(in crate::sinks) fn fault(error: &Error, address: &str) -> Fault {
     }
     if has_status(error, 404) || matches!(error, Error::NotFound { .. }) {
         return Fault::sink_down(format!(
-            "the store does not find it: {text}; correct {address} or the key, or create the bucket"
+            "the store cannot find the bucket or object: {text}; correct {address} or the key, or create the bucket"
         ));
     }
     if is_denied(error) {

@@ -42,7 +42,7 @@ impl LocalArchive {
             .any(|extension| stem.ends_with(extension));
         if is_table || !metadata.is_file() {
             return Err(ReadBackError::Refused(format!(
-                "{} is no archive: only regular files with NDJSON records or Parquet can be restored",
+                "{} is not an archive: only regular files with NDJSON records or Parquet can be restored",
                 path.display()
             )));
         }
@@ -122,7 +122,7 @@ fn read_other_files(
             }
             None if !name.contains(".ndjson.") => {
                 visitor.skipped(format!(
-                    "{} is not read: its name is not that of records",
+                    "{} is not read: it is not named like an archive file",
                     directory.join(name).display()
                 ));
                 Ok(())

@@ -196,7 +196,8 @@ pub(in crate::sinks) fn is_text(file_name: &str) -> bool {
 pub(in crate::sinks) fn refuse_iceberg(file_name: &str) -> Result<(), ReadBackError> {
     if file_name.ends_with(".metadata.json") || file_name.ends_with(".metadata.json.gz") {
         return Err(ReadBackError::Refused(
-            "this location has an Iceberg table, which is no archive and cannot be restored".into(),
+            "this location has an Iceberg table, which is not an archive and cannot be restored"
+                .into(),
         ));
     }
     Ok(())

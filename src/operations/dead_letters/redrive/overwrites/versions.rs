@@ -234,7 +234,7 @@ impl TargetVersions {
     fn newer_in_stream(&self, write: TargetWrite) -> Option<OverwriteConflict> {
         if !self.can_track(write.target) {
             return Some(OverwriteConflict::Unknown(
-                "they have too many targets".into(),
+                "they have more targets than a redrive can track".into(),
             ));
         }
         let newest = self
