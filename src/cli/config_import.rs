@@ -9,11 +9,11 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 
-use super::{Done, EXIT_CONFIG, EXIT_DATA, fail, folder, output, report};
+use super::{Done, EXIT_CONFIG, EXIT_DATA, directory, fail, output, report};
 use crate::base::input::{Input, SMALL_FILE};
 use crate::config::ConfigError;
 use crate::operations::config_import::{
-    FILE_NAME, FolderError, Import, TranslatedFile, WrittenFolder,
+    DirectoryImportError, FILE_NAME, ImportedDirectory, NatsSinksConfig, TranslatedFile,
 };
 
 /// What to do with the configuration of another program.
@@ -38,14 +38,14 @@ pub(super) fn run(Command::Import(Arguments { file, out }): &Command) -> Done {
     let unreadable = |cause: &dyn Display| fail(EXIT_DATA, &format!("{input}: {cause}"));
     let text = input.text(SMALL_FILE).map_err(|error| unreadable(&error))?;
     let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    let import = Import::parse(&text, variables).map_err(|error| unreadable(&error))?;
+    let import = NatsSinksConfig::parse(&text, variables).map_err(|error| unreadable(&error))?;
     match out {
         Some(out) => write_folder(import, out),
         None => print_file(import),
     }
 }
 
-fn print_file(import: Import) -> Done {
+fn print_file(import: NatsSinksConfig) -> Done {
     let file = import
         .into_file()
         .map_err(|error| fail(1, &format!("cannot write the output: {error}")))?;
@@ -78,11 +78,11 @@ fn check_file(file: &TranslatedFile) -> Result<(), ExitCode> {
     Err(ExitCode::from(EXIT_CONFIG))
 }
 
-fn write_folder(import: Import, out: &Path) -> Done {
-    let written = import.write_folder(out).map_err(|error| {
+fn write_folder(import: NatsSinksConfig, out: &Path) -> Done {
+    let written = import.write_directory(out).map_err(|error| {
         let code = match error {
-            FolderError::Fanout(_) => EXIT_DATA,
-            FolderError::Write { .. } => 1,
+            DirectoryImportError::Fanout(_) => EXIT_DATA,
+            DirectoryImportError::Write { .. } => 1,
         };
         fail(code, &error.to_string())
     })?;
@@ -90,13 +90,13 @@ fn write_folder(import: Import, out: &Path) -> Done {
         output::to_stdout(&format!("{}\n", path.display()));
     }
     print_left_out(&written.left_out);
-    check_folder(&written)?;
+    check_directory(&written)?;
     // The position of the old durable is always left out.
     Ok(ExitCode::FAILURE)
 }
 
 /// Reports what is wrong with the written directory.
-fn check_folder(written: &WrittenFolder) -> Result<(), ExitCode> {
+fn check_directory(written: &ImportedDirectory) -> Result<(), ExitCode> {
     let loaded = written
         .load()
         .map_err(|error| fail(EXIT_CONFIG, &error.to_string()))?;
@@ -104,7 +104,7 @@ fn check_folder(written: &WrittenFolder) -> Result<(), ExitCode> {
     let mut problems: Vec<_> = without_sink
         .map(|name| format!("{name}.toml has no [sink] yet, so it is not valid"))
         .collect();
-    problems.extend(folder::problems(&loaded));
+    problems.extend(directory::problems(&loaded));
     if problems.is_empty() {
         return Ok(());
     }

@@ -1,10 +1,16 @@
 //! Tracks the destinations (URLs, topics, tables) that store nothing while others do
-//! (docs/internals/guarantees.md#giving-up). Pure: the caller passes the time.
+//! (docs/internals/guarantees.md#giving-up). This file reads no clock: the caller passes the time.
 //!
-//! A failure counts against a destination only if it has a *witness*: a message that the sink
+//! A failure *counts* against a destination only if it has a *witness*: a message that the sink
 //! stored elsewhere since the previous failure (adr/0027). After a few counted failures the
-//! destination's messages wait, and a single message is sent from time to time as a *trial*. One
-//! stored message clears the destination.
+//! destination is *failing*: its messages wait, and a single message is sent from time to time as a
+//! *trial*. One stored message clears the destination.
+//!
+//! The evidence is *conclusive* once the failure rate of the sink's other messages, measured on
+//! their first tries, cannot explain the counted failures. If the wait limit has passed too,
+//! jetsink *gives up*, and the waiting messages become dead letters.
+//!
+//! `Destination::default()` stands for the whole sink.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,7 +20,7 @@ use tokio::time::Instant;
 
 use super::evidence::{Evidence, FirstTries, FirstTryStats};
 use super::fault::Destination;
-use super::next_step::{EVIDENCE_STEP, Rules};
+use super::next_step::{EVIDENCE_STEP, RetryRules};
 
 /// After this many counted failures in a row, the messages of a destination wait for its trials.
 const FAILURES_TO_SUSPEND: u32 = 3;
@@ -23,7 +29,7 @@ const MIN_ENTRY_LIFETIME: Duration = Duration::from_secs(300);
 /// The most destinations in the table. Forgetting a destination only delays its verdict.
 const MAX_DESTINATIONS: usize = 10_000;
 
-/// What the failures at a destination have shown.
+/// The conclusion from a destination's failures so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DestinationState {
     /// Too few failures have counted, or the sink has a single destination.
@@ -37,7 +43,7 @@ pub(crate) enum DestinationState {
 /// How a destination has failed to store a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Symptom {
-    /// An unclear error.
+    /// An error that does not say whether the message or the destination is the cause.
     Unclear,
     /// The destination reports that it is down, or throttles the request.
     Busy,
@@ -47,19 +53,20 @@ pub(crate) enum Symptom {
 
 /// The destinations whose last try has failed.
 #[derive(Debug)]
-pub(crate) struct Destinations {
-    entries: BTreeMap<Destination, Entry>,
+pub(crate) struct DestinationTracker {
+    entries: BTreeMap<Destination, DestinationFailures>,
     /// The destinations that are failing or past the limit. Each write takes a copy.
     failing: Arc<BTreeSet<Destination>>,
     /// The earliest time from which a wait is measured.
     clock_start: Instant,
 }
 
+/// The failures of one destination since it last stored a message.
 #[derive(Debug)]
-struct Entry {
+struct DestinationFailures {
     /// The first failure since the destination last stored a message.
     since: Instant,
-    /// The first of the unclear failures since the last "down" or "slow down".
+    /// The first unclear failure since the last [`Symptom::Busy`].
     unclear_since: Option<Instant>,
     last_failure: Instant,
     /// The last error of a request, for the messages that are not sent at all.
@@ -72,13 +79,13 @@ struct Entry {
     /// A further message has failed since then, so the cause was not one bad message.
     is_confirmed: bool,
     trials: u32,
-    /// When the next trial is due if it can add evidence.
+    /// The time of the next trial if that trial can add evidence.
     early_trial: Instant,
-    /// When it is due otherwise.
+    /// The time of the next trial according to the normal backoff.
     next_trial: Instant,
 }
 
-impl Destinations {
+impl DestinationTracker {
     pub(crate) fn new(now: Instant) -> Self {
         Self {
             entries: BTreeMap::new(),
@@ -92,7 +99,7 @@ impl Destinations {
         self.clock_start
     }
 
-    /// A total outage has ended, so every wait starts again.
+    /// Restarts every wait. Called when an outage of the whole sink has ended.
     pub(crate) const fn restart_clock(&mut self, now: Instant) {
         self.clock_start = now;
     }
@@ -109,7 +116,8 @@ impl Destinations {
         self.failing.contains(&destination)
     }
 
-    /// The state for a failure that is no evidence itself, such as that of a whole batch.
+    /// Returns the destination's state without noting a failure. Used for failures that are no
+    /// evidence, such as the failure of a whole batch.
     pub(crate) fn state(&self, destination: Destination) -> DestinationState {
         if self.is_failing(destination) {
             DestinationState::Failing
@@ -125,8 +133,8 @@ impl Destinations {
         }
     }
 
-    /// Notes the first tries of a write. A destination is compared with the others, so its own
-    /// failures do not make chance a better explanation of them.
+    /// Excludes a write's failed first tries from the failure rate with which their own destination
+    /// is compared. Otherwise a broken destination would make its failures look normal.
     pub(crate) fn observe(&mut self, tries: &FirstTries) {
         for (destination, weight) in tries.failures() {
             if let Some(entry) = self.entries.get_mut(&destination) {
@@ -135,13 +143,14 @@ impl Destinations {
         }
     }
 
-    /// Notes the failure of a single message. `first_tries` are those of the whole sink.
+    /// Notes the failure of a single message, and returns the new state of its destination.
+    /// `first_tries` has the statistics of the whole sink.
     pub(crate) fn note_failure(
         &mut self,
         destination: Destination,
         symptom: Symptom,
         first_tries: &mut FirstTryStats,
-        rules: &Rules,
+        rules: &RetryRules,
         now: Instant,
     ) -> DestinationState {
         if destination == Destination::default() {
@@ -151,7 +160,7 @@ impl Destinations {
         let entry = self
             .entries
             .entry(destination)
-            .or_insert_with(|| Entry::new(now));
+            .or_insert_with(|| DestinationFailures::new(now));
         let is_counted = entry.note_failure(symptom, first_tries, now);
         if entry.evidence.counted() < FAILURES_TO_SUSPEND {
             return DestinationState::Unsuspected;
@@ -179,13 +188,14 @@ impl Destinations {
     }
 
     /// Forgets the destination if its failures are long past, and others if the table is full.
-    fn make_room(&mut self, destination: Destination, rules: &Rules, now: Instant) {
+    fn make_room(&mut self, destination: Destination, rules: &RetryRules, now: Instant) {
         // While a message waits, trials keep the entry current.
         let lifetime = rules.limits.unclear.unwrap_or_default();
         let lifetime = lifetime
             .max(MIN_ENTRY_LIFETIME)
             .max(rules.max_delay.saturating_mul(2));
-        let is_stale = |entry: &Entry| now.duration_since(entry.last_failure) > lifetime;
+        let is_stale =
+            |entry: &DestinationFailures| now.duration_since(entry.last_failure) > lifetime;
         if self.entries.get(&destination).is_some_and(is_stale) {
             self.forget(destination);
         }
@@ -204,14 +214,14 @@ impl Destinations {
     }
 
     /// When the wait for a failing destination ends. `None`: it has no limit.
-    pub(crate) fn deadline(&self, destination: Destination, rules: &Rules) -> Option<Instant> {
+    pub(crate) fn deadline(&self, destination: Destination, rules: &RetryRules) -> Option<Instant> {
         self.entries
             .get(&destination)?
             .deadline(rules, self.clock_start)
     }
 
     /// Whether the evidence against the destination is conclusive, and its wait has a deadline.
-    pub(crate) fn is_at_fault(&self, destination: Destination, rules: &Rules) -> bool {
+    pub(crate) fn is_at_fault(&self, destination: Destination, rules: &RetryRules) -> bool {
         self.entries.get(&destination).is_some_and(|entry| {
             entry.evidence.is_conclusive() && entry.deadline(rules, self.clock_start).is_some()
         })
@@ -233,7 +243,7 @@ impl Destinations {
     pub(crate) fn any_awaits_witness(
         &self,
         first_tries: &FirstTryStats,
-        rules: &Rules,
+        rules: &RetryRules,
         now: Instant,
     ) -> bool {
         self.entries.values().any(|entry| {
@@ -255,8 +265,9 @@ impl Destinations {
         self.entries.get(&destination)?.given_up_at
     }
 
-    /// Notes the first failure of a message that has queued behind others of its destination since
-    /// this time. Returns whether its wait is over, because jetsink has given up meanwhile.
+    /// Notes the first failure of a message that has been queued for the destination since
+    /// `queued_since`. Returns whether jetsink has given up on the destination in that time. If so,
+    /// the message need not wait again, and its failure confirms that the destination is broken.
     pub(crate) fn confirm_given_up(
         &mut self,
         destination: Destination,
@@ -285,12 +296,13 @@ impl Destinations {
         confirmed.collect()
     }
 
-    /// Begins a trial of the destination, and returns `Ok`; or returns when to ask again.
+    /// Begins a trial of the destination if a trial is due. Otherwise the error says when the next
+    /// trial is due. `delay_of` gives the backoff delay for a step of `delivery.retry`.
     pub(crate) fn begin_trial(
         &mut self,
         destination: Destination,
         first_tries: &FirstTryStats,
-        rules: &Rules,
+        rules: &RetryRules,
         now: Instant,
         delay_of: impl Fn(u32) -> Duration,
     ) -> Result<(), Instant> {
@@ -314,7 +326,7 @@ impl Destinations {
     }
 }
 
-impl Entry {
+impl DestinationFailures {
     fn new(now: Instant) -> Self {
         Self {
             since: now,
@@ -331,7 +343,7 @@ impl Entry {
         }
     }
 
-    /// Returns whether another destination has stored a message since the last such failure.
+    /// Adds a failure to the evidence. Returns whether the failure counts against the destination.
     fn note_failure(
         &mut self,
         symptom: Symptom,
@@ -362,12 +374,16 @@ impl Entry {
         first_tries.assess(&mut self.evidence, whole_sink)
     }
 
-    fn wants_evidence(&self, rules: &Rules, clock_start: Instant, now: Instant) -> bool {
+    /// Returns whether another counted failure is needed to give up: to make the evidence
+    /// conclusive, or as the last try after the deadline. A wait without a deadline needs no
+    /// evidence.
+    fn wants_evidence(&self, rules: &RetryRules, clock_start: Instant, now: Instant) -> bool {
         self.deadline(rules, clock_start)
             .is_some_and(|deadline| deadline <= now || !self.evidence.is_conclusive())
     }
 
-    fn deadline(&self, rules: &Rules, clock_start: Instant) -> Option<Instant> {
+    /// Returns the earlier of the deadlines for unclear failures and for a busy destination.
+    fn deadline(&self, rules: &RetryRules, clock_start: Instant) -> Option<Instant> {
         let end = |since: Option<Instant>, limit: Option<Duration>| {
             Some(since?.max(clock_start) + limit?)
         };
@@ -386,9 +402,9 @@ mod tests {
 
     /// A sink at which one tenant fails once a second.
     struct Sink {
-        destinations: Destinations,
+        destinations: DestinationTracker,
         first_tries: FirstTryStats,
-        rules: Rules,
+        rules: RetryRules,
         now: Instant,
     }
 
@@ -401,9 +417,9 @@ mod tests {
             let now = Instant::now();
             let setting = limit.map(GiveUpAfter::Limit);
             Self {
-                destinations: Destinations::new(now),
+                destinations: DestinationTracker::new(now),
                 first_tries: FirstTryStats::default(),
-                rules: Rules {
+                rules: RetryRules {
                     max_attempts: 5,
                     max_delay: 30 * SECOND,
                     strict: false,

@@ -2,6 +2,11 @@
 //!
 //! The decision (`next_step.rs`) does no I/O and reads no clock; the runner carries it out.
 //! `backpressure` paces the requests to a destination that throttles, for example with HTTP 429.
+//!
+//! A sink reports each failure as a `fault`. The decision uses the record's `history`, the
+//! statistical `evidence` that the record itself is the cause, and the state of the sink's
+//! `destinations`. `give_up`, `missing_parents` and `retry_limit` limit the retries. `left_behind`
+//! describes the messages that were in progress during a crash.
 
 pub(crate) mod backpressure;
 mod destinations;
@@ -14,16 +19,16 @@ mod missing_parents;
 mod next_step;
 mod retry_limit;
 
-pub(crate) use destinations::{DestinationState, Destinations, Symptom};
+pub(crate) use destinations::{DestinationState, DestinationTracker, Symptom};
 pub(crate) use evidence::{FirstTries, FirstTryStats};
 pub use fault::{Destination, Fault, Quote, Refusal};
 pub(crate) use give_up::{DEFAULT_LIMIT, Exemption, MAX_IN_A_ROW, WaitLimits};
 pub use give_up::{GiveUpAfter, PartialOutages};
-pub(crate) use history::{Awaits, Cause, RetryClass, RetryHistory};
+pub(crate) use history::{Awaits, RetryCause, RetryClass, RetryHistory};
 pub use left_behind::{Death, LeftBehind};
 pub(crate) use missing_parents::{MissingParents, ParentWait};
 pub(crate) use next_step::{
-    FailureScope, Observation, Rules, Step, next_step, step_after_hold_back,
+    FailureScope, Observation, RetryDecision, RetryRules, next_step, step_after_hold_back,
 };
 pub(crate) use retry_limit::RetryLimit;
 

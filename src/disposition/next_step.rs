@@ -1,9 +1,13 @@
-//! The one decision about a failed record: from its history, its fault and the evidence to what
-//! happens next (docs/internals/guarantees.md#blame). Pure: the caller passes the time.
+//! Decides what happens to a record after a failed write: a retry, a wait for the sink, or a dead
+//! letter (docs/internals/guarantees.md#blame). This file reads no clock: the caller passes the
+//! time.
 //!
 //! A failed batch is halved until the failing record is alone. From then on a failure *counts*
 //! against the record if it has a *witness*: another message that was stored since the previous
-//! try. The record is *at fault* once chance cannot explain its counted failures.
+//! try. The record is *at fault* once chance cannot explain its counted failures. It becomes a dead
+//! letter at its first counted failure after its wait limit.
+//!
+//! A *step* is a position in the growing delays of `delivery.retry`.
 
 use std::time::Duration;
 
@@ -12,25 +16,27 @@ use tokio::time::Instant;
 use super::destinations::DestinationState;
 use super::fault::{Fault, Refusal};
 use super::give_up::WaitLimits;
-use super::history::{Awaits, Cause, RetryHistory};
+use super::history::{Awaits, RetryCause, RetryHistory};
 
 /// The longest wait that a destination can ask for.
 const MAX_WAIT: Duration = Duration::from_secs(600);
-/// The delay of `delivery.retry` between tries that gather evidence. It can take hundreds of tries,
-/// and each needs another stored message anyway.
+/// The backoff step between tries that gather evidence. The delay stays short, since a verdict can
+/// take hundreds of tries, and each try waits for another stored message anyway.
 pub(super) const EVIDENCE_STEP: u32 = 2;
 
 /// The settings that the decision follows.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Rules {
+pub(crate) struct RetryRules {
+    /// The fewest counted failures with an unclear error after which a record can be at fault.
     pub(crate) max_attempts: u32,
     /// `delivery.retry.max`.
     pub(crate) max_delay: Duration,
+    /// `delivery.strict`: no message may overtake a failed message.
     pub(crate) strict: bool,
     pub(crate) limits: WaitLimits,
 }
 
-/// What is known about a failure besides the fault and the history of its record.
+/// The circumstances of a failure.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Observation {
     pub(crate) now: Instant,
@@ -57,9 +63,9 @@ pub(crate) enum FailureScope {
     Shared(usize),
 }
 
-/// What happens to the record.
+/// The next step for a failed record.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Step {
+pub(crate) enum RetryDecision {
     /// A dead letter, since the sink refuses the record.
     Refuse(Refusal),
     /// A dead letter, since the record keeps failing while others are stored, or has reached
@@ -79,41 +85,47 @@ pub(crate) fn next_step(
     mut history: RetryHistory,
     fault: &Fault,
     observation: &Observation,
-    rules: &Rules,
+    rules: &RetryRules,
     mut delay_of: impl FnMut(u32) -> Duration,
-) -> Step {
+) -> RetryDecision {
     if let Fault::Refused(refusal) | Fault::RefusedSomewhere(refusal) = fault {
-        return Step::Refuse(refusal.clone());
+        return RetryDecision::Refuse(refusal.clone());
     }
-    let cause = Cause::of(fault);
+    let cause = RetryCause::of(fault);
     history.awaits = Awaits::Witness;
-    if cause == Cause::SinkDown && !observation.is_reachable {
-        return Step::Hold(history);
+    if cause == RetryCause::SinkDown && !observation.is_reachable {
+        return RetryDecision::Hold(history);
     }
+    // Give up on a record that is at fault and has waited long enough.
     history.is_at_fault = is_at_fault(&history, cause, rules);
     let grace = grace_end(&history, fault, rules);
-    let deadline = history
-        .deadline(&rules.limits, observation.clock_start)
-        .filter(|_| history.is_at_fault)
-        .map(|deadline| deadline.max(grace.unwrap_or(deadline)));
+    let deadline = match history.deadline(&rules.limits, observation.clock_start) {
+        Some(deadline) if history.is_at_fault => Some(deadline.max(grace.unwrap_or(deadline))),
+        Some(_) | None => None,
+    };
     if observation.is_counted && deadline.is_some_and(|deadline| deadline <= observation.now) {
         return match cause {
-            Cause::Unclear => Step::Exhausted(history),
-            Cause::Throttled | Cause::SinkDown | Cause::PartitionDown => Step::DestinationFailed,
+            RetryCause::Unclear => RetryDecision::Exhausted(history),
+            RetryCause::Throttled | RetryCause::SinkDown | RetryCause::PartitionDown => {
+                RetryDecision::DestinationFailed
+            }
         };
     }
     // A witness at the record's own destination shows that the destination is not the cause.
     match observation.destination {
-        DestinationState::PastLimit if !observation.is_counted => return Step::DestinationFailed,
+        DestinationState::PastLimit if !observation.is_counted => {
+            return RetryDecision::DestinationFailed;
+        }
         DestinationState::Failing if !observation.is_counted => {
             history.awaits = Awaits::Destination;
             let due = observation.now;
-            return Step::Retry { history, due };
+            return RetryDecision::Retry { history, due };
         }
         DestinationState::Unsuspected | DestinationState::Failing | DestinationState::PastLimit => {
         }
     }
-    let is_split = split(&mut history, cause, observation.scope);
+    // The record is retried. Choose the size of its batch and the time of the try.
+    let is_split = limit_next_batch(&mut history, cause, observation.scope);
     let step = backoff_step(&mut history, cause, is_split, observation, rules);
     let mut due = observation.now + step.map(&mut delay_of).unwrap_or_default();
     if history.is_at_fault {
@@ -121,20 +133,23 @@ pub(crate) fn next_step(
         let deadline = deadline.filter(|deadline| *deadline > observation.now);
         due = due.min(deadline.unwrap_or(due));
     }
-    // A wait for a row ends with a try, which the backoff must not postpone.
-    let last_try = history
-        .parent_deadline()
-        .or_else(|| grace.filter(|_| rules.strict));
+    // The wait for a parent row ends with a last try, which the backoff must not postpone.
+    let last_try = if rules.strict {
+        history.parent_deadline().or(grace)
+    } else {
+        history.parent_deadline()
+    };
     if let Some(last_try) = last_try.filter(|time| *time > observation.now) {
         due = due.min(last_try);
     }
     let pause = fault.retry_after().unwrap_or_default().min(MAX_WAIT);
     due = due.max(observation.now + pause);
-    Step::Retry { history, due }
+    RetryDecision::Retry { history, due }
 }
 
-/// Decides about a record that was not sent, and could be at `due`. `None`: it gets a dead letter,
-/// since its destination has failed.
+/// Decides about a record that back pressure has kept from being sent until `due`. Returns its new
+/// history and the time of its next try, or `None` if the record gets a dead letter because jetsink
+/// has given up on its destination.
 pub(crate) const fn step_after_hold_back(
     mut history: RetryHistory,
     due: Instant,
@@ -153,28 +168,29 @@ impl RetryHistory {
     pub(crate) fn deadline(&self, limits: &WaitLimits, clock_start: Instant) -> Option<Instant> {
         let last = self.last?;
         let limit = match last.cause {
-            Cause::Unclear => limits.at_fault,
-            Cause::Throttled | Cause::SinkDown | Cause::PartitionDown => limits.busy,
+            RetryCause::Unclear => limits.at_fault,
+            RetryCause::Throttled | RetryCause::SinkDown | RetryCause::PartitionDown => limits.busy,
         };
         Some(last.waiting_since.max(clock_start) + limit?)
     }
 }
 
 /// Whether chance cannot explain the record's failures of this kind.
-fn is_at_fault(history: &RetryHistory, cause: Cause, rules: &Rules) -> bool {
+fn is_at_fault(history: &RetryHistory, cause: RetryCause, rules: &RetryRules) -> bool {
     match cause {
-        Cause::Unclear if history.parent_deadline().is_some() => false,
-        Cause::Unclear => {
+        RetryCause::Unclear if history.parent_deadline().is_some() => false,
+        RetryCause::Unclear => {
             history.evidence.counted() >= rules.max_attempts && history.evidence.is_conclusive()
         }
-        Cause::Throttled | Cause::SinkDown | Cause::PartitionDown => {
+        RetryCause::Throttled | RetryCause::SinkDown | RetryCause::PartitionDown => {
             history.busy_evidence.is_conclusive()
         }
     }
 }
 
-/// Until when a record waits for a missing parent row, which may be on its way.
-fn grace_end(history: &RetryHistory, fault: &Fault, rules: &Rules) -> Option<Instant> {
+/// Returns the end of the grace period of a record whose parent row is missing, or `None` for any
+/// other fault. The parent may be on its way, so the record is not blamed before that time.
+fn grace_end(history: &RetryHistory, fault: &Fault, rules: &RetryRules) -> Option<Instant> {
     let last = history.last?;
     fault
         .is_missing_reference()
@@ -182,15 +198,19 @@ fn grace_end(history: &RetryHistory, fault: &Fault, rules: &Rules) -> Option<Ins
 }
 
 /// Limits the next batch of a record that can be the cause. Returns whether its batch is halved.
-pub(super) fn split(history: &mut RetryHistory, cause: Cause, scope: FailureScope) -> bool {
+pub(super) fn limit_next_batch(
+    history: &mut RetryHistory,
+    cause: RetryCause,
+    scope: FailureScope,
+) -> bool {
     let may_be_cause = match cause {
-        Cause::Unclear | Cause::SinkDown => true,
+        RetryCause::Unclear | RetryCause::SinkDown => true,
         // Smaller batches mean more requests, which a busy destination needs least.
-        Cause::Throttled => history.is_throttled_alone(),
-        Cause::PartitionDown => false,
+        RetryCause::Throttled => history.is_throttled_alone(),
+        RetryCause::PartitionDown => false,
     };
     history.is_split_by_destination =
-        cause == Cause::Throttled && matches!(scope, FailureScope::Shared(_));
+        cause == RetryCause::Throttled && matches!(scope, FailureScope::Shared(_));
     match scope {
         FailureScope::OnlyRecord if may_be_cause => history.max_batch_size = 1,
         FailureScope::Shared(records) if may_be_cause => {
@@ -202,21 +222,22 @@ pub(super) fn split(history: &mut RetryHistory, cause: Cause, scope: FailureScop
     false
 }
 
-/// The step of `delivery.retry` before the next try. `None`: no delay.
+/// Advances the record's backoff, and returns the step for the delay before its next try. Returns
+/// `None` if the record is retried at once.
 fn backoff_step(
     history: &mut RetryHistory,
-    cause: Cause,
+    cause: RetryCause,
     is_split: bool,
     observation: &Observation,
-    rules: &Rules,
+    rules: &RetryRules,
 ) -> Option<u32> {
     if is_split {
         // If the sink works, the search for the cause need not wait.
         return (!observation.others_pass).then_some(1);
     }
     let counted = match cause {
-        Cause::Unclear => history.evidence.counted(),
-        Cause::Throttled | Cause::SinkDown | Cause::PartitionDown => {
+        RetryCause::Unclear => history.evidence.counted(),
+        RetryCause::Throttled | RetryCause::SinkDown | RetryCause::PartitionDown => {
             history.busy_evidence.counted()
         }
     };
@@ -224,9 +245,10 @@ fn backoff_step(
     if observation.others_pass && counted >= rules.max_attempts && needs_evidence {
         return Some(EVIDENCE_STEP);
     }
-    // While nothing succeeds the trials have the backoff, so that all records are due when an
-    // outage ends. A strict lane and a partition have no trials.
-    let has_no_trials = rules.strict || cause == Cause::PartitionDown;
+    // While nothing succeeds, the runner sends trial writes with a backoff of their own. The
+    // record's delay then does not grow, so that all records are due when the outage ends. There
+    // are no trials with `delivery.strict`, or for a partition that is down.
+    let has_no_trials = rules.strict || cause == RetryCause::PartitionDown;
     if observation.others_pass || has_no_trials || history.backoff_step == 0 {
         history.backoff_step = history.backoff_step.saturating_add(1);
     }

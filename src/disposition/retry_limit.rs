@@ -1,15 +1,16 @@
-//! `delivery.retry.limit`: a plain count of failures, in place of the evidence that `next_step.rs`
-//! weighs (docs/internals/guarantees.md#a-plain-limit).
+//! Implements `delivery.retry.limit`: a record becomes a dead letter after a fixed number of
+//! failures (docs/internals/guarantees.md#a-plain-limit). Without the setting, `next_step.rs` first
+//! requires evidence that the record, and not the sink, is the cause.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use super::fault::Fault;
-use super::history::{Awaits, Cause, RetryHistory};
-use super::next_step::{FailureScope, Step, split};
+use super::history::{Awaits, RetryCause, RetryHistory};
+use super::next_step::{FailureScope, RetryDecision, limit_next_batch};
 
-/// How often a record can fail alone with an unclear error.
+/// The number of times that a record may fail with an unclear error, such as a timeout.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RetryLimit {
     pub(crate) attempts: u32,
@@ -18,30 +19,32 @@ pub(crate) struct RetryLimit {
 }
 
 impl RetryLimit {
-    /// Whether the limit decides about this failure. A mass refusal has its own wait.
+    /// Returns whether the limit applies to this failure. Missing parent rows have their own wait,
+    /// and so have the records of a sink that refuses nearly everything (`was_refused`).
     pub(crate) const fn covers(fault: &Fault, history: &RetryHistory) -> bool {
         fault.is_unclear() && !fault.is_missing_reference() && !history.was_refused
     }
 
-    /// Decides about a failure that the limit covers. `delay_of` gives the delay for a step of
-    /// `delivery.retry`.
+    /// Counts a failure that the limit covers, and returns a retry or, at the limit, a dead letter.
+    /// The failure of a whole batch halves the batch and does not count. `delay_of` gives the
+    /// backoff delay for a step of `delivery.retry`.
     pub(crate) fn next_step(
         self,
         mut history: RetryHistory,
         scope: FailureScope,
         now: Instant,
         delay_of: impl FnOnce(u32) -> Duration,
-    ) -> Step {
+    ) -> RetryDecision {
         history.awaits = Awaits::Delay;
-        let is_split = split(&mut history, Cause::Unclear, scope);
+        let is_split = limit_next_batch(&mut history, RetryCause::Unclear, scope);
         let is_counted = self.is_counting && !is_split;
         history.limited_attempts = history.limited_attempts.saturating_add(is_counted.into());
         history.backoff_step = history.limited_attempts.max(1);
         if is_counted && history.limited_attempts >= self.attempts {
-            return Step::Exhausted(history);
+            return RetryDecision::Exhausted(history);
         }
         let due = now + delay_of(history.backoff_step);
-        Step::Retry { history, due }
+        RetryDecision::Retry { history, due }
     }
 }
 
@@ -59,11 +62,14 @@ mod tests {
         let delay_of = |step| Duration::from_secs(1) * step;
         let mut history = RetryHistory::default();
         let fail = |_| match limit.next_step(history, scope, now, delay_of) {
-            Step::Retry { history: next, due } => {
+            RetryDecision::Retry { history: next, due } => {
                 history = next;
                 Some((due - now).as_secs())
             }
-            Step::Refuse(_) | Step::Exhausted(_) | Step::DestinationFailed | Step::Hold(_) => None,
+            RetryDecision::Refuse(_)
+            | RetryDecision::Exhausted(_)
+            | RetryDecision::DestinationFailed
+            | RetryDecision::Hold(_) => None,
         };
         (0..5).map_while(fail).collect()
     }

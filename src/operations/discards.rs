@@ -1,5 +1,5 @@
-//! The record of deliberate discards, by which an audit tells them from losses
-//! (docs/reference/formats.md#discards).
+//! Writes and parses the log of discarded dead letters (docs/reference/formats.md#discards). It
+//! lets `jetsink audit` tell a message that an operator discarded from a lost message.
 //!
 //! The records have a stream of their own. In the dead-letter stream they would count as dead
 //! letters for alerts, limits and earlier releases.
@@ -24,12 +24,14 @@ const SCHEMA: &str = "jetsink.discard.v1";
 const SCHEMA_FAMILY: &str = "jetsink.discard.";
 /// Room for about 500,000 messages. Then the oldest records go.
 const STREAM_BYTES: u64 = 64 << 20;
-/// These two keep a record far below any usual `max_payload`.
+/// The most messages per record, which keeps a record far below any usual `max_payload`.
 const RECORD_MESSAGES: usize = 64;
+/// The operator's reason is cut to this length, for the same purpose.
 const REASON_CHARACTERS: usize = 500;
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The original of a discarded dead letter. An audit line has the same fields.
+/// Identifies the message whose dead letter was discarded. A line of `--audit-file` has the same
+/// fields.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DiscardedMessage {
     pub(crate) stream: String,
@@ -39,14 +41,16 @@ pub(crate) struct DiscardedMessage {
 }
 
 impl DiscardedMessage {
-    /// `None` if the dead letter does not say where its original was.
+    /// Returns the message that a dead letter is about. Returns `None` if the letter does not name
+    /// it, or is a later part of a split dead letter.
     fn of(letter: &Summary) -> Option<Self> {
+        if letter.form == Form::LaterPart {
+            return None;
+        }
         Some(Self {
             stream: letter.stream.clone()?,
             consumer: letter.consumer.clone(),
-            stream_sequence: letter
-                .stream_sequence
-                .filter(|_| letter.form != Form::LaterPart)?,
+            stream_sequence: letter.stream_sequence?,
             timestamp: letter.stored_at.map(Timestamp::rfc3339),
         })
     }
@@ -57,25 +61,25 @@ impl DiscardedMessage {
     }
 }
 
-/// Why a message of the stream gives no discards.
+/// Why a message in the stream of discards cannot be parsed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum RecordError {
+pub(crate) enum DiscardRecordError {
     #[error("a newer jetsink has written it")]
     Newer,
     #[error("it is not the record of a discard")]
     Foreign,
 }
 
-/// The messages of one record.
-pub(crate) fn parse_record(body: &[u8]) -> Result<Vec<DiscardedMessage>, RecordError> {
-    let record: Value = serde_json::from_slice(body).map_err(|_| RecordError::Foreign)?;
+/// Returns the discarded messages that one record lists.
+pub(crate) fn parse_record(body: &[u8]) -> Result<Vec<DiscardedMessage>, DiscardRecordError> {
+    let record: Value = serde_json::from_slice(body).map_err(|_| DiscardRecordError::Foreign)?;
     match record.get("schema").and_then(Value::as_str) {
         Some(SCHEMA) => {
-            let messages = record.get("messages").ok_or(RecordError::Foreign)?;
-            Vec::deserialize(messages).map_err(|_| RecordError::Foreign)
+            let messages = record.get("messages").ok_or(DiscardRecordError::Foreign)?;
+            Vec::deserialize(messages).map_err(|_| DiscardRecordError::Foreign)
         }
-        Some(schema) if schema.starts_with(SCHEMA_FAMILY) => Err(RecordError::Newer),
-        Some(_) | None => Err(RecordError::Foreign),
+        Some(schema) if schema.starts_with(SCHEMA_FAMILY) => Err(DiscardRecordError::Newer),
+        Some(_) | None => Err(DiscardRecordError::Foreign),
     }
 }
 
@@ -89,7 +93,7 @@ pub(crate) fn parse_audit_line(line: &[u8]) -> Option<(DiscardedMessage, Timesta
 
 /// Why a discard is not recorded.
 #[derive(Debug, thiserror::Error)]
-enum PublishError {
+enum DiscardPublishError {
     #[error(transparent)]
     Nats(#[from] NatsError),
     #[error("{SUBJECT}: {0}")]
@@ -100,6 +104,7 @@ enum PublishError {
 
 /// The discard goes on without its record.
 #[derive(Debug, thiserror::Error)]
+/// A warning that a discard could not be recorded. The dead letters are discarded anyway.
 #[error(
     "this discard is not recorded in stream {STREAM}, so jetsink audit will call its messages \
      missing unless it gets the audit lines by --discards FILE: {0}"
@@ -112,11 +117,12 @@ impl NotRecorded {
     }
 }
 
-/// Records one discard. It creates the stream when it needs it.
+/// Records the discards of one command, and creates the stream on first use.
 #[derive(Debug)]
 pub(crate) struct DiscardRecorder {
     connection: Connection,
     dead_letter_stream: String,
+    /// The reason that the operator gave.
     because: String,
     state: RecorderState,
 }
@@ -153,7 +159,11 @@ impl DiscardRecorder {
         recorded.map_err(|error| NotRecorded(chain(&error)))
     }
 
-    async fn try_record(&mut self, messages: &[DiscardedMessage]) -> Result<(), PublishError> {
+    async fn try_record(
+        &mut self,
+        messages: &[DiscardedMessage],
+    ) -> Result<(), DiscardPublishError> {
+        // The state stays `Failed` if an error returns early.
         let mut requests = match std::mem::replace(&mut self.state, RecorderState::Failed) {
             RecorderState::Unopened => Box::new(self.open().await?),
             RecorderState::Open(requests) => requests,
@@ -182,7 +192,7 @@ impl DiscardRecorder {
         Requests::open(&self.connection).await
     }
 
-    /// The stream gets as many replicas as the dead letters have.
+    /// Creates the stream of discards, with as many replicas as the dead-letter stream has.
     async fn create_stream(&self) -> Result<(), NatsError> {
         let dead_letters = self.connection.stream(&self.dead_letter_stream).await?;
         let config = json!({
@@ -245,14 +255,17 @@ mod tests {
     #[test]
     fn a_later_version_is_told_from_other_messages() {
         let newer = parse_record(br#"{"schema":"jetsink.discard.v2","messages":7}"#);
-        assert_eq!(newer, Err(RecordError::Newer));
+        assert_eq!(newer, Err(DiscardRecordError::Newer));
         for body in [
             "",
             "[]",
             r#"{"schema":"x"}"#,
             r#"{"schema":"jetsink.discard.v1"}"#,
         ] {
-            assert_eq!(parse_record(body.as_bytes()), Err(RecordError::Foreign));
+            assert_eq!(
+                parse_record(body.as_bytes()),
+                Err(DiscardRecordError::Foreign)
+            );
         }
     }
 

@@ -1,17 +1,18 @@
-//! What a check says about a message, for `explain`, `verify` and `test`.
+//! The result of checking one message, in the form that `jetsink explain`, `verify` and `test`
+//! print.
 
 use serde::Serialize;
 
-use super::preview;
+use super::preview::PreviewOutcome;
 use crate::base::error::chain;
 use crate::base::text::on_one_line;
 use crate::delivery::{Rejection, Verdict};
 use crate::stages::explain::Finding;
 
-/// What a check says.
+/// The outcome of a check, with the details of the rejection or warning if there is one.
 #[derive(Clone, Serialize)]
 pub(crate) struct FindingReport {
-    pub(crate) result: Outcome,
+    pub(crate) result: FindingOutcome,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) stage: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -25,16 +26,17 @@ pub(crate) struct FindingReport {
 /// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Outcome {
+pub(crate) enum FindingOutcome {
     Passes,
     Warns,
     Fails,
     Skipped,
+    /// An earlier step rejected the message, so this check did not run.
     NotReached,
     CannotJudge,
 }
 
-impl Outcome {
+impl FindingOutcome {
     pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::Passes => "passes",
@@ -48,7 +50,7 @@ impl Outcome {
 }
 
 impl FindingReport {
-    fn new(result: Outcome, rejection: Option<&Rejection>) -> Self {
+    fn new(result: FindingOutcome, rejection: Option<&Rejection>) -> Self {
         Self {
             result,
             stage: rejection.map(|rejection| rejection.stage.as_str()),
@@ -58,25 +60,25 @@ impl FindingReport {
         }
     }
 
-    /// The message cannot be judged here, since a key or a schema is missing for instance.
+    /// Reports that the check could not run, for example because a key or a schema is missing.
     pub(crate) fn cannot_judge(error: &dyn std::error::Error) -> Self {
         Self {
             detail: Some(chain(error)),
-            ..Self::new(Outcome::CannotJudge, None)
+            ..Self::new(FindingOutcome::CannotJudge, None)
         }
     }
 
-    /// The `keep` of a transform is false.
+    /// Reports that the transform's filter skips the message.
     pub(crate) fn skipped() -> Self {
-        Self::new(Outcome::Skipped, None)
+        Self::new(FindingOutcome::Skipped, None)
     }
 
-    /// The outcome, and where it has one the reason.
+    /// Formats the outcome, followed by its reason if there is one.
     pub(crate) fn on_one_line(&self) -> String {
         format!("{}{}", self.result.as_str(), self.because())
     }
 
-    /// The reason with a colon before it; nothing where there is none.
+    /// Formats the reason with a leading colon. Returns an empty string if there is no reason.
     pub(crate) fn because(&self) -> String {
         let detail = self.detail.as_deref().map(on_one_line).unwrap_or_default();
         match (self.stage, self.reason, self.error_type) {
@@ -92,10 +94,12 @@ impl FindingReport {
 impl From<&Finding> for FindingReport {
     fn from(finding: &Finding) -> Self {
         match finding {
-            Finding::Passes => Self::new(Outcome::Passes, None),
-            Finding::Warns(rejection) => Self::new(Outcome::Warns, Some(rejection)),
-            Finding::Fails(rejection) => Self::new(Outcome::Fails, Some(rejection)),
-            Finding::NotReached(rejection) => Self::new(Outcome::NotReached, Some(rejection)),
+            Finding::Passes => Self::new(FindingOutcome::Passes, None),
+            Finding::Warns(rejection) => Self::new(FindingOutcome::Warns, Some(rejection)),
+            Finding::Fails(rejection) => Self::new(FindingOutcome::Fails, Some(rejection)),
+            Finding::NotReached(rejection) => {
+                Self::new(FindingOutcome::NotReached, Some(rejection))
+            }
             Finding::CannotJudge(error) => Self::cannot_judge(error),
         }
     }
@@ -104,23 +108,25 @@ impl From<&Finding> for FindingReport {
 impl From<&Verdict> for FindingReport {
     fn from(verdict: &Verdict) -> Self {
         match verdict {
-            Verdict::Permitted => Self::new(Outcome::Passes, None),
-            Verdict::PermittedWithWarning(rejection) => Self::new(Outcome::Warns, Some(rejection)),
-            Verdict::Rejected(rejection) => Self::new(Outcome::Fails, Some(rejection)),
+            Verdict::Permitted => Self::new(FindingOutcome::Passes, None),
+            Verdict::PermittedWithWarning(rejection) => {
+                Self::new(FindingOutcome::Warns, Some(rejection))
+            }
+            Verdict::Rejected(rejection) => Self::new(FindingOutcome::Fails, Some(rejection)),
         }
     }
 }
 
-impl From<&preview::Outcome> for FindingReport {
-    fn from(outcome: &preview::Outcome) -> Self {
+impl From<&PreviewOutcome> for FindingReport {
+    fn from(outcome: &PreviewOutcome) -> Self {
         match outcome {
-            preview::Outcome::Stored(stored) => match &stored.warning {
-                Some(warning) => Self::new(Outcome::Warns, Some(warning)),
-                None => Self::new(Outcome::Passes, None),
+            PreviewOutcome::Stored(stored) => match &stored.warning {
+                Some(warning) => Self::new(FindingOutcome::Warns, Some(warning)),
+                None => Self::new(FindingOutcome::Passes, None),
             },
-            preview::Outcome::Skipped => Self::skipped(),
-            preview::Outcome::Rejected(rejection) | preview::Outcome::Refused(rejection) => {
-                Self::new(Outcome::Fails, Some(rejection))
+            PreviewOutcome::Skipped => Self::skipped(),
+            PreviewOutcome::Rejected(rejection) | PreviewOutcome::Refused(rejection) => {
+                Self::new(FindingOutcome::Fails, Some(rejection))
             }
         }
     }

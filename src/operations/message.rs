@@ -13,18 +13,18 @@ use crate::nats::StreamMessage;
 
 /// A message before the checks, or before it is published.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Message {
+pub(crate) struct OperationMessage {
     pub(crate) subject: String,
     pub(crate) headers: Headers,
     pub(crate) payload: Bytes,
-    /// When the stream stored it. Some keys are valid for some time only.
+    /// When the stream stored the message. This decides which signature keys are valid for it.
     pub(crate) stored_at: Timestamp,
     /// Its sequence, if it comes from a stream.
     pub(crate) stream_sequence: u64,
 }
 
-impl Message {
-    /// A stored message.
+impl OperationMessage {
+    /// Converts a message that was read from a stream. Fails if its headers are malformed.
     pub(crate) fn stored(stored: StreamMessage) -> Result<Self, HeaderBlockError> {
         Ok(Self {
             headers: stored.readable_headers()?,
@@ -54,10 +54,10 @@ impl Message {
 }
 
 /// Shows sizes only.
-impl fmt::Debug for Message {
+impl fmt::Debug for OperationMessage {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter
-            .debug_struct("Message")
+            .debug_struct("OperationMessage")
             .field("headers", &self.headers)
             .field("payload_bytes", &self.payload.len())
             .finish_non_exhaustive()

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::message::Message;
+use super::message::OperationMessage;
 use crate::base::input::expand_home;
 use crate::base::reason::ReasonCode;
 use crate::base::secret::{SecretError, SecretSource};
@@ -16,7 +16,7 @@ use crate::stages::explain::read_metadata;
 
 /// The key that signs a message.
 #[derive(Clone, Debug)]
-pub(crate) struct SignWith {
+pub(crate) struct SigningKeySource {
     /// Where the private or shared key is read from.
     pub(crate) source: SecretSource,
     /// The key id in the signature.
@@ -28,10 +28,10 @@ pub(crate) struct SignWith {
 pub(crate) enum SignError {
     #[error("no key is given; add --key-file, --key-env or --key-credential")]
     NoKey,
-    #[error("no rule for signatures applies to the subject, so there is nothing to sign for")]
+    #[error("no rule for signatures applies to the subject, so the message needs no signature")]
     NoRule,
     #[error(
-        "the rule for the subject is an exemption (enabled = false), so there is nothing to sign for"
+        "the rule for the subject is an exemption (enabled = false), so the message needs no signature"
     )]
     Exempt,
     #[error("the rule for the subject has no key with this id; it has {0}")]
@@ -48,8 +48,8 @@ pub(crate) enum SignError {
     Unusable(#[from] KeyError),
 }
 
-impl SignWith {
-    /// Takes the path of the key file as relative to the folder of `file`.
+impl SigningKeySource {
+    /// Takes the path of the key file as relative to the directory of `file`.
     pub(crate) fn beside(mut self, file: &Path) -> Self {
         if let SecretSource::File(path) = &mut self.source {
             *path = file.with_file_name("").join(expand_home(path));
@@ -60,9 +60,9 @@ impl SignWith {
 
 /// Appends the three headers of a signature, as the rule for the subject asks.
 pub(crate) fn sign_message(
-    message: &mut Message,
+    message: &mut OperationMessage,
     gate: &GateSettings,
-    with: &SignWith,
+    with: &SigningKeySource,
 ) -> Result<(), SignError> {
     let (settings, rule) = rule_for(gate, &message.subject)?;
     // A rule from the command line has no keys.
@@ -95,8 +95,9 @@ pub(crate) fn sign_message(
     Ok(())
 }
 
-/// The bytes that a signature of this message covers, for the key that the message names or the first one. `None` where no rule
-/// asks for a signature.
+/// Returns the bytes that a signature of this message covers. They include the key id from the
+/// message's header, or else the rule's first key id. Returns `None` if no rule asks for a
+/// signature.
 pub(crate) fn signed_bytes(gate: &GateSettings, envelope: &Envelope) -> Option<Vec<u8>> {
     let (settings, rule) = rule_for(gate, &envelope.subject).ok()?;
     let named = envelope

@@ -1,4 +1,4 @@
-//! How much the loop can pull, and why it is not ready.
+//! Decides how much the event loop may pull, and reports why the pipeline is paused or not ready.
 //!
 //! Each message in a batch takes one *permit*, and pulls ask for the free permits at most. If
 //! failing messages have taken all permits, single messages are pulled into the *reserve*, the
@@ -40,7 +40,7 @@ pub(super) struct FlowControl {
 }
 
 /// The parts of the loop whose state decides about pulling.
-pub(super) struct View<'a> {
+pub(super) struct FlowInputs<'a> {
     pub(super) intake: &'a Intake,
     pub(super) output: &'a Output,
     pub(super) breaker: &'a Breaker,
@@ -76,7 +76,8 @@ impl FlowControl {
         self.stopping.is_some()
     }
 
-    /// Whether pulling has stopped for a cause outside of the loop. Readiness names these causes.
+    /// Returns whether pulling has stopped for a cause outside of the loop. Readiness names these
+    /// causes.
     pub(super) const fn is_held_up(&self) -> bool {
         matches!(
             self.pause,
@@ -96,7 +97,7 @@ impl FlowControl {
     }
 
     /// Updates readiness, and returns how much can be pulled.
-    pub(super) fn update(&mut self, view: &View<'_>) -> Budget {
+    pub(super) fn update(&mut self, view: &FlowInputs<'_>) -> Budget {
         let not_ready = self.not_ready_reasons(view);
         self.health.replace(&self.not_ready, &not_ready);
         self.not_ready = not_ready;
@@ -142,7 +143,8 @@ impl FlowControl {
         free.messages == 0 || free.bytes < self.batch_bytes
     }
 
-    fn update_pause(&mut self, view: &View<'_>) {
+    /// Updates the cause of the pause, adds the paused time to the metrics, and logs a change.
+    fn update_pause(&mut self, view: &FlowInputs<'_>) {
         let now = Instant::now();
         if let Some(pause) = self.pause {
             self.metrics
@@ -165,9 +167,9 @@ impl FlowControl {
         }
     }
 
-    /// Whether jetsink pulls one message beyond its permits: the waiting messages have used them
-    /// up, and only another message can show who is to blame.
-    fn uses_reserve(&self, view: &View<'_>, free: Budget) -> bool {
+    /// Returns whether jetsink pulls one message beyond its permits: the waiting messages have used
+    /// them up, and only another message can show who is to blame.
+    fn uses_reserve(&self, view: &FlowInputs<'_>, free: Budget) -> bool {
         if !self.is_full(free) {
             return false;
         }
@@ -179,9 +181,9 @@ impl FlowControl {
         }
     }
 
-    /// Why jetsink pulls nothing: the first cause in the order of [`Pause`].
-    fn find_pause(&self, view: &View<'_>) -> Option<Pause> {
-        let View {
+    /// Returns the first cause that stops the pulls, in the order of [`Pause`], if there is any.
+    fn find_pause(&self, view: &FlowInputs<'_>) -> Option<Pause> {
+        let FlowInputs {
             intake,
             output,
             breaker,
@@ -208,9 +210,9 @@ impl FlowControl {
             .find_map(|(applies, pause)| applies.then_some(pause))
     }
 
-    /// Why the loop is not ready, in words for operators.
-    fn not_ready_reasons(&self, view: &View<'_>) -> Vec<(NotReady, Arc<str>)> {
-        let View {
+    /// Returns why the loop is not ready, in words for operators.
+    fn not_ready_reasons(&self, view: &FlowInputs<'_>) -> Vec<(NotReady, Arc<str>)> {
+        let FlowInputs {
             output,
             breaker,
             dead_letters,
@@ -240,9 +242,9 @@ impl FlowControl {
     }
 }
 
-/// How many more messages can come, if `free` permits are left. Messages that are suspected of
-/// crashing the process, or the trial of an open breaker, allow only a few.
-fn room(view: &View<'_>, free: usize) -> usize {
+/// Returns how many more messages can come, if `free` permits are left. Messages that are suspected
+/// of crashing the process, or the trial of an open breaker, allow only a few.
+fn room(view: &FlowInputs<'_>, free: usize) -> usize {
     let cap = view.intake.cap();
     if view.breaker.is_open() {
         // Messages that the breaker withholds hold permits too. Only those of the trial count.

@@ -7,7 +7,7 @@
 use tracing::info;
 
 use super::settings::DeliverySettings;
-use super::unacked::{Load, WaitingLimit};
+use super::unacked::{MemoryLoad, WaitingLimit};
 use crate::delivery::{BacklogStrategy, Budget};
 
 /// How many messages can wait for a retry without using the permits of the batches.
@@ -33,7 +33,7 @@ pub(crate) fn ack_pending_for_large_batches(settings: &DeliverySettings) -> Opti
 pub(super) fn fit_large_batches(
     settings: &DeliverySettings,
     max_ack_pending: Option<usize>,
-) -> Option<(usize, Load)> {
+) -> Option<(usize, MemoryLoad)> {
     let needed = ack_pending_for_large_batches(settings)?;
     if max_ack_pending.is_some_and(|limit| limit < needed) {
         return None;
@@ -47,7 +47,7 @@ pub(super) fn fit_large_batches(
 /// messages. There is no waiting room if a waiting message blocks the other messages, or their
 /// acknowledgements, anyway.
 pub(super) fn fit_waiting_room(
-    bounds: Load,
+    bounds: MemoryLoad,
     max_ack_pending: Option<usize>,
     waiting_blocks_others: bool,
 ) -> WaitingLimit {
@@ -71,7 +71,7 @@ pub(super) fn fit_waiting_room(
 pub(super) fn fit_memory(
     settings: &DeliverySettings,
     max_ack_pending: Option<usize>,
-) -> (usize, Load) {
+) -> (usize, MemoryLoad) {
     let mut batch_size = settings.batch_size;
     let wanted = settings
         .batch_size
@@ -100,7 +100,7 @@ pub(super) fn fit_memory(
     let bytes = settings
         .batch_bytes
         .saturating_mul(settings.max_in_flight_batches);
-    let bounds = Load {
+    let bounds = MemoryLoad {
         batches: Budget {
             messages: permits,
             bytes,

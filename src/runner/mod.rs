@@ -20,7 +20,7 @@
 //! | `crash_loop_guard.rs`, `probation_batch.rs`, `unread.rs` | pull fewer messages after crashes; form batches of them; settle a message at the crash limit without reading it |
 //! | `catch_up/` | holds arrivals back while older messages are unsettled elsewhere (adr/0032) |
 //! | `output/` | forms batches and starts their rounds |
-//! | `round.rs`, `admit.rs` | one try of one batch, and its checks |
+//! | `round/`, `admit.rs` | one try of one batch, and its checks |
 //! | `waits.rs`, `handover.rs`, `status.rs` | end the waits of failed messages; give messages to other daemons; describe the output to the other parts |
 //! | `retry/` | decides what follows from a failed write (adr/0027); `circuit.rs` times every pause, probe and trial |
 //! | `queues/`, `writer/` | keep messages in their order, also for each key (adr/0034); call the sink, with timeouts and the rate limit |
@@ -35,15 +35,16 @@
 //! | `monitor.rs`, `standstill.rs` | read the state of the durable, and notice when nothing moves |
 //! | `unacked.rs`, `waiting.rs` | every message in memory: how much there is, whose lease to extend, which deliveries are copies, why it waits |
 //! | `binding.rs`, `limits.rs` | the durable as it is bound now, and the limits that it allows |
-//! | `work.rs`, `attempts.rs`, `delivery_count.rs` | a message on its way to the sink, its failures so far, and what its delivery count allows |
+//! | `work.rs`, `returned_histories.rs`, `delivery_count.rs` | a message on its way to the sink, its failures so far, and what its delivery count allows |
 //! | `backfill/` | limits the pulls to a range, and ends the loop when it is settled |
 //! | `turns.rs` | after crashes, lets pulls and writes alternate, and the pipelines of a daemon take turns |
+//! | `batch_log.rs` | logs each step of each batch at debug level |
 //! | `freeze.rs` | notices that the process stood still for longer than the ack wait |
 //! | `unfinished.rs` | reports what a stop could not store |
 //! | `replay.rs` | runs the same checks and rounds for `--through-pipeline` and `audit --repair`, and gives up where the loop would wait |
 
-mod attempts;
 mod backfill;
+mod batch_log;
 mod binding;
 mod context;
 mod dead_letters;
@@ -62,6 +63,7 @@ mod ports;
 mod queues;
 mod replay;
 mod retry;
+mod returned_histories;
 mod settings;
 mod settlement;
 mod standstill;

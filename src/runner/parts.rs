@@ -1,37 +1,44 @@
-//! Makes the parts of a runner and connects them.
+//! Creates the parts of a runner and connects them, for the event loop or for a command that writes
+//! messages without it.
 
 use std::sync::Arc;
 
 use tokio::sync::Notify;
 
 use super::binding::CurrentBinding;
-use super::context::Context;
+use super::context::RunnerContext;
 use super::dead_letters::{DeadLetters, Parking, PublishQueue};
 use super::delays::Delays;
 use super::intake::{Intake, UnreadSettler};
-use super::output::{Checker, Output, Rounds};
+use super::output::{Checker, Output, RoundExecutor};
 use super::ports::Ports;
 use super::retry::{Breaker, FailureAttribution};
 use super::settings::DeliverySettings;
 use super::settlement::Settler;
 use super::unacked::UnackedMessages;
-use super::writer::Writer;
+use super::writer::SinkWriter;
 use crate::base::activity::Activity;
 use crate::telemetry::Metrics;
 
-/// The parts before they are put to use. Each has only the others that it calls.
-pub(super) struct Parts {
+/// The connected parts. Each part refers only to the parts that it calls.
+pub(super) struct RunnerParts {
+    /// Pulls messages.
     pub(super) intake: Intake,
+    /// Checks and writes messages in batches.
     pub(super) output: Output,
+    /// Stops the flow while too many messages are rejected.
     pub(super) breaker: Breaker,
+    /// Shows the state of the rejected messages.
     pub(super) dead_letters: DeadLetters,
+    /// Publishes the dead letters.
     pub(super) publish_queue: PublishQueue,
+    /// Sends acks, terms and naks.
     pub(super) settler: Arc<Settler>,
-    pub(super) context: Arc<Context>,
+    pub(super) context: Arc<RunnerContext>,
 }
 
-impl Parts {
-    /// `seed` is for jitter.
+impl RunnerParts {
+    /// Creates the parts without starting any task. `seed` determines the jitter of retry delays.
     pub(super) fn new(
         ports: &Ports,
         settings: DeliverySettings,
@@ -45,7 +52,7 @@ impl Parts {
             clock,
             spans,
         } = ports;
-        let context = Arc::new(Context {
+        let context = Arc::new(RunnerContext {
             metrics: Arc::clone(metrics),
             activity,
             clock: Arc::clone(clock),
@@ -59,15 +66,16 @@ impl Parts {
         let settler = Arc::new(Settler::new(ports, &context));
         let parking = Arc::new(Parking::new(&context));
 
-        let writer = Arc::new(Writer::new(sink, &context, &settler));
+        let writer = Arc::new(SinkWriter::new(sink, &context, &settler));
         let attribution = FailureAttribution::new(&context, &writer, &settler, &parking);
         let max_bytes = settings.batch_bytes.min(sink.limits().max_bytes);
+        // A rejected message holds back newer messages of its key only if a failed message does.
         let key_order = attribution
             .key_order
             .clone()
             .filter(|order| order.survives_failures());
         let checker = Checker::new(gate, max_bytes, key_order, &context, &settler, &parking);
-        let rounds = Rounds::new(checker, &context, writer, attribution, &settler, &parking);
+        let rounds = RoundExecutor::new(checker, &context, writer, attribution, &settler, &parking);
         let unread_settler =
             UnreadSettler::new(sink, settings.write_timeout, &settler, &parking, metrics);
 

@@ -17,7 +17,7 @@ use crate::delivery::ConsumerFacts;
 /// The state of the loop when the state of the durable was read.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LoopState {
-    /// Messages in memory, without the parked ones.
+    /// The messages in memory, without the rejected messages that wait for dead letters.
     pub(super) in_flight: usize,
     /// The loop waits on purpose.
     pub(super) waits: bool,
@@ -26,7 +26,7 @@ pub(super) struct LoopState {
 
 /// Notices when the loop stands still.
 #[derive(Debug)]
-pub(super) struct Standstill {
+pub(super) struct StandstillDetector {
     /// When something last moved: deliveries came, or a round ended.
     last_progress: Instant,
     /// The position of the durable (delivered, ack floor) at the last check. Set only if the
@@ -44,7 +44,7 @@ pub(super) struct Standstill {
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-impl Standstill {
+impl StandstillDetector {
     pub(super) const fn new(max_round_duration: Duration, now: Instant) -> Self {
         Self {
             last_progress: now,
@@ -55,25 +55,25 @@ impl Standstill {
         }
     }
 
-    /// A durable is bound.
+    /// Starts to watch a newly bound durable.
     pub(super) fn begin(&mut self, max_ack_pending: Option<usize>, now: Instant) {
         self.max_ack_pending = max_ack_pending;
         self.note_progress(now);
     }
 
-    /// A message moved, so the loop does not stand still.
+    /// Notes that a message has moved, which ends a standstill.
     pub(super) fn note_progress(&mut self, now: Instant) {
         self.last_progress = now;
         self.starved_position = None;
         self.detail = None;
     }
 
-    /// What readiness says while nothing moves.
+    /// Returns what readiness says while nothing moves.
     pub(super) fn detail(&self) -> Option<Arc<str>> {
         self.detail.clone()
     }
 
-    /// When to read the state of the durable again.
+    /// Returns the delay until the state of the durable is read again.
     pub(super) fn next_check(&self, interval: Duration, in_flight: usize) -> Duration {
         match (self.starved_position, in_flight) {
             (Some(_), _) if self.detail.is_none() => interval.min(RECHECK_INTERVAL),
@@ -82,8 +82,8 @@ impl Standstill {
         }
     }
 
-    /// Checks whether messages move. The loop gets no messages if some waited and none was
-    /// delivered between two checks in a row.
+    /// Updates the text for readiness. The loop stands still if its writes take too long, or if it
+    /// is *starved*: the durable has pending messages, but has not moved between two checks.
     pub(super) fn check(&mut self, facts: ConsumerFacts, loop_state: LoopState, now: Instant) {
         let before = self.starved_position.take();
         if loop_state.waits || facts.paused {
@@ -163,14 +163,14 @@ mod tests {
     };
     const ROUND: Duration = Duration::from_secs(60);
 
-    fn standstill() -> Standstill {
-        let mut standstill = Standstill::new(ROUND, Instant::now());
+    fn standstill() -> StandstillDetector {
+        let mut standstill = StandstillDetector::new(ROUND, Instant::now());
         standstill.begin(Some(5), Instant::now());
         standstill
     }
 
     fn check(
-        standstill: &mut Standstill,
+        standstill: &mut StandstillDetector,
         facts: ConsumerFacts,
         loop_state: LoopState,
         now: Instant,
@@ -235,7 +235,7 @@ mod tests {
             ..ASKING
         };
         for (facts, loop_state) in [(none, ASKING), (paused, ASKING), (FACTS, waiting)] {
-            let mut standstill = Standstill::new(ROUND, now);
+            let mut standstill = StandstillDetector::new(ROUND, now);
             assert_eq!(
                 [
                     check(&mut standstill, facts, loop_state, now),

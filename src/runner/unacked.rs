@@ -11,7 +11,7 @@
 //! *reserve* for *witnesses*: new messages that show whether the sink works while others fail.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry as MapEntry;
+use std::collections::btree_map::Entry;
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
-use super::waiting::{Wait, Waiting};
+use super::waiting::{RetryWait, RetryWaits};
 use crate::base::reason::ReasonCode;
 use crate::delivery::{Budget, Lease, Received};
 use crate::message::envelope::{Identity, Incarnation};
@@ -31,9 +31,9 @@ const MAX_NAMED_PARTITIONS: usize = 5;
 /// waiting message keeps all later messages unsettled.
 const WITNESS_RESERVE: usize = 256;
 
-/// How much is in memory, or how much can be in memory at most.
+/// An amount of messages in memory: either the current usage, or its limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Load {
+pub(super) struct MemoryLoad {
     /// Messages and bytes of batches.
     pub(super) batches: Budget,
     /// Messages and bytes that wait for their dead letter without a batch permit.
@@ -48,8 +48,9 @@ pub(super) struct WaitingLimit {
     pub(super) needed_ack_pending: Option<usize>,
 }
 
+/// The bookkeeping for one message in memory. Its payload is in a queue or a write.
 #[derive(Debug)]
-struct Entry {
+struct UnackedMessage {
     lease: Lease,
     first_arrival: Instant,
     /// When the newest delivery arrived.
@@ -84,7 +85,7 @@ struct Entry {
 
 /// A partition of the sink that cannot be written, such as one directory.
 #[derive(Debug)]
-struct Partition {
+struct DownPartition {
     /// Messages that wait for it.
     waiting: usize,
     detail: String,
@@ -101,14 +102,14 @@ pub(super) enum Arrival {
 }
 
 #[derive(Debug, Default)]
-struct Contents {
+struct UnackedState {
     /// The messages. They arrive and leave in the order of their keys, so a tree keeps the entries
     /// of a batch together in the CPU's cache. Entries are boxed, since each removal shifts its
     /// neighbours.
-    entries: BTreeMap<Identity, Box<Entry>>,
-    usage: Load,
-    partitions: BTreeMap<Arc<str>, Partition>,
-    bounds: Load,
+    entries: BTreeMap<Identity, Box<UnackedMessage>>,
+    usage: MemoryLoad,
+    partitions: BTreeMap<Arc<str>, DownPartition>,
+    bounds: MemoryLoad,
     waiting_room: WaitingLimit,
     /// How many messages may use the waiting room although they have not failed.
     untried_in_waiting_room: usize,
@@ -126,12 +127,12 @@ struct Contents {
     /// Messages that the present binding has delivered.
     unsettled: usize,
     /// The failed messages that wait for a retry, with their errors.
-    waiting: Waiting,
+    waiting: RetryWaits,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct UnackedMessages {
-    contents: Mutex<Contents>,
+    contents: Mutex<UnackedState>,
     /// The recorder of trace spans. `None` without a collector.
     spans: Option<Spans>,
 }
@@ -148,7 +149,7 @@ impl UnackedMessages {
     /// back before it is acknowledged.
     pub(super) fn set_bounds(
         &self,
-        bounds: Load,
+        bounds: MemoryLoad,
         frees_stored: bool,
         max_ack_pending: Option<usize>,
     ) {
@@ -168,7 +169,7 @@ impl UnackedMessages {
         self.lock().untried_in_waiting_room = count;
     }
 
-    /// How many messages may be in memory beyond the permits of the batches now.
+    /// Returns how many messages may be in memory beyond the permits of the batches now.
     pub(super) fn waiting_room_in_use(&self) -> usize {
         self.lock().waiting_room_in_use()
     }
@@ -187,11 +188,11 @@ impl UnackedMessages {
         is_full.then_some(contents.waiting_room)
     }
 
-    /// Adds a delivery.
+    /// Adds a delivery. If the message is in memory already, the delivery is kept as its copy.
     pub(super) fn arrive(&self, received: Received, now: Instant) -> Arrival {
         let weight = received.envelope().weight();
         let mut contents = self.lock();
-        let Contents {
+        let UnackedState {
             entries,
             usage,
             binding_number,
@@ -199,8 +200,8 @@ impl UnackedMessages {
             ..
         } = &mut *contents;
         match entries.entry(received.identity()) {
-            MapEntry::Vacant(vacant) => {
-                vacant.insert(Box::new(Entry {
+            Entry::Vacant(vacant) => {
+                vacant.insert(Box::new(UnackedMessage {
                     lease: received.lease(),
                     first_arrival: now,
                     last_arrival: now,
@@ -227,7 +228,7 @@ impl UnackedMessages {
                 usage.batches.bytes += weight;
                 Arrival::First(received)
             }
-            MapEntry::Occupied(mut occupied) => {
+            Entry::Occupied(mut occupied) => {
                 let entry = occupied.get_mut();
                 if entry.binding_number != *binding_number {
                     entry.binding_number = *binding_number;
@@ -244,8 +245,8 @@ impl UnackedMessages {
         }
     }
 
-    /// How often the message was delivered; `None` when it must stay in memory. It can only be
-    /// given back to the durable that delivered it.
+    /// Returns how often the message was delivered; `None` when it must stay in memory. It can only
+    /// be given back to the durable that delivered it.
     pub(super) fn deliveries_if_redeliverable(
         &self,
         identity: &Identity,
@@ -256,7 +257,7 @@ impl UnackedMessages {
         (!entry.only_copy && entry.lease.incarnation() == incarnation).then_some(entry.deliveries)
     }
 
-    /// Whether the newest delivery of the message arrived before this time.
+    /// Returns whether the newest delivery of the message arrived before this time.
     pub(super) fn arrived_before(&self, identity: &Identity, time: Instant) -> bool {
         self.lock()
             .entries
@@ -264,7 +265,7 @@ impl UnackedMessages {
             .is_some_and(|entry| entry.last_arrival < time)
     }
 
-    /// Keeps these messages in memory until they are stored.
+    /// Notes that the stream may have removed these messages, so they must never be given back.
     pub(super) fn mark_only_copy(&self, identities: impl IntoIterator<Item = Identity>) {
         let _bytes = self.mark(identities, |entry| entry.only_copy = true);
     }
@@ -299,7 +300,7 @@ impl UnackedMessages {
 
     /// Counts the bytes that a transform has made of a message, beside those of the original.
     pub(super) fn add_weight(&self, identity: &Identity, bytes: usize) {
-        let Contents { entries, usage, .. } = &mut *self.lock();
+        let UnackedState { entries, usage, .. } = &mut *self.lock();
         if let Some(entry) = entries.get_mut(identity) {
             entry.weight += bytes;
             usage.share_of(entry).bytes += bytes;
@@ -315,10 +316,10 @@ impl UnackedMessages {
     fn mark(
         &self,
         identities: impl IntoIterator<Item = Identity>,
-        mark: impl Fn(&mut Entry),
+        mark: impl Fn(&mut UnackedMessage),
     ) -> usize {
         let mut contents = self.lock();
-        let Contents {
+        let UnackedState {
             entries,
             usage,
             frees_stored,
@@ -360,8 +361,8 @@ impl UnackedMessages {
             .collect()
     }
 
-    /// Whether a message with this stream sequence is in memory, whatever its stored time is.
-    /// Searches all entries.
+    /// Returns whether a message with this stream sequence is in memory, whatever its stored time
+    /// is. Searches all entries.
     pub(super) fn holds_sequence(&self, sequence: u64) -> bool {
         self.lock()
             .entries
@@ -399,19 +400,19 @@ impl UnackedMessages {
     }
 
     /// Notes why a message waits for its next try.
-    pub(super) fn note_waiting(&self, identity: Identity, wait: Wait) {
+    pub(super) fn note_waiting(&self, identity: Identity, wait: RetryWait) {
         self.lock().waiting.insert(identity, wait);
     }
 
-    /// Works with the list of waiting messages.
-    pub(super) fn with_waiting<T>(&self, work: impl FnOnce(&mut Waiting) -> T) -> T {
+    /// Runs `work` on the list of failed messages, under the lock.
+    pub(super) fn with_waiting<T>(&self, work: impl FnOnce(&mut RetryWaits) -> T) -> T {
         work(&mut self.lock().waiting)
     }
 
     /// Notes that a message waits until its partition in the sink can be written.
     pub(super) fn wait_for_partition(&self, identity: &Identity, partition: &str, detail: &str) {
         let mut contents = self.lock();
-        let Contents {
+        let UnackedState {
             entries,
             partitions,
             ..
@@ -426,18 +427,18 @@ impl UnackedMessages {
         entry.partition = Some(Arc::clone(&partition));
         partitions
             .entry(partition)
-            .or_insert_with(|| Partition {
+            .or_insert_with(|| DownPartition {
                 waiting: 0,
                 detail: detail.to_owned(),
             })
             .waiting += 1;
     }
 
-    /// The text for readiness about the partitions for which messages wait; `None` when there is no
-    /// such partition.
+    /// Returns the text for readiness about the partitions for which messages wait; `None` when
+    /// there is no such partition.
     pub(super) fn describe_down_partitions(&self) -> Option<String> {
         let contents = self.lock();
-        let (first, Partition { waiting, detail }) = contents.partitions.first_key_value()?;
+        let (first, DownPartition { waiting, detail }) = contents.partitions.first_key_value()?;
         let mut text = format!("messages that wait for {first}: {waiting}; {detail}");
         let others: Vec<_> = contents
             .partitions
@@ -463,7 +464,7 @@ impl UnackedMessages {
     /// parking limit is reached.
     pub(super) fn park(&self, identity: Identity, reason: ReasonCode) -> bool {
         let mut contents = self.lock();
-        let Contents {
+        let UnackedState {
             entries,
             usage,
             bounds,
@@ -493,7 +494,7 @@ impl UnackedMessages {
         usage.messages >= bounds.messages || usage.bytes >= bounds.bytes
     }
 
-    /// The batch permits that are free.
+    /// Returns how many more messages and bytes the batches can take.
     pub(super) fn free(&self) -> Budget {
         let contents = self.lock();
         let (usage, bounds) = (contents.usage.batches, contents.limits().batches);
@@ -513,12 +514,12 @@ impl UnackedMessages {
         }
     }
 
-    /// Whether one more message fits if it uses the room for parked ones.
+    /// Returns whether one more message fits if it uses the room for parked ones.
     pub(super) fn has_reserve(&self) -> bool {
         self.room_with_reserve() > 0
     }
 
-    /// Whether more than half of the room that witnesses can use is free.
+    /// Returns whether more than half of the room that witnesses can use is free.
     pub(super) fn has_half_the_reserve(&self) -> bool {
         let contents = self.lock();
         let (usage, bounds) = (contents.usage, contents.limits());
@@ -532,8 +533,8 @@ impl UnackedMessages {
             && usage.batches.bytes + usage.parked.bytes < max_bytes
     }
 
-    /// How many more messages fit if they use the room for parked ones. None once the bytes are
-    /// used up.
+    /// Returns how many more messages fit if they may use the reserve, or 0 if the bytes are used
+    /// up.
     pub(super) fn room_with_reserve(&self) -> usize {
         let contents = self.lock();
         let (usage, bounds) = (contents.usage, contents.limits());
@@ -545,14 +546,14 @@ impl UnackedMessages {
             .saturating_sub(usage.batches.messages + usage.parked.messages)
     }
 
-    /// How many messages fit in memory, with the parked ones.
+    /// Returns how many messages fit in memory, with the parked ones.
     pub(super) fn capacity(&self) -> usize {
         let bounds = self.lock().bounds;
         bounds.batches.messages + bounds.parked.messages
     }
 
-    /// How much is in memory.
-    pub(super) fn usage(&self) -> Load {
+    /// Returns how much is in memory.
+    pub(super) fn usage(&self) -> MemoryLoad {
         self.lock().usage
     }
 
@@ -568,7 +569,7 @@ impl UnackedMessages {
         may_let_lease_expire: impl Fn(u64) -> bool,
     ) -> Vec<Lease> {
         let mut due = Vec::new();
-        let Contents {
+        let UnackedState {
             entries, waiting, ..
         } = &mut *self.lock();
         // In order, since the server delivers again in the order in which the leases end.
@@ -588,12 +589,12 @@ impl UnackedMessages {
         due
     }
 
-    fn lock(&self) -> MutexGuard<'_, Contents> {
+    fn lock(&self) -> MutexGuard<'_, UnackedState> {
         self.contents.lock()
     }
 }
 
-impl Entry {
+impl UnackedMessage {
     const fn span_end(&self) -> SpanEnd {
         match (self.stored, self.rejected) {
             (false, _) => SpanEnd::GivenBack,
@@ -604,7 +605,7 @@ impl Entry {
     }
 }
 
-impl Contents {
+impl UnackedState {
     fn waiting_room_in_use(&self) -> usize {
         // This limit bounds the messages that are written again if their acknowledgements are lost.
         let stored = self
@@ -620,7 +621,7 @@ impl Contents {
 
     /// The bounds, with the part of the waiting room that is in use. Waiting messages share the
     /// bytes of the batches.
-    fn limits(&self) -> Load {
+    fn limits(&self) -> MemoryLoad {
         let mut limits = self.bounds;
         limits.batches.messages += self.waiting_room_in_use();
         limits
@@ -636,8 +637,8 @@ impl Contents {
     }
 }
 
-impl Load {
-    const fn share_of(&mut self, entry: &Entry) -> &mut Budget {
+impl MemoryLoad {
+    const fn share_of(&mut self, entry: &UnackedMessage) -> &mut Budget {
         if entry.parked {
             &mut self.parked
         } else {
@@ -645,7 +646,7 @@ impl Load {
         }
     }
 
-    fn release(&mut self, entry: &Entry) {
+    fn release(&mut self, entry: &UnackedMessage) {
         let share = self.share_of(entry);
         share.messages = share.messages.saturating_sub(1);
         share.bytes = share.bytes.saturating_sub(entry.weight);

@@ -5,16 +5,18 @@ use tracing::{error, warn};
 
 use super::binding::CurrentBinding;
 use super::unacked::UnackedMessages;
+use crate::base::text::sequence_ranges;
 use crate::delivery::Presence;
 use crate::message::envelope::Identity;
 use crate::telemetry::Metrics;
 
 /// The messages in memory that are not stored, and whether the stream still has them.
 #[derive(Debug)]
-pub(super) struct Unfinished(Vec<(Identity, Presence)>);
+pub(super) struct UnfinishedMessages(Vec<(Identity, Presence)>);
 
-impl Unfinished {
-    /// Asks the stream about them, until `deadline` at the latest.
+impl UnfinishedMessages {
+    /// Lists the unstored messages in memory, and asks the stream whether it still has them.
+    /// Without a response by `deadline`, their presence is unknown.
     pub(super) async fn find(
         unacked: &UnackedMessages,
         binding: &CurrentBinding,
@@ -30,7 +32,7 @@ impl Unfinished {
         self.0.len()
     }
 
-    /// Whether the stream certainly has all of them.
+    /// Returns whether the stream certainly has all of them.
     pub(super) fn are_on_the_stream(&self) -> bool {
         self.0
             .iter()
@@ -55,7 +57,7 @@ impl Unfinished {
             );
         }
         if !unknown.is_empty() {
-            let sequences = ranges(&unknown);
+            let sequences = sequence_ranges(&unknown);
             warn!(
                 count = unknown.len(),
                 sequences,
@@ -64,7 +66,7 @@ impl Unfinished {
         }
         if !lost.is_empty() {
             metrics.messages_lost.add(lost.len());
-            let sequences = ranges(&lost);
+            let sequences = sequence_ranges(&lost);
             error!(
                 count = lost.len(),
                 sequences,
@@ -72,33 +74,5 @@ impl Unfinished {
                  could not store them in time"
             );
         }
-    }
-}
-
-/// Ascending sequences as text, such as `5-24, 30`.
-fn ranges(sequences: &[u64]) -> String {
-    let mut text = String::new();
-    for run in sequences.chunk_by(|previous, next| previous + 1 == *next) {
-        let (Some(first), Some(last)) = (run.first(), run.last()) else {
-            continue;
-        };
-        let comma = if text.is_empty() { "" } else { ", " };
-        let run = if first == last {
-            format!("{comma}{first}")
-        } else {
-            format!("{comma}{first}-{last}")
-        };
-        text.push_str(&run);
-    }
-    text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::ranges;
-
-    #[test]
-    fn sequences_are_named_in_ranges() {
-        assert_eq!(ranges(&[5, 6, 7, 9, 11, 12]), "5-7, 9, 11-12");
     }
 }

@@ -1,4 +1,5 @@
-//! Which messages wait for their next try, and why.
+//! Lists the failed messages that wait for their next try, with their errors, so that readiness and
+//! the log can name them. The messages themselves are in the retry queues.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::disposition::{Cause, RetryHistory};
+use crate::disposition::{RetryCause, RetryHistory};
 use crate::message::envelope::Identity;
 
 /// How long a message waits before readiness and the log name it. Most failures pass sooner.
@@ -19,25 +20,25 @@ const NOTABLE_THROTTLES: u32 = 3;
 
 /// Why one message waits.
 #[derive(Debug)]
-pub(super) struct Wait {
+pub(super) struct RetryWait {
     since: Instant,
     error: Arc<str>,
-    cause: Option<Cause>,
+    cause: Option<RetryCause>,
     failures: u32,
-    /// The message has failed without another message having a part in that.
+    /// Whether the message has had a failure that no other message of its batch can have caused.
     has_failed_alone: bool,
-    /// Its destination stores nothing.
+    /// Whether the message waits because its destination, such as a table or URL, stores nothing.
     is_for_destination: bool,
     is_logged: bool,
 }
 
 /// The messages that have failed and are neither stored nor rejected yet.
 #[derive(Debug, Default)]
-pub(super) struct Waiting(BTreeMap<Identity, Wait>);
+pub(super) struct RetryWaits(BTreeMap<Identity, RetryWait>);
 
 /// The waiting messages, as an operator sees them.
 #[derive(Debug)]
-pub(super) struct Summary {
+pub(super) struct WaitingSummary {
     /// When the message that has waited longest failed first.
     pub(super) oldest: Option<Instant>,
     /// The text for readiness.
@@ -45,19 +46,19 @@ pub(super) struct Summary {
     /// Whether messages wait for a partition, which readiness names by itself.
     pub(super) has_partition_down: bool,
     /// The messages that the log has not named yet.
-    pub(super) unlogged: Vec<LogEntry>,
+    pub(super) unlogged: Vec<WaitLogEntry>,
 }
 
 /// A waiting message, for the log.
 #[derive(Debug)]
-pub(super) struct LogEntry {
+pub(super) struct WaitLogEntry {
     pub(super) sequence: u64,
     pub(super) error: Arc<str>,
     /// The message itself can be the cause, and not only its batch or its destination.
     pub(super) may_be_bad: bool,
 }
 
-impl Wait {
+impl RetryWait {
     pub(super) fn new(history: &RetryHistory, error: Arc<str>, now: Instant) -> Self {
         let since = history.last.map_or(now, |last| last.waiting_since);
         Self {
@@ -71,41 +72,41 @@ impl Wait {
         }
     }
 
-    /// Says whether the message waits because its destination stores nothing.
+    /// Sets whether the message waits because its destination stores nothing.
     pub(super) const fn for_destination(mut self, is_for_destination: bool) -> Self {
         self.is_for_destination = is_for_destination;
         self
     }
 
-    /// Whether an operator should know about the message.
+    /// Returns whether an operator should know about the message.
     fn is_notable(&self, is_paused: bool, now: Instant) -> bool {
         let keeps_failing = match self.cause {
-            Some(Cause::Unclear | Cause::SinkDown | Cause::Throttled)
+            Some(RetryCause::Unclear | RetryCause::SinkDown | RetryCause::Throttled)
                 if self.is_for_destination =>
             {
                 true
             }
-            Some(Cause::Unclear | Cause::SinkDown) => self.failures >= NOTABLE_FAILURES,
+            Some(RetryCause::Unclear | RetryCause::SinkDown) => self.failures >= NOTABLE_FAILURES,
             // At a rate limit a few messages are always throttled.
-            Some(Cause::Throttled) => self.failures >= NOTABLE_THROTTLES || is_paused,
+            Some(RetryCause::Throttled) => self.failures >= NOTABLE_THROTTLES || is_paused,
             // Readiness names the partition instead.
-            Some(Cause::PartitionDown) | None => false,
+            Some(RetryCause::PartitionDown) | None => false,
         };
         keeps_failing && now.duration_since(self.since) >= REPORT_AFTER
     }
 }
 
-impl Waiting {
-    pub(super) fn insert(&mut self, identity: Identity, wait: Wait) {
+impl RetryWaits {
+    pub(super) fn insert(&mut self, identity: Identity, wait: RetryWait) {
         // The advice in the log changes once the message has failed alone.
         let is_logged = self.0.get(&identity).is_some_and(|earlier| {
             earlier.is_logged && earlier.has_failed_alone == wait.has_failed_alone
         });
-        self.0.insert(identity, Wait { is_logged, ..wait });
+        self.0.insert(identity, RetryWait { is_logged, ..wait });
     }
 
     /// As [`insert`](Self::insert), for a message that was not sent. An earlier error stays.
-    pub(super) fn insert_unsent(&mut self, identity: Identity, mut wait: Wait) {
+    pub(super) fn insert_unsent(&mut self, identity: Identity, mut wait: RetryWait) {
         if let Some(earlier) = self.0.get(&identity).filter(|wait| wait.failures > 0) {
             wait.error = Arc::clone(&earlier.error);
         }
@@ -118,7 +119,8 @@ impl Waiting {
         }
     }
 
-    /// Whether the message has failed more than once, or waits for a destination that fails.
+    /// Returns whether the message has failed more than once, or waits for a destination that
+    /// fails.
     pub(super) fn has_failed_again(&self, identity: &Identity) -> bool {
         self.0
             .get(identity)
@@ -134,8 +136,9 @@ impl Waiting {
         self.0.len()
     }
 
-    /// Sums up the messages. Each appears in [`Summary::unlogged`] only once.
-    pub(super) fn summarize(&mut self, is_paused: bool, now: Instant) -> Summary {
+    /// Summarizes the waiting messages. Each appears in [`WaitingSummary::unlogged`] only once.
+    /// `is_paused` says that the destination has asked for a pause.
+    pub(super) fn summarize(&mut self, is_paused: bool, now: Instant) -> WaitingSummary {
         let mut count = 0;
         let mut sequences = Vec::new();
         let mut first_error = None;
@@ -153,7 +156,7 @@ impl Waiting {
             first_error.get_or_insert_with(|| Arc::clone(&wait.error));
             if !wait.is_logged {
                 wait.is_logged = true;
-                unlogged.push(LogEntry {
+                unlogged.push(WaitLogEntry {
                     sequence: identity.sequence,
                     error: Arc::clone(&wait.error),
                     may_be_bad: wait.has_failed_alone && !wait.is_for_destination,
@@ -172,13 +175,13 @@ impl Waiting {
                 sequences.join(", ")
             ),
         });
-        Summary {
+        WaitingSummary {
             oldest: self.0.values().map(|wait| wait.since).min(),
             text,
             has_partition_down: self
                 .0
                 .values()
-                .any(|wait| wait.cause == Some(Cause::PartitionDown)),
+                .any(|wait| wait.cause == Some(RetryCause::PartitionDown)),
             unlogged,
         }
     }

@@ -27,8 +27,8 @@ use super::standard_output::stop_with_reader;
 use super::{Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, fail};
 use crate::base::error::chain;
 use crate::base::secret::Secret;
-use crate::operations::export::{ExportError, Request, Target, export};
-use crate::operations::progress::Progress;
+use crate::operations::export::{ExportError, ExportRequest, ExportTarget, export};
+use crate::operations::progress::ProgressReporter;
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -61,15 +61,16 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     }
     let mut source = ExportSource::load(arguments)?;
     let target = arguments.output.target().map_err(|error| report(&error))?;
-    let is_file = !matches!(target, Target::Open(_));
-    let progress: Arc<dyn Progress> = if range.follows || arguments.output.shares_terminal() {
+    let is_file = !matches!(target, ExportTarget::Open(_));
+    let progress: Arc<dyn ProgressReporter> = if range.follows || arguments.output.shares_terminal()
+    {
         Arc::new(LinesOnly)
     } else {
         Arc::new(TerminalProgress::default())
     };
     let exported = block_on(Box::pin(async {
         let connection = source.connect().await?;
-        let request = Request {
+        let request = ExportRequest {
             stream: source.stream(),
             pipeline: source.pipeline(),
             subjects: &arguments.range.subject,
@@ -134,7 +135,7 @@ fn report(error: &ExportError) -> ExitCode {
         #[cfg(feature = "object_store")]
         ExportError::ParquetColumns(_) => EXIT_CONFIG,
         ExportError::Exists(_)
-        | ExportError::Folder(_)
+        | ExportError::Directory(_)
         | ExportError::Create(..)
         | ExportError::Write(_)
         | ExportError::TooManySubjects(_)
@@ -147,7 +148,7 @@ fn report(error: &ExportError) -> ExitCode {
 /// Draws no progress bar, which would get mixed with the records or with a pager.
 struct LinesOnly;
 
-impl Progress for LinesOnly {
+impl ProgressReporter for LinesOnly {
     fn begin(&self, _phase: &'static str, _total: Option<u64>) {}
 
     fn advance(&self, _done: u64) {}

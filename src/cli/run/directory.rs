@@ -9,10 +9,10 @@ use super::display::{RunDisplay, list_command};
 use super::{Arguments, dlq_init};
 use crate::base::text::{counted, on_one_line};
 use crate::cli::flags::EXIT_USAGE;
-use crate::cli::{Done, EXIT_CONFIG, fail, folder, output};
-use crate::config::folder::Folder;
+use crate::cli::{Done, EXIT_CONFIG, directory, fail, output};
+use crate::config::directory::ConfigDirectory;
 use crate::daemon;
-use crate::daemon::folder::PipelineFailure;
+use crate::daemon::directory::PipelineFailure;
 use crate::pipeline::{Backfill, Report, Until};
 use crate::telemetry::MessageTotals;
 
@@ -25,9 +25,9 @@ struct PipelineSummary {
 pub(super) fn run(arguments: &Arguments, until: Option<Until>) -> Done {
     check_flags(arguments, until)?;
     let path = &arguments.file.config;
-    let directory = folder::load_usable(path)?;
+    let directory = directory::load_usable(path)?;
     if until.is_some() {
-        folder::require_sink(&directory, "a backfill")?;
+        directory::require_sink(&directory, "a backfill")?;
     }
     if arguments.dlq_init {
         dlq_init::for_directory(path)?;
@@ -38,7 +38,7 @@ pub(super) fn run(arguments: &Arguments, until: Option<Until>) -> Done {
         display.introduce(&describe_job(path, &directory), false);
         return Ok(display.follow_daemon(|view| {
             let (code, _logged_failures) =
-                daemon::folder::run(path, directory, BTreeMap::new(), view);
+                daemon::directory::run(path, directory, BTreeMap::new(), view);
             code
         }));
     };
@@ -46,7 +46,7 @@ pub(super) fn run(arguments: &Arguments, until: Option<Until>) -> Done {
 }
 
 fn check_flags(arguments: &Arguments, until: Option<Until>) -> Result<(), ExitCode> {
-    folder::refuse_flags(&[
+    directory::refuse_flags(&[
         (
             "--until-sequence",
             matches!(until, Some(Until::Sequence(_))),
@@ -64,7 +64,7 @@ fn check_flags(arguments: &Arguments, until: Option<Until>) -> Result<(), ExitCo
     Ok(())
 }
 
-fn describe_job(path: &Path, directory: &Folder) -> String {
+fn describe_job(path: &Path, directory: &ConfigDirectory) -> String {
     let pipelines = counted(directory.valid().count(), "pipeline");
     format!("Running {pipelines} of the directory {}.", path.display())
 }
@@ -72,7 +72,7 @@ fn describe_job(path: &Path, directory: &Folder) -> String {
 /// Prints a line for each pipeline, and returns the highest of their exit codes.
 fn run_backfills(
     path: &Path,
-    mut directory: Folder,
+    mut directory: ConfigDirectory,
     until: Until,
     display: &RunDisplay,
 ) -> ExitCode {
@@ -84,7 +84,7 @@ fn run_backfills(
         .collect();
     let all: Vec<_> = backfills.values().collect();
     let (code, failures) = display.follow(&all, |view| {
-        daemon::folder::run(path, directory, backfills.clone(), view)
+        daemon::directory::run(path, directory, backfills.clone(), view)
     });
     let reports: Vec<_> = backfills.values().filter_map(Backfill::report).collect();
     if code != ExitCode::SUCCESS && failures.is_empty() && reports.is_empty() {
@@ -118,7 +118,7 @@ fn run_backfills(
 }
 
 /// Takes watchers and invalid files out of the directory, and returns their summaries.
-fn remove_unfit(directory: &mut Folder) -> BTreeMap<String, PipelineSummary> {
+fn remove_unfit(directory: &mut ConfigDirectory) -> BTreeMap<String, PipelineSummary> {
     let mut summaries = BTreeMap::new();
     for (name, file) in &directory.pipelines {
         let (code, text) = match file {

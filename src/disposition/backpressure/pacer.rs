@@ -1,8 +1,9 @@
-//! Makes requests wait until the limits allow them.
+//! Makes a sink's calls wait until the rate and concurrency limits allow them. A *call* is one
+//! request, or several pipelined requests.
 //!
-//! A *slot* is one of the sink's concurrent calls. Each destination, and the retries together, get
-//! only a *share* of the slots and of the rate. [`Shares`] computes these limits, and this file
-//! does the waiting.
+//! Each call in flight occupies a *slot*. Each destination (such as a URL), and all retries
+//! together, get only a *share* of the slots and of the rate, so that failing messages cannot
+//! starve the others. [`CapacityShares`] computes these limits, and this file does the waiting.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::limits::{Feedback, to_count};
-use super::shares::{DeferReason, Route, Shares, Slot, Ticket};
+use super::shares::{CallRoute, CallTicket, CapacityShares, DeferReason, SlotDecision};
 
 /// How long a call waits for a slot of its share before it is held back.
 const SLOT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -22,7 +23,7 @@ const SLOT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The rate and concurrency limiter that all writes of one sink share.
 #[derive(Debug)]
 pub(crate) struct Pacer {
-    shares: Mutex<Shares>,
+    shares: Mutex<CapacityShares>,
     /// The queue of waiting calls. This mutex is fair, so calls begin in their order of arrival.
     queue: tokio::sync::Mutex<()>,
     /// Wakes the first in the queue.
@@ -36,15 +37,15 @@ pub(crate) struct Pacer {
 #[derive(Debug)]
 pub(crate) struct Permit {
     pacer: Arc<Pacer>,
-    ticket: Ticket,
+    ticket: CallTicket,
 }
 
 impl Pacer {
-    /// `ceiling`: the most requests per second.
+    /// Creates a pacer. `ceiling` is the configured maximum of requests per second.
     pub(crate) fn new(ceiling: Option<f64>) -> Self {
         let now = Instant::now();
         Self {
-            shares: Mutex::new(Shares::new(ceiling, now)),
+            shares: Mutex::new(CapacityShares::new(ceiling, now)),
             queue: tokio::sync::Mutex::default(),
             call_ended: Notify::new(),
             share_freed: Notify::new(),
@@ -59,7 +60,7 @@ impl Pacer {
     /// The call would have to wait long for its share, and its batch with it.
     pub(crate) async fn acquire(
         self: &Arc<Self>,
-        route: Route,
+        route: CallRoute,
         wanted: usize,
         concurrency: usize,
     ) -> Result<Permit, DeferReason> {
@@ -71,6 +72,7 @@ impl Pacer {
         let mut waiting_since = None;
         loop {
             if let Some(ticket) = self.pass_queue(route, wanted, concurrency).await? {
+                // More slots may be free, so wake the next call that waits for its share.
                 if waiting_since.is_some() {
                     self.share_freed.notify_one();
                 }
@@ -84,23 +86,24 @@ impl Pacer {
         }
     }
 
-    /// Waits for the limits of the whole sink. `None`: the call's share of the slots is used up,
-    /// so it lets the others in the queue pass.
+    /// Waits in the queue until the limits of the whole sink allow the call, and returns its
+    /// ticket. Returns `None` if the call's share of the slots is used up: the call then leaves the
+    /// queue, so that it does not block the calls behind it.
     async fn pass_queue(
         &self,
-        route: Route,
+        route: CallRoute,
         wanted: usize,
         concurrency: usize,
-    ) -> Result<Option<Ticket>, DeferReason> {
+    ) -> Result<Option<CallTicket>, DeferReason> {
         let _queue_guard = self.queue.lock().await;
         loop {
             let admission = {
                 let now = Instant::now();
                 let mut shares = self.shares.lock();
                 match shares.slot(route, concurrency, now) {
-                    Slot::Allowed => shares.begin(route, wanted, concurrency, now),
-                    Slot::WhenFree => return Ok(None),
-                    Slot::Denied(defer_reason) => return Err(defer_reason),
+                    SlotDecision::Allowed => shares.begin(route, wanted, concurrency, now),
+                    SlotDecision::WhenFree => return Ok(None),
+                    SlotDecision::Denied(defer_reason) => return Err(defer_reason),
                 }
             };
             match admission {
@@ -111,13 +114,12 @@ impl Pacer {
         }
     }
 
-    /// The end of the pause of the whole sink; `None` if there is none now.
+    /// Returns when the present pause of the whole sink ends, or `None` if the sink is not paused.
     pub(crate) fn paused_until(&self) -> Option<Instant> {
         Some(self.shares.lock().sink.paused_until()).filter(|until| *until > Instant::now())
     }
 
-    /// The requests per second that jetsink sends to the whole sink at most; `None` without a
-    /// limit.
+    /// Returns the limit of the whole sink in requests per second, if there is a limit.
     pub(crate) fn rate(&self) -> Option<f64> {
         self.shares.lock().sink.rate()
     }

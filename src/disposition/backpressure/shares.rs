@@ -1,16 +1,20 @@
 //! Keeps the requests that fail or hang to a small share of the sink's slots and rate
-//! (docs/internals/guarantees.md#back-pressure). Pure: the caller passes the time.
+//! (docs/internals/guarantees.md#back-pressure). This file reads no clock: the caller passes the
+//! time.
 //!
-//! A *slot* is one of the sink's concurrent calls. A destination, such as one URL or topic, has its
-//! own adaptive limits. Its throttling lowers the limits of the whole sink only if several
-//! destinations begin to throttle at about the same time.
+//! A *call* is one request or several pipelined requests, and occupies one *slot* of the sink's
+//! concurrency. Each call goes through `reserve`, `slot`, `begin`, `adapt` and `release`. A call
+//! that exceeds its share is *held back*: it is not sent, and its messages are tried again later.
+//!
+//! A destination, such as one URL or topic, has its own adaptive limits. Its throttling lowers the
+//! limits of the whole sink only if several destinations begin to throttle at about the same time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::limits::{Admission, Feedback, Limits};
+use super::limits::{CallAdmission, Feedback, RequestLimits};
 use crate::disposition::{Destination, RetryClass};
 
 /// Retries get one in this many slots, and persistent failures the same share of a limited rate.
@@ -29,8 +33,8 @@ const LATENCIES_TO_STALL: u32 = 4;
 const TRIAL_INTERVAL: Duration = Duration::from_secs(10);
 /// The longest time for which a request is held back because of a rate, which can rise meanwhile.
 const MAX_DEFERRAL: Duration = Duration::from_secs(5);
-/// How often messages ask for a destination that has a pause. Nothing is sent then, but each time
-/// can add evidence that the destination stores nothing while others do.
+/// The interval at which the messages for a paused destination are tried again. Such a try sends
+/// nothing, but can add evidence that the destination stores nothing while others do.
 const PAUSE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Throttling is widespread if this many destinations have begun it within [`WIDESPREAD_WINDOW`].
 const WIDESPREAD_COUNT: usize = 3;
@@ -40,9 +44,9 @@ const THROTTLING_LIFETIME: Duration = Duration::from_secs(30);
 /// The most destinations in the table, besides those with a request in flight.
 const MAX_DESTINATIONS: usize = 4096;
 
-/// Where a call goes, and what its messages have done before.
+/// The facts about a call that decide which shares it uses.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Route {
+pub(crate) struct CallRoute {
     /// The destination of the call, or the default if only the limits of the whole sink apply.
     pub(crate) destination: Destination,
     pub(crate) retry_class: RetryClass,
@@ -66,9 +70,9 @@ pub(crate) enum DeferReason {
 
 /// Whether a call may take a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Slot {
+pub(super) enum SlotDecision {
     Allowed,
-    /// Not before another call has ended.
+    /// The call must wait until another call has ended.
     WhenFree,
     Denied(DeferReason),
 }
@@ -76,9 +80,9 @@ pub(super) enum Slot {
 /// A call in flight. Its epochs count the decreases of the limits before it began, so that its
 /// response is not held against limits that were lowered since.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Ticket {
+pub(super) struct CallTicket {
     pub(super) requests: usize,
-    route: Route,
+    route: CallRoute,
     began: Instant,
     sink_epoch: u64,
     destination_epoch: u64,
@@ -86,21 +90,21 @@ pub(super) struct Ticket {
 
 /// The limits of a sink, and the shares of its destinations and retries in them.
 #[derive(Debug)]
-pub(super) struct Shares {
-    pub(super) sink: Limits,
-    destinations: BTreeMap<Destination, DestinationEntry>,
+pub(super) struct CapacityShares {
+    pub(super) sink: RequestLimits,
+    destinations: BTreeMap<Destination, DestinationLimits>,
     retries_in_flight: usize,
     /// The start times for messages that keep failing while others are stored.
-    persistent: Schedule,
+    persistent: StartSchedule,
     /// When destinations last began to throttle.
     throttling_starts: VecDeque<Instant>,
 }
 
 /// The limits and the recent responses of one destination.
 #[derive(Debug)]
-struct DestinationEntry {
-    limits: Limits,
-    schedule: Schedule,
+struct DestinationLimits {
+    limits: RequestLimits,
+    schedule: StartSchedule,
     last_request: Instant,
     last_throttled: Option<Instant>,
     /// The last response, or the first request after it.
@@ -112,9 +116,9 @@ struct DestinationEntry {
 
 /// Hands out the start times of requests at a rate.
 #[derive(Debug)]
-struct Schedule {
+struct StartSchedule {
     next_start: Instant,
-    /// When the request that was last held back will come again.
+    /// The time at which the most recently held-back request will be tried again.
     last_return: Instant,
 }
 
@@ -129,20 +133,24 @@ impl DeferReason {
     }
 }
 
-impl Shares {
-    /// `ceiling`: the most requests per second.
+impl CapacityShares {
+    /// Creates the shares of a sink. `ceiling` is the configured maximum of requests per second.
     pub(super) fn new(ceiling: Option<f64>, now: Instant) -> Self {
         Self {
-            sink: Limits::new(ceiling, now),
+            sink: RequestLimits::new(ceiling, now),
             destinations: BTreeMap::new(),
             retries_in_flight: 0,
-            persistent: Schedule::new(now),
+            persistent: StartSchedule::new(now),
             throttling_starts: VecDeque::new(),
         }
     }
 
     /// Reserves a start time within the call's shares of the rate.
-    pub(super) fn reserve(&mut self, route: Route, now: Instant) -> Result<Instant, DeferReason> {
+    pub(super) fn reserve(
+        &mut self,
+        route: CallRoute,
+        now: Instant,
+    ) -> Result<Instant, DeferReason> {
         let Some(latest) = route.latest_start else {
             return Ok(now);
         };
@@ -164,42 +172,44 @@ impl Shares {
     }
 
     /// Whether the call's shares allow it another of the sink's `concurrency` slots.
-    pub(super) fn slot(&self, route: Route, concurrency: usize, now: Instant) -> Slot {
+    pub(super) fn slot(&self, route: CallRoute, concurrency: usize, now: Instant) -> SlotDecision {
         if route.latest_start.is_none() {
-            return Slot::Allowed;
+            return SlotDecision::Allowed;
         }
         let entry = self.destinations.get(&route.destination);
         if let Some(Err(pause)) = entry.map(|entry| entry.check_pause(now)) {
-            return Slot::Denied(pause);
+            return SlotDecision::Denied(pause);
         }
         if !route.shares_slots {
-            return Slot::Allowed;
+            return SlotDecision::Allowed;
         }
         let free = concurrency.saturating_sub(self.sink.in_flight());
-        let slot = entry.map_or(Slot::Allowed, |entry| entry.slot(concurrency, free, now));
+        let slot = entry.map_or(SlotDecision::Allowed, |entry| {
+            entry.slot(concurrency, free, now)
+        });
         let for_retries = (concurrency / usize::from(RETRY_SHARE)).max(1);
-        if slot == Slot::Allowed
+        if slot == SlotDecision::Allowed
             && route.retry_class != RetryClass::New
             && self.retries_in_flight >= for_retries
         {
-            return Slot::WhenFree;
+            return SlotDecision::WhenFree;
         }
         slot
     }
 
     /// Begins a call of at most `wanted` requests, if the limits of the whole sink allow it.
-    /// Otherwise returns the time of its start, or `None` if another call must end first.
+    /// Otherwise the error has the earliest start time, or `None` if another call must end first.
     pub(super) fn begin(
         &mut self,
-        route: Route,
+        route: CallRoute,
         wanted: usize,
         concurrency: usize,
         now: Instant,
-    ) -> Result<Ticket, Option<Instant>> {
+    ) -> Result<CallTicket, Option<Instant>> {
         let (requests, sink_epoch) = match self.sink.admit(wanted, concurrency, now) {
-            Admission::Now { requests, epoch } => (requests, epoch),
-            Admission::At(time) => return Err(Some(time)),
-            Admission::WhenFree => return Err(None),
+            CallAdmission::Now { requests, epoch } => (requests, epoch),
+            CallAdmission::At(time) => return Err(Some(time)),
+            CallAdmission::WhenFree => return Err(None),
         };
         self.retries_in_flight += usize::from(route.retry_class != RetryClass::New);
         let mut destination_epoch = 0;
@@ -207,10 +217,10 @@ impl Shares {
             self.make_room(now);
             let entry = self.destinations.entry(route.destination);
             destination_epoch = entry
-                .or_insert_with(|| DestinationEntry::new(now))
+                .or_insert_with(|| DestinationLimits::new(now))
                 .begin(now);
         }
-        Ok(Ticket {
+        Ok(CallTicket {
             requests,
             route,
             began: now,
@@ -220,7 +230,7 @@ impl Shares {
     }
 
     /// Adapts the limits to the responses of a call.
-    pub(super) fn adapt(&mut self, ticket: &Ticket, mut feedback: Feedback, now: Instant) {
+    pub(super) fn adapt(&mut self, ticket: &CallTicket, mut feedback: Feedback, now: Instant) {
         let mut retry_class = ticket.route.retry_class;
         if let Some(entry) = self.destinations.get_mut(&ticket.route.destination) {
             let begins_throttling = feedback.throttled > 0 && !entry.is_throttling(now);
@@ -229,18 +239,22 @@ impl Shares {
                 self.sink.note_retry(feedback, now);
                 retry_class = RetryClass::New;
             }
+            // The whole sink slows down only if this destination is one of several that have just
+            // begun to throttle.
             if !begins_throttling || !self.note_throttling_start(now) {
                 feedback.throttled = 0;
             }
             let pauses_all = feedback.throttled > 0 && self.sink.is_heavily_throttled();
-            feedback.retry_after = feedback.retry_after.filter(|_| pauses_all);
+            if !pauses_all {
+                feedback.retry_after = None;
+            }
         }
         self.sink
             .adapt(feedback, retry_class, ticket.sink_epoch, now);
     }
 
-    /// A call has ended, with or without a response.
-    pub(super) fn release(&mut self, ticket: &Ticket) {
+    /// Frees the slot of a call that has ended, with or without a response.
+    pub(super) fn release(&mut self, ticket: &CallTicket) {
         self.sink.release();
         self.retries_in_flight -= usize::from(ticket.route.retry_class != RetryClass::New);
         if let Some(entry) = self.destinations.get_mut(&ticket.route.destination) {
@@ -271,7 +285,7 @@ impl Shares {
         if self.destinations.len() < capacity {
             return;
         }
-        let is_in_flight = |entry: &DestinationEntry| entry.limits.in_flight() > 0;
+        let is_in_flight = |entry: &DestinationLimits| entry.limits.in_flight() > 0;
         self.destinations
             .retain(|_, entry| is_in_flight(entry) || entry.is_throttling(now));
         if self.destinations.len() > capacity / 2 {
@@ -280,11 +294,11 @@ impl Shares {
     }
 }
 
-impl DestinationEntry {
+impl DestinationLimits {
     fn new(now: Instant) -> Self {
         Self {
-            limits: Limits::new(None, now),
-            schedule: Schedule::new(now),
+            limits: RequestLimits::new(None, now),
+            schedule: StartSchedule::new(now),
             last_request: now,
             last_throttled: None,
             silent_since: now,
@@ -307,13 +321,15 @@ impl DestinationEntry {
         self.last_throttled.is_some_and(is_recent) || self.limits.paused_until() > now
     }
 
-    /// `free`: how many of the sink's slots are free.
-    fn slot(&self, concurrency: usize, free: usize, now: Instant) -> Slot {
+    /// Decides whether this destination may take another slot, while `free` of the sink's
+    /// `concurrency` slots are unused. An unresponsive destination gets only a few slots, and an
+    /// occasional trial request.
+    fn slot(&self, concurrency: usize, free: usize, now: Instant) -> SlotDecision {
         let in_flight = self.limits.in_flight();
         let min_slots = (concurrency / UNRESPONSIVE_SHARE).max(1);
         let adapted = self.limits.concurrency();
         if in_flight < min_slots.min(adapted) {
-            return Slot::Allowed;
+            return SlotDecision::Allowed;
         }
         let has_share = in_flight < free.saturating_mul(SLOTS_PER_FREE_SLOT).min(adapted);
         let stall = STALL_TIMEOUT.max(self.latency.saturating_mul(LATENCIES_TO_STALL));
@@ -321,20 +337,21 @@ impl DestinationEntry {
         if is_silent && (self.without_response >= min_slots || !has_share) {
             let is_trial_due = now.duration_since(self.last_request) >= TRIAL_INTERVAL;
             return if is_trial_due && free > min_slots {
-                Slot::Allowed
+                SlotDecision::Allowed
             } else {
-                Slot::Denied(DeferReason::Unresponsive(
+                SlotDecision::Denied(DeferReason::Unresponsive(
                     in_flight.max(self.without_response),
                 ))
             };
         }
         if has_share {
-            Slot::Allowed
+            SlotDecision::Allowed
         } else {
-            Slot::WhenFree
+            SlotDecision::WhenFree
         }
     }
 
+    /// Counts a request that begins, and returns the epoch of the destination's limits.
     fn begin(&mut self, now: Instant) -> u64 {
         if self.without_response == 0 {
             self.silent_since = now;
@@ -344,22 +361,22 @@ impl DestinationEntry {
         self.limits.begin(1, now)
     }
 
-    fn adapt(&mut self, ticket: &Ticket, feedback: Feedback, now: Instant) {
+    fn adapt(&mut self, ticket: &CallTicket, feedback: Feedback, now: Instant) {
         self.silent_since = now;
         self.without_response = 0;
         self.latency = now.duration_since(ticket.began);
         if feedback.throttled > 0 {
             self.last_throttled = Some(now);
         }
-        // The sink's other destinations can be why the message counts as persistent. This
-        // destination's own pause applies all the same, unless it accepts other messages.
+        // The limits ignore the throttling of a `Persistent` message. But a message can get that
+        // class through successes at other destinations, so here it counts only as `Repeated`.
         let retry_class = ticket.route.retry_class.min(RetryClass::Repeated);
         self.limits
             .adapt(feedback, retry_class, ticket.destination_epoch, now);
     }
 }
 
-impl Schedule {
+impl StartSchedule {
     const fn new(now: Instant) -> Self {
         Self {
             next_start: now,
@@ -367,7 +384,8 @@ impl Schedule {
         }
     }
 
-    /// The start of the next request at `rate` per second, unless that is after `latest`.
+    /// Reserves and returns the next start time at `rate` requests per second. If that time is
+    /// after `latest`, the request is held back, and the error says for how long.
     fn reserve(
         &mut self,
         rate: f64,
@@ -380,7 +398,8 @@ impl Schedule {
             self.next_start = start + interval;
             return Ok(start);
         }
-        // The requests return one by one, and a little too fast, so that a rising rate is used.
+        // Held-back requests are spread out at twice the rate, so that enough of them are ready if
+        // the rate rises.
         self.last_return = (self.last_return + interval / 2).max(start);
         self.last_return = self.last_return.min(now + MAX_DEFERRAL);
         Err(DeferReason::Share(self.last_return.duration_since(now)))
@@ -405,8 +424,8 @@ mod tests {
         is_batch: false,
     };
 
-    fn route(name: &str, retry_class: RetryClass, now: Instant) -> Route {
-        Route {
+    fn route(name: &str, retry_class: RetryClass, now: Instant) -> CallRoute {
+        CallRoute {
             destination: Destination::named(name),
             retry_class,
             shares_slots: true,
@@ -415,16 +434,16 @@ mod tests {
     }
 
     /// Begins as many calls as the route's share allows.
-    fn fill(shares: &mut Shares, route: Route, now: Instant) -> Vec<Ticket> {
+    fn fill(shares: &mut CapacityShares, route: CallRoute, now: Instant) -> Vec<CallTicket> {
         let begin = || {
-            (shares.slot(route, CONCURRENCY, now) == Slot::Allowed)
+            (shares.slot(route, CONCURRENCY, now) == SlotDecision::Allowed)
                 .then(|| shares.begin(route, 1, CONCURRENCY, now).ok())
                 .flatten()
         };
         std::iter::from_fn(begin).collect()
     }
 
-    fn respond(shares: &mut Shares, name: &str, feedback: Feedback, now: Instant) {
+    fn respond(shares: &mut CapacityShares, name: &str, feedback: Feedback, now: Instant) {
         let route = route(name, RetryClass::New, now);
         let ticket = shares.begin(route, 1, CONCURRENCY, now).unwrap();
         shares.adapt(&ticket, feedback, now);
@@ -434,17 +453,20 @@ mod tests {
     #[test]
     fn a_destination_that_hangs_leaves_slots_to_the_others_and_then_gets_few() {
         let start = Instant::now();
-        let mut shares = Shares::new(None, start);
+        let mut shares = CapacityShares::new(None, start);
         let hanging = route("a", RetryClass::New, start);
         let tickets = fill(&mut shares, hanging, start);
         assert_eq!(tickets.len(), 48);
         let later = start + STALL_TIMEOUT;
         assert_eq!(
             shares.slot(hanging, CONCURRENCY, later),
-            Slot::Denied(DeferReason::Unresponsive(48))
+            SlotDecision::Denied(DeferReason::Unresponsive(48))
         );
         let healthy = route("b", RetryClass::New, start);
-        assert_eq!(shares.slot(healthy, CONCURRENCY, later), Slot::Allowed);
+        assert_eq!(
+            shares.slot(healthy, CONCURRENCY, later),
+            SlotDecision::Allowed
+        );
 
         // The requests run into their timeout.
         tickets.iter().for_each(|ticket| shares.release(ticket));
@@ -455,13 +477,16 @@ mod tests {
     #[test]
     fn retries_get_a_quarter_of_the_slots_and_of_a_limited_rate() {
         let now = Instant::now();
-        let retry = Route {
+        let retry = CallRoute {
             destination: Destination::default(),
             latest_start: Some(now + Duration::from_millis(999)),
             ..route("", RetryClass::Persistent, now)
         };
-        assert_eq!(fill(&mut Shares::new(None, now), retry, now).len(), 16);
-        let mut limited = Shares::new(Some(100.0), now);
+        assert_eq!(
+            fill(&mut CapacityShares::new(None, now), retry, now).len(),
+            16
+        );
+        let mut limited = CapacityShares::new(Some(100.0), now);
         let starts = std::iter::from_fn(|| limited.reserve(retry, now).ok());
         assert_eq!(starts.count(), 25);
     }
@@ -469,7 +494,7 @@ mod tests {
     #[test]
     fn one_destination_pauses_only_itself() {
         let now = Instant::now();
-        let mut shares = Shares::new(None, now);
+        let mut shares = CapacityShares::new(None, now);
         for _ in 0..100 {
             respond(&mut shares, "a", PAUSE, now);
         }
@@ -490,7 +515,7 @@ mod tests {
     #[test]
     fn widespread_throttling_slows_the_whole_sink() {
         let mut now = Instant::now();
-        let mut shares = Shares::new(None, now);
+        let mut shares = CapacityShares::new(None, now);
         for number in 0..100 {
             respond(&mut shares, &number.to_string(), ACCEPTED, now);
         }
@@ -507,7 +532,7 @@ mod tests {
     #[test]
     fn the_table_is_bounded() {
         let now = Instant::now();
-        let mut shares = Shares::new(None, now);
+        let mut shares = CapacityShares::new(None, now);
         for number in 0..3 * MAX_DESTINATIONS {
             respond(&mut shares, &number.to_string(), ACCEPTED, now);
         }

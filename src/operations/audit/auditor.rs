@@ -1,10 +1,15 @@
-//! Runs the steps of an audit. Beside a daemon or a redrive, a message only moves forward in this
-//! list, and is at the next place before it leaves the previous one. So each is read in this order:
+//! Runs an audit, which checks that each message of a stream has left a *trace*: a record in the
+//! sink, a dead letter, or a log entry that its dead letter was discarded.
 //!
-//! 1. unsettled: the position of the durable is read first, in the snapshot;
-//! 2. a dead letter;
-//! 3. the record of its discard, or a record in the sink;
-//! 4. a redriven copy at the end of the stream, or a newer row of its key.
+//! A daemon or a redrive may run meanwhile. A message only moves forward through the following
+//! states, and enters the next state before it leaves the previous one. The audit reads them in the
+//! same order, so it cannot miss a message that is moving:
+//!
+//! 1. The message is unsettled, according to the snapshot of its durable. Every message up to the
+//!    durable's *ack floor* is settled.
+//! 2. It has a dead letter.
+//! 3. Its dead letter was discarded, or it has a record in the sink.
+//! 4. A redrive has published a copy of it, or a newer message has overwritten its row.
 
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
@@ -12,57 +17,60 @@ use std::sync::Arc;
 
 use roaring::RoaringTreemap;
 
-use super::destinations::Destinations;
-use super::discarded::Discards;
-use super::expectation::Expectations;
-use super::in_flight::InFlight;
-use super::letters::DeadLetters;
+use super::destinations::SinkReaders;
+use super::discarded::DiscardSources;
+use super::expectation::RecordPredictor;
+use super::in_flight::MessagesAboveFloor;
+use super::letters::AuditedDeadLetters;
 use super::messages::{StoredMessages, sequences_between};
-use super::report::Report;
-use super::snapshot::{Snapshot, Start};
-use super::successors::{self, Copies};
-use super::tally::{Doubt, Tally};
-use super::window::{Status, Unaccounted, WINDOW_SEQUENCES, Window};
-use super::{AuditError, Request};
+use super::report::AuditReport;
+use super::snapshot::{AuditSnapshot, DurableStart};
+use super::successors::{self, RedrivenCopyIndex};
+use super::tally::{AuditTally, UncheckedCause};
+use super::window::{AuditWindow, SequenceStatus, UnaccountedSequences, WINDOW_SEQUENCES};
+use super::{AuditError, AuditRequest};
 use crate::base::clock::Timestamp;
 use crate::config::Settings;
 use crate::jetstream::api::nanoseconds;
 use crate::message::envelope::Identity;
 use crate::nats::{Connection, StreamPages};
-use crate::operations::progress::Progress;
+use crate::operations::progress::ProgressReporter;
 use crate::sinks::{ReadScope, RecordVisitor, SequenceCollector};
 
 /// By default the audit includes this many sequences before the first message of the stream. A work
 /// queue has no settled messages, but its sink can still show doubled ones and gaps.
 const LOOKBACK_SEQUENCES: u64 = 1_000_000;
 
-/// Audits one pipeline, with all its partitions.
+/// Audits one pipeline with all its partitions. The fields are the data sources that the steps of
+/// the audit share.
 pub(crate) struct Auditor<'a> {
     pub(super) connection: &'a Connection,
     pub(super) settings: &'a Settings,
-    pub(super) progress: &'a dyn Progress,
-    pub(super) snapshot: Arc<Snapshot>,
+    pub(super) progress: &'a dyn ProgressReporter,
+    pub(super) snapshot: Arc<AuditSnapshot>,
     pub(super) stream: StoredMessages<'a>,
-    pub(super) letters: Option<DeadLetters<'a>>,
-    pub(super) expectations: Expectations,
-    pub(super) copies: Copies,
-    pub(super) destinations: Destinations,
-    discards: Discards<'a>,
+    pub(super) letters: Option<AuditedDeadLetters<'a>>,
+    pub(super) predictor: RecordPredictor,
+    pub(super) copies: RedrivenCopyIndex,
+    pub(super) sink_readers: SinkReaders,
+    discards: DiscardSources<'a>,
 }
 
 impl<'a> Auditor<'a> {
-    /// Reads the positions of the durables. `discard_files` have the audit lines of discards.
+    /// Opens the streams and takes a snapshot of the durables' positions. `discard_files` are files
+    /// that `jetsink dlq discard --audit-file` wrote.
     pub(crate) async fn new(
         connection: &'a Connection,
         settings: &'a Settings,
-        destinations: Destinations,
+        sink_readers: SinkReaders,
         discard_files: Vec<PathBuf>,
-        progress: &'a dyn Progress,
+        progress: &'a dyn ProgressReporter,
     ) -> Result<Self, AuditError> {
         let stream = &settings.consumer.stream;
-        let snapshot = Arc::new(Snapshot::take(connection, stream, &settings.pipelines()).await?);
+        let snapshot =
+            Arc::new(AuditSnapshot::take(connection, stream, &settings.pipelines()).await?);
         let letters = match &settings.dead_letter {
-            Some(letters) => Some(DeadLetters::open(connection, letters, progress).await?),
+            Some(letters) => Some(AuditedDeadLetters::open(connection, letters, progress).await?),
             None => None,
         };
         Ok(Self {
@@ -71,22 +79,23 @@ impl<'a> Auditor<'a> {
             progress,
             stream: StoredMessages::open(connection, stream, progress).await?,
             letters,
-            expectations: Expectations::new(settings, &snapshot, destinations.shape.clone())?,
-            copies: Copies::default(),
-            discards: Discards::in_files(discard_files),
+            predictor: RecordPredictor::new(settings, &snapshot, sink_readers.shape.clone())?,
+            copies: RedrivenCopyIndex::default(),
+            discards: DiscardSources::in_files(discard_files),
             snapshot,
-            destinations,
+            sink_readers,
         })
     }
 
-    /// Accounts for the requested messages.
-    pub(crate) async fn run(&mut self, request: &Request) -> Result<Report, AuditError> {
+    /// Audits the requested messages and returns the report.
+    pub(crate) async fn run(&mut self, request: &AuditRequest) -> Result<AuditReport, AuditError> {
         let sequences = self.range(request).await?;
         let tally = self.audit(&sequences).await?;
-        Ok(Report::new(self, sequences, tally))
+        Ok(AuditReport::new(self, sequences, tally))
     }
 
-    async fn range(&mut self, request: &Request) -> Result<RoaringTreemap, AuditError> {
+    /// Returns the sequences that the request selects, up to the end of the stream.
+    async fn range(&mut self, request: &AuditRequest) -> Result<RoaringTreemap, AuditError> {
         let named = request.sequences.clone().unwrap_or(0..=u64::MAX);
         let mut first = *named.start();
         if first == 0 {
@@ -114,22 +123,28 @@ impl<'a> Auditor<'a> {
         })
     }
 
+    /// Returns the first sequence to audit if the request names none: the earliest start of a
+    /// durable, but at most [`LOOKBACK_SEQUENCES`] before the stream's oldest message.
     async fn default_first(&self) -> Result<u64, AuditError> {
         let first_in_stream = self.snapshot.stream.state.first_seq;
         let mut earliest = u64::MAX;
         for durable in &self.snapshot.durables {
             earliest = earliest.min(match durable.start {
-                Start::Sequence(first) => first,
-                Start::Time(time) | Start::Creation(time) => Some(self.first_since(time).await?)
-                    .filter(|first| *first > first_in_stream)
-                    .unwrap_or(1),
+                DurableStart::Sequence(first) => first,
+                DurableStart::Time(time) | DurableStart::Creation(time) => {
+                    let first = self.first_since(time).await?;
+                    // If this is the oldest message, the durable can have begun at a removed one.
+                    if first > first_in_stream { first } else { 1 }
+                }
             });
         }
         Ok(earliest.max(first_in_stream.saturating_sub(LOOKBACK_SEQUENCES)))
     }
 
-    /// Where the period from `time` on begins, at `earliest` or later. If the stream has removed
-    /// messages of the period, it begins after the last record of the sink that is older.
+    /// Returns the first sequence to audit for `--since time`, which is at least `earliest`.
+    ///
+    /// If the stream has already removed the messages of that time, their timestamps are only in
+    /// the sink. The audit then begins after the sink's last record that is older than `time`.
     async fn first_of_period(&mut self, time: Timestamp, earliest: u64) -> Result<u64, AuditError> {
         let state = &self.snapshot.stream.state;
         let is_in_stream = state.messages > 0 && nanoseconds(&state.first_ts) <= time.0;
@@ -144,7 +159,7 @@ impl<'a> Auditor<'a> {
         Ok(older.found.max().map_or(earliest, |last| last + 1))
     }
 
-    /// A sequence shortly before the first message of this time or later.
+    /// Returns a sequence shortly before the first message that was stored at or after `time`.
     async fn first_since(&self, time: Timestamp) -> Result<u64, AuditError> {
         let stream = self.snapshot.stream_name();
         let (mut pages, state) = StreamPages::open(self.connection, stream).await?;
@@ -152,9 +167,12 @@ impl<'a> Auditor<'a> {
     }
 
     /// Finds the outcome of each sequence.
-    pub(super) async fn audit(&mut self, sequences: &RoaringTreemap) -> Result<Tally, AuditError> {
-        let mut tally = Tally::default();
-        let Unaccounted {
+    pub(super) async fn audit(
+        &mut self,
+        sequences: &RoaringTreemap,
+    ) -> Result<AuditTally, AuditError> {
+        let mut tally = AuditTally::default();
+        let UnaccountedSequences {
             settled: mut absent,
             mut in_flight,
         } = self.match_records(sequences, &mut tally).await?;
@@ -163,15 +181,16 @@ impl<'a> Auditor<'a> {
                 .await?;
             absent |= &messages.without_trace;
         }
-        let mut absent = Box::pin(successors::account_for(self, absent, &mut tally)).await?;
-        let doubt = self.doubt(&tally);
+        // A message needs no record if a redriven copy or a newer message of its key replaced it.
+        let mut absent = Box::pin(successors::tally_replaced(self, absent, &mut tally)).await?;
+        let unchecked_cause = self.unchecked_cause(&tally);
         for messages in in_flight.values() {
-            messages.take_uncertain(&mut absent, doubt, &mut tally);
+            messages.take_uncertain(&mut absent, unchecked_cause, &mut tally);
         }
-        tally.add_absent(&absent, doubt);
+        tally.add_absent(&absent, unchecked_cause);
         Box::pin(successors::find_repeated(self, &mut tally)).await?;
         self.find_lost_messages(&mut tally).await?;
-        for warning in &self.destinations.warnings {
+        for warning in &self.sink_readers.warnings {
             tally.warnings.add(warning.clone());
         }
         let name = self.snapshot.stream_name();
@@ -182,25 +201,28 @@ impl<'a> Auditor<'a> {
         Ok(tally)
     }
 
-    /// Why a message without a record need not be missing.
-    fn doubt(&self, tally: &Tally) -> Option<Doubt> {
+    /// Returns a cause if the audit may not have seen all records. A message without a record then
+    /// counts as unchecked instead of missing.
+    fn unchecked_cause(&self, tally: &AuditTally) -> Option<UncheckedCause> {
         if tally.has_unread_data {
-            return Some(Doubt::Unreadable);
+            return Some(UncheckedCause::Unreadable);
         }
-        let may_be_elsewhere = self.destinations.may_be_elsewhere;
-        may_be_elsewhere.then_some(Doubt::OtherDaemon)
+        let may_be_elsewhere = self.sink_readers.may_be_elsewhere;
+        may_be_elsewhere.then_some(UncheckedCause::OtherDaemon)
     }
 
-    /// Counts the messages that records, dead letters and discards account for.
+    /// Tallies the messages that have a record, a dead letter or a discard, and returns the
+    /// remaining sequences. It works through one window of sequences at a time, to bound the
+    /// memory.
     async fn match_records(
         &mut self,
         sequences: &RoaringTreemap,
-        tally: &mut Tally,
-    ) -> Result<Unaccounted, AuditError> {
+        tally: &mut AuditTally,
+    ) -> Result<UnaccountedSequences, AuditError> {
         let backlog = sequences & &self.known_backlog();
         tally.add_unsettled(backlog.len());
         let mut remaining = sequences - &backlog;
-        let mut unaccounted = Unaccounted::default();
+        let mut unaccounted = UnaccountedSequences::default();
         while let Some(first) = remaining.min() {
             let last = first.saturating_add(WINDOW_SEQUENCES - 1);
             let part = &remaining & &sequences_between(first, last);
@@ -216,16 +238,18 @@ impl<'a> Auditor<'a> {
         Ok(unaccounted)
     }
 
-    /// Compares the messages above the ack floor with the server's count of unsettled messages.
+    /// Tallies the unsettled messages of the durable with this `index`. The server reports how many
+    /// messages above the ack floor are unsettled, but not which.
     ///
-    /// If it counts one, that is the message which pins the floor, and all others are acknowledged.
-    /// The floor can also lag behind, so this holds only if that message has left no trace.
+    /// If it reports exactly one, that is the oldest message above the floor, and all later
+    /// messages are acknowledged. The floor can lag behind, so the audit concludes this only if the
+    /// oldest message has left no trace.
     async fn count_unsettled(
         &mut self,
         index: u16,
-        in_flight: &mut InFlight,
+        in_flight: &mut MessagesAboveFloor,
         audited: &RoaringTreemap,
-        tally: &mut Tally,
+        tally: &mut AuditTally,
     ) -> Result<(), AuditError> {
         let snapshot = Arc::clone(&self.snapshot);
         let Some(durable) = snapshot.durables.get(usize::from(index)) else {
@@ -252,15 +276,16 @@ impl<'a> Auditor<'a> {
     async fn has_no_trace(&mut self, sequence: u64) -> Result<bool, AuditError> {
         let sequences = sequences_between(sequence, sequence);
         let found = self
-            .match_records(&sequences, &mut Tally::default())
+            .match_records(&sequences, &mut AuditTally::default())
             .await?;
         let mut in_flight = found.in_flight.values();
         Ok(in_flight.any(|messages| messages.without_trace.contains(sequence)))
     }
 
-    /// Finds the lost messages among those without a trace. Each dead letter that has left its
-    /// stream can explain one such message.
-    async fn find_lost_messages(&self, tally: &mut Tally) -> Result<(), AuditError> {
+    /// Marks messages as lost that have left the stream without a trace. This is only sound if
+    /// every sequence must leave a trace, so it is skipped for pipelines with filters, skip rules
+    /// or a ledger, whose old entries are pruned.
+    async fn find_lost_messages(&self, tally: &mut AuditTally) -> Result<(), AuditError> {
         if tally.missing.is_empty() && tally.untraced.is_empty() {
             return Ok(());
         }
@@ -277,38 +302,43 @@ impl<'a> Auditor<'a> {
             !mirror.filter_subject.is_empty() || !mirror.subject_transforms.is_empty()
         });
         if let Some(durable) = self.snapshot.unfiltered_durable()
-            && self.expectations.all_leave_a_trace()
-            && self.doubt(tally).is_none()
+            && self.predictor.all_leave_a_trace()
+            && self.unchecked_cause(tally).is_none()
             && !has_own_gaps
-            && !self.destinations.has_ledger()
+            && !self.sink_readers.has_ledger()
         {
             let first = match durable.start {
-                Start::Sequence(first) => first,
-                Start::Time(_) | Start::Creation(_) => 1,
+                DurableStart::Sequence(first) => first,
+                DurableStart::Time(_) | DurableStart::Creation(_) => 1,
             };
             tally.find_lost(first..=durable.ack_floor(), removed_letters);
         }
         Ok(())
     }
 
-    /// The sequences that are known to be unsettled without reading them.
+    /// Returns the sequences that the durable has not delivered yet, which are unsettled and need
+    /// not be read. The set is empty if filters or deleted messages could leave gaps in that range.
     fn known_backlog(&self) -> RoaringTreemap {
         let state = &self.snapshot.stream.state;
-        let durable = self.snapshot.unfiltered_durable();
-        let Some(durable) = durable.filter(|_| state.num_deleted == 0) else {
+        if state.num_deleted != 0 {
+            return RoaringTreemap::new();
+        }
+        let Some(durable) = self.snapshot.unfiltered_durable() else {
             return RoaringTreemap::new();
         };
         let first = durable.last_delivered().saturating_add(1);
         sequences_between(first.max(state.first_seq), state.last_seq)
     }
 
+    /// Reads the messages, dead letters, discards and records of `sequences`, in that order, into a
+    /// window that begins at `first`.
     async fn read_window(
         &mut self,
         first: u64,
         sequences: &RoaringTreemap,
-    ) -> Result<Window, AuditError> {
+    ) -> Result<AuditWindow, AuditError> {
         let last = sequences.max().unwrap_or(first);
-        let mut window = Window::new(first, last, self.snapshot.earliest_timestamp());
+        let mut window = AuditWindow::new(first, last, self.snapshot.earliest_timestamp());
         let mut messages = self.stream.read("reading the stream", sequences);
         while let Some(message) = messages.next().await? {
             self.copies.note(&message, &self.snapshot);
@@ -318,8 +348,10 @@ impl<'a> Auditor<'a> {
             };
             let status = self.snapshot.status_of(identity, &message.subject);
             let records = match status {
-                Status::Delivered(_) => self.expectations.records(message),
-                Status::Gone | Status::NotConsumed | Status::Undelivered => 0,
+                SequenceStatus::Delivered(_) => self.predictor.records(message),
+                SequenceStatus::Gone
+                | SequenceStatus::NotConsumed
+                | SequenceStatus::Undelivered => 0,
             };
             window.add_message(identity, status, records);
         }
@@ -327,6 +359,7 @@ impl<'a> Auditor<'a> {
         self.copies.note_searched(sequences);
         if let Some(letters) = &self.letters {
             letters.add_to_window(&self.snapshot, &mut window).await?;
+            // There can only be discards if dead letters have been removed.
             if !letters.is_complete_since(self.snapshot.existed_at).await? {
                 let opened = self.discards.open_stream(self.connection, self.progress);
                 opened.await?;
@@ -350,7 +383,7 @@ impl<'a> Auditor<'a> {
             stream_created: Timestamp(self.snapshot.stream.created_at()),
             stream_existed_at: self.snapshot.existed_at,
         };
-        let reading = self.destinations.read(&scope, self.progress, visitor);
+        let reading = self.sink_readers.read(&scope, self.progress, visitor);
         Ok(reading.await?)
     }
 }

@@ -1,4 +1,8 @@
 //! Reads which dead letters of the pipeline an operator has discarded.
+//!
+//! Such a message has neither a record nor a dead letter, so the audit would call it missing.
+//! `jetsink dlq discard` therefore logs each discard in a dedicated stream, and optionally as a
+//! JSON line (an "audit line") in a file. The audit reads both.
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _};
@@ -8,28 +12,28 @@ use tokio::task::block_in_place;
 
 use super::AuditError;
 use super::messages::StoredMessages;
-use super::snapshot::Snapshot;
-use super::tally::Warnings;
-use super::window::{Letter, Window};
+use super::snapshot::AuditSnapshot;
+use super::tally::AuditWarnings;
+use super::window::{AuditWindow, DeadLetterStatus};
 use crate::base::clock::Timestamp;
 use crate::base::input::expand_home;
 use crate::nats::{ApiError, Connection, NatsError};
-use crate::operations::discards::{self, DiscardedMessage, RecordError};
-use crate::operations::progress::Progress;
+use crate::operations::discards::{self, DiscardRecordError, DiscardedMessage};
+use crate::operations::progress::ProgressReporter;
 use crate::sinks::RecordVisitor as _;
 
-/// A longer line of an audit file is read in pieces, which are no audit lines.
+/// Bounds the memory for one line. A longer line is split into pieces, which fail to parse.
 const MAX_LINE_BYTES: u64 = 4 << 20;
 
 /// The stream with the records of discards, and the audit files that the operator has named.
-pub(super) struct Discards<'a> {
+pub(super) struct DiscardSources<'a> {
     stream: Option<StoredMessages<'a>>,
     files: Vec<PathBuf>,
     /// Why the stream cannot be read, although it may exist.
     unreadable: Option<ApiError>,
 }
 
-impl<'a> Discards<'a> {
+impl<'a> DiscardSources<'a> {
     pub(super) const fn in_files(files: Vec<PathBuf>) -> Self {
         Self {
             stream: None,
@@ -38,12 +42,14 @@ impl<'a> Discards<'a> {
         }
     }
 
-    /// Adds the stream, which exists since the first discard. Permissions that were granted before
-    /// that stream existed must not end the audit.
+    /// Opens the stream of discards, unless that was done before.
+    ///
+    /// The first discard creates the stream, so it may be missing, and the user's permissions may
+    /// not cover it. Neither case ends the audit.
     pub(super) async fn open_stream(
         &mut self,
         connection: &'a Connection,
-        progress: &'a dyn Progress,
+        progress: &'a dyn ProgressReporter,
     ) -> Result<(), NatsError> {
         if self.stream.is_some() || self.unreadable.is_some() {
             return Ok(());
@@ -63,11 +69,11 @@ impl<'a> Discards<'a> {
         Ok(())
     }
 
-    /// Notes the discards of this pipeline in the window.
+    /// Marks the discarded messages in `window`, the range of sequences that is being audited.
     pub(super) async fn add_to_window(
         &self,
-        snapshot: &Snapshot,
-        window: &mut Window,
+        snapshot: &AuditSnapshot,
+        window: &mut AuditWindow,
     ) -> Result<(), AuditError> {
         for path in &self.files {
             block_in_place(|| add_from_file(path, snapshot, window)).map_err(|cause| {
@@ -87,18 +93,18 @@ impl<'a> Discards<'a> {
                         add_discard(message, record.stored_at, snapshot, window);
                     }
                 }
-                Err(RecordError::Newer) => window.warn(format!(
+                Err(DiscardRecordError::Newer) => window.warn(format!(
                     "stream {} has records of a newer jetsink, which were not read",
                     discards::STREAM
                 )),
-                Err(RecordError::Foreign) => {}
+                Err(DiscardRecordError::Foreign) => {}
             }
         }
         Ok(())
     }
 
-    /// Says so if messages may look missing because the stream was not read.
-    pub(super) fn warn_if_unread(&self, warnings: &mut Warnings) {
+    /// Adds a warning if the stream of discards could not be read.
+    pub(super) fn warn_if_unread(&self, warnings: &mut AuditWarnings) {
         if let Some(cause) = &self.unreadable {
             warnings.add(format!(
                 "stream {} was not read, so a message whose dead letter was discarded looks missing: {cause}",
@@ -108,7 +114,13 @@ impl<'a> Discards<'a> {
     }
 }
 
-fn add_from_file(path: &Path, snapshot: &Snapshot, window: &mut Window) -> io::Result<()> {
+/// Marks the discards of one file in the window. Fails if the file has text but no audit line,
+/// which suggests that the operator named the wrong file.
+fn add_from_file(
+    path: &Path,
+    snapshot: &AuditSnapshot,
+    window: &mut AuditWindow,
+) -> io::Result<()> {
     let mut file = BufReader::new(File::open(expand_home(path))?);
     let mut line = Vec::new();
     let (mut has_text, mut has_record) = (false, false);
@@ -127,22 +139,23 @@ fn add_from_file(path: &Path, snapshot: &Snapshot, window: &mut Window) -> io::R
     // The file can be a log, so other lines beside the audit lines are normal.
     if has_text && !has_record {
         return Err(io::Error::other(
-            "no line of it is an audit line of jetsink dlq discard",
+            "the file has no audit line of jetsink dlq discard",
         ));
     }
     Ok(())
 }
 
+/// Marks one message as discarded, if it belongs to the audited pipeline.
 fn add_discard(
     message: &DiscardedMessage,
     discarded_at: Timestamp,
-    snapshot: &Snapshot,
-    window: &mut Window,
+    snapshot: &AuditSnapshot,
+    window: &mut AuditWindow,
 ) {
     if snapshot.owns_letter(Some(&message.stream), message.consumer.as_deref()) {
         let sequence = message.stream_sequence;
         window.add_letter(
-            Letter::Discarded,
+            DeadLetterStatus::Discarded,
             sequence,
             message.stored_at(),
             discarded_at,

@@ -1,57 +1,64 @@
-//! What today's configuration makes of a stored message.
+//! Predicts what the sink should hold for a message: how many records, and under which key.
+//!
+//! The audit compares this prediction with the real records. It comes from a dry run (a preview) of
+//! the current configuration, which can differ from the configuration that stored the message.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::destinations::Destinations;
-use super::snapshot::Snapshot;
+use super::destinations::SinkReaders;
+use super::snapshot::AuditSnapshot;
 use crate::base::subject::without_partition;
 use crate::config::Settings;
 use crate::message::envelope::{Body, Envelope, SourceNames};
 use crate::nats::StreamMessage;
-use crate::operations::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
+use crate::operations::preview::{
+    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
+};
 use crate::sinks::{RecordShape, RowKey};
 use crate::stages::GateError;
 
 /// Predicts the records of messages.
-pub(super) struct Expectations {
-    snapshot: Arc<Snapshot>,
-    /// For a message that no audited durable delivers.
+pub(super) struct RecordPredictor {
+    snapshot: Arc<AuditSnapshot>,
+    /// The stream and durable names to use for a message that no audited durable delivers.
     source: Arc<SourceNames>,
     shape: RecordShape,
     /// `None` if the records do not depend on the content. Then the audit needs no key files.
     previewer: Option<Previewer>,
+    /// Whether the transform can skip messages.
     can_skip: bool,
+    /// Whether the sink ignores deletion markers, which the server writes when it removes the last
+    /// message of a subject.
     skips_markers: bool,
     hasher: RandomState,
 }
 
-/// The hashes of a [`RowKey`] and its destination.
+/// The key of a message's row, hashed together with its destination to save memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Key {
+pub(super) enum HashedRowKey {
     /// The message gives no row.
     None,
     /// Only the database knows which keys are equal to this key.
     Unknown,
-    Known {
-        exact: u64,
-        folded: u64,
-    },
+    /// Messages with the same `exact` hash share a row. `folded` ignores what a collation may
+    /// ignore, such as letter case, so messages with the same `folded` hash may share a row.
+    Known { exact: u64, folded: u64 },
 }
 
-impl Expectations {
+impl RecordPredictor {
     pub(super) fn new(
         settings: &Settings,
-        snapshot: &Arc<Snapshot>,
+        snapshot: &Arc<AuditSnapshot>,
         shape: RecordShape,
     ) -> Result<Self, GateError> {
         let consumer = &settings.consumer;
         let needs_content =
             !settings.gate.transform.is_off() || shape != RecordShape::OnePerMessage;
-        let previewer =
-            needs_content.then(|| Previewer::open(settings, Stages::All, Keys::ExceptEncryption));
+        let previewer = needs_content
+            .then(|| Previewer::open(settings, PreviewStages::All, PreviewKeys::ExceptEncryption));
         Ok(Self {
             snapshot: Arc::clone(snapshot),
             source: SourceNames::shared(&consumer.stream, &consumer.durable),
@@ -64,6 +71,7 @@ impl Expectations {
         })
     }
 
+    /// Whether the sink keeps one row per key, which newer messages replace.
     pub(super) const fn has_keys(&self) -> bool {
         matches!(self.shape, RecordShape::OnePerKey(_))
     }
@@ -73,7 +81,8 @@ impl Expectations {
         self.shape == RecordShape::OnePerMessage && !self.can_skip && !self.skips_markers
     }
 
-    /// The message as its durable would deliver it.
+    /// Converts a stored message to the form in which its durable would deliver it: without the
+    /// partition token in its subject, and without a body if the durable is headers-only.
     pub(super) fn envelope(&self, message: StreamMessage) -> Envelope {
         let durable = self.snapshot.durable_of(&message.subject);
         let source = durable.map_or(&self.source, |durable| &durable.source);
@@ -93,7 +102,8 @@ impl Expectations {
         envelope
     }
 
-    /// How many records the message must have unless it has a dead letter; 0 if it is skipped.
+    /// Returns how many records the message must have unless it has a dead letter. A skipped
+    /// message has 0.
     pub(super) fn records(&self, message: StreamMessage) -> usize {
         let has_items = self.shape == RecordShape::OnePerItem;
         if !(has_items || self.can_skip || self.skips_markers) {
@@ -112,27 +122,30 @@ impl Expectations {
             SinkCheck::Nothing
         };
         match previewer.preview(envelope, sink_check).outcome {
-            Outcome::Skipped => 0,
-            Outcome::Stored(stored) => stored.rows.map_or(1, |found| found.rows.len()),
-            Outcome::Rejected(_) | Outcome::Refused(_) => 1,
+            PreviewOutcome::Skipped => 0,
+            PreviewOutcome::Stored(stored) => stored.rows.map_or(1, |found| found.rows.len()),
+            PreviewOutcome::Rejected(_) | PreviewOutcome::Refused(_) => 1,
         }
     }
 
     /// The key of the message's row.
-    pub(super) fn key(&self, message: StreamMessage, destinations: &Destinations) -> Key {
-        let Some(previewer) = self.previewer.as_ref().filter(|_| self.has_keys()) else {
-            return Key::None;
+    pub(super) fn key(&self, message: StreamMessage, sink_readers: &SinkReaders) -> HashedRowKey {
+        if !self.has_keys() {
+            return HashedRowKey::None;
+        }
+        let Some(previewer) = &self.previewer else {
+            return HashedRowKey::None;
         };
         let durable = self.snapshot.durable_of(&message.subject);
         let durable = durable.map_or(0, |durable| durable.index);
         let preview = previewer.preview(self.envelope(message), SinkCheck::Nothing);
-        let Outcome::Stored(stored) = preview.outcome else {
-            return Key::None;
+        let PreviewOutcome::Stored(stored) = preview.outcome else {
+            return HashedRowKey::None;
         };
-        match destinations.key(durable, &stored.record) {
-            None => Key::None,
-            Some((_, RowKey::Unknown)) => Key::Unknown,
-            Some((destination, RowKey::Known { exact, folded })) => Key::Known {
+        match sink_readers.key(durable, &stored.record) {
+            None => HashedRowKey::None,
+            Some((_, RowKey::Unknown)) => HashedRowKey::Unknown,
+            Some((destination, RowKey::Known { exact, folded })) => HashedRowKey::Known {
                 exact: self.hasher.hash_one((destination, exact)),
                 folded: self.hasher.hash_one((destination, folded)),
             },

@@ -1,34 +1,38 @@
-//! Reads the stream again, and gives columns their values in rows that are stored already.
+//! `jetsink audit --fill`: backfills columns that were added to a table after its rows were stored.
+//! It reads the messages from the stream again, runs the pipeline's stages on them, and writes the
+//! values into the existing rows.
 
 use std::sync::Arc;
 
 use serde::Serialize;
 
-use super::expectation::Expectations;
+use super::expectation::RecordPredictor;
 use super::messages::{StoredMessages, sequences_between};
-use super::snapshot::Snapshot;
-use super::{AuditError, Request};
+use super::snapshot::AuditSnapshot;
+use super::{AuditError, AuditRequest};
 use crate::base::clock::Timestamp;
 use crate::config::Settings;
 use crate::message::envelope::SourceNames;
 use crate::message::record::Record;
 use crate::nats::{Connection, StreamPages};
-use crate::operations::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
-use crate::operations::progress::Progress;
+use crate::operations::preview::{
+    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
+};
+use crate::operations::progress::ProgressReporter;
 use crate::sinks::{ColumnFill, ReadBackError, ReadScope, RecordShape};
 
-/// A batch ends with this many messages,
+/// A batch is written once it has this many messages.
 const BATCH_MESSAGES: usize = 1000;
-/// or with this many bytes of bodies.
+/// A batch is also written once its bodies have this many bytes.
 const BATCH_BYTES: usize = 8 << 20;
 
 /// A fill whose columns are checked. Nothing is written before [`run`](Self::run).
 pub(crate) struct FillPlan<'a> {
-    snapshot: Arc<Snapshot>,
+    snapshot: Arc<AuditSnapshot>,
     stream: StoredMessages<'a>,
-    expectations: Expectations,
+    predictor: RecordPredictor,
     previewer: Previewer,
-    progress: &'a dyn Progress,
+    progress: &'a dyn ProgressReporter,
     columns: Vec<Box<dyn ColumnFill>>,
     report: FillReport,
 }
@@ -40,7 +44,7 @@ pub(crate) struct FillReport {
     pub(crate) last_sequence: u64,
     /// The messages of that range which the stream has for this pipeline.
     pub(crate) messages: u64,
-    /// How many of them the pipeline rejects today.
+    /// The number of those messages that the current configuration rejects.
     pub(crate) rejected: u64,
     pub(crate) columns: Vec<ColumnReport>,
 }
@@ -57,22 +61,24 @@ pub(crate) struct ColumnReport {
 }
 
 impl FillReport {
-    /// Whether every message that has a value could offer it to its row.
+    /// Whether no message was rejected and no value was refused.
     pub(crate) fn is_complete(&self) -> bool {
         self.rejected == 0 && self.columns.iter().all(|column| column.refused == 0)
     }
 }
 
 impl<'a> FillPlan<'a> {
+    /// Resolves the range of sequences, and checks that the sink can fill the columns `names`.
     pub(crate) async fn new(
         connection: &'a Connection,
         settings: &Settings,
-        request: &Request,
+        request: &AuditRequest,
         names: &[String],
-        progress: &'a dyn Progress,
+        progress: &'a dyn ProgressReporter,
     ) -> Result<Self, AuditError> {
         let consumer = &settings.consumer;
-        let snapshot = Snapshot::take(connection, &consumer.stream, &settings.pipelines()).await?;
+        let snapshot =
+            AuditSnapshot::take(connection, &consumer.stream, &settings.pipelines()).await?;
         let snapshot = Arc::new(snapshot);
         let state = &snapshot.stream.state;
         let named = request.sequences.clone().unwrap_or(0..=u64::MAX);
@@ -102,8 +108,8 @@ impl<'a> FillPlan<'a> {
         };
         Ok(Self {
             stream: StoredMessages::open(connection, &consumer.stream, progress).await?,
-            expectations: Expectations::new(settings, &snapshot, RecordShape::OnePerMessage)?,
-            previewer: Previewer::open(settings, Stages::All, Keys::All)?,
+            predictor: RecordPredictor::new(settings, &snapshot, RecordShape::OnePerMessage)?,
+            previewer: Previewer::open(settings, PreviewStages::All, PreviewKeys::All)?,
             snapshot,
             progress,
             columns,
@@ -122,10 +128,11 @@ impl<'a> FillPlan<'a> {
         (self.report.first_sequence, self.report.last_sequence)
     }
 
+    /// Fills the columns, and then counts the NULLs that remain in each.
     pub(crate) async fn run(mut self) -> Result<FillReport, AuditError> {
         let sequences = sequences_between(self.report.first_sequence, self.report.last_sequence);
         let mut messages = self.stream.read("filling", &sequences);
-        let mut writer = Writer {
+        let mut writer = FillWriter {
             columns: &mut self.columns,
             reports: &mut self.report.columns,
             progress: self.progress,
@@ -138,11 +145,11 @@ impl<'a> FillPlan<'a> {
             }
             self.report.messages += 1;
             let sequence = message.sequence;
-            let envelope = self.expectations.envelope(message);
+            let envelope = self.predictor.envelope(message);
             match self.previewer.preview(envelope, SinkCheck::Nothing).outcome {
-                Outcome::Stored(stored) => writer.add(stored.record).await?,
-                Outcome::Skipped => {}
-                Outcome::Rejected(rejection) | Outcome::Refused(rejection) => {
+                PreviewOutcome::Stored(stored) => writer.add(stored.record).await?,
+                PreviewOutcome::Skipped => {}
+                PreviewOutcome::Rejected(rejection) | PreviewOutcome::Refused(rejection) => {
                     self.report.rejected += 1;
                     self.progress.note(&format!(
                         "message {sequence} is rejected: {}: {}",
@@ -161,15 +168,15 @@ impl<'a> FillPlan<'a> {
 }
 
 /// Gives batches of messages to each column.
-struct Writer<'a> {
+struct FillWriter<'a> {
     columns: &'a mut [Box<dyn ColumnFill>],
     reports: &'a mut [ColumnReport],
-    progress: &'a dyn Progress,
+    progress: &'a dyn ProgressReporter,
     batch: Vec<Record>,
     bytes: usize,
 }
 
-impl Writer<'_> {
+impl FillWriter<'_> {
     async fn add(&mut self, record: Record) -> Result<(), AuditError> {
         self.bytes += record.payload.len();
         self.batch.push(record);

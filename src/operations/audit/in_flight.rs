@@ -1,30 +1,38 @@
-//! Accounts for the delivered messages above the ack floor. One waiting message pins that floor, so
-//! most of them can be acknowledged. The server says how many are not, but not which.
+//! Decides which delivered messages above the ack floor are unsettled and which are missing.
+//!
+//! The ack floor is the sequence up to which a durable has settled every message. A single
+//! unsettled message holds it back, so most messages above it may be acknowledged. The server
+//! reports how many are unsettled, but not which. If more messages than that lack a record, the
+//! surplus must be missing.
 
 use roaring::RoaringTreemap;
 
-use super::tally::{Doubt, Outcome, Tally};
+use super::tally::{AuditOutcome, AuditTally, UncheckedCause};
 
 /// The messages above the ack floor of one durable whose outcome depends on their acknowledgement.
 #[derive(Debug, Default)]
-pub(super) struct InFlight {
+pub(super) struct MessagesAboveFloor {
     /// The messages that have neither their records nor a dead letter.
     pub(super) without_trace: RoaringTreemap,
-    /// The messages with two records. A failed write can cause that until the daemon cuts it off.
+    /// The messages with two records. That is normal for an unsettled message: a failed write can
+    /// leave a record behind until the daemon truncates the file.
     pub(super) doubled: RoaringTreemap,
-    /// How many of these messages can be unsettled.
+    /// The most messages in these two sets that can be unsettled, according to the server.
     pub(super) unsettled: u64,
 }
 
-impl InFlight {
-    /// Counts the messages as unsettled if the server's number allows it. Those that remain in
-    /// `without_trace` are too many for that.
-    pub(super) fn count_unsettled(&mut self, tally: &mut Tally) {
+impl MessagesAboveFloor {
+    /// Tallies `without_trace` as unsettled and empties it, if the server's count covers the whole
+    /// set. Otherwise the set is left for [`take_uncertain`](Self::take_uncertain).
+    ///
+    /// The `doubled` messages are tallied as unsettled if the rest of the count covers them, and
+    /// otherwise as doubled.
+    pub(super) fn count_unsettled(&mut self, tally: &mut AuditTally) {
         let spare = self.unsettled.saturating_sub(self.without_trace.len());
         let outcome = if self.doubled.len() <= spare {
-            Outcome::Unsettled
+            AuditOutcome::Unsettled
         } else {
-            Outcome::Doubled
+            AuditOutcome::Doubled
         };
         for sequence in std::mem::take(&mut self.doubled) {
             tally.add(sequence, outcome);
@@ -35,13 +43,17 @@ impl InFlight {
         }
     }
 
-    /// Takes the messages out of `absent` that are not known to be acknowledged, and counts them.
-    /// `absent` are the messages that no later message accounts for.
+    /// Removes the messages that may be unsettled from `absent`, the set that the caller will
+    /// report as missing. They are tallied as unsettled if the server's count covers them, and
+    /// otherwise as unchecked.
+    ///
+    /// `unchecked_cause` is set if the audit has not seen all records. Then a surplus does not
+    /// prove that any message is missing.
     pub(super) fn take_uncertain(
         &self,
         absent: &mut RoaringTreemap,
-        doubt: Option<Doubt>,
-        tally: &mut Tally,
+        unchecked_cause: Option<UncheckedCause>,
+        tally: &mut AuditTally,
     ) {
         if self.unsettled == 0 {
             return;
@@ -52,10 +64,13 @@ impl InFlight {
             tally.add_unsettled(uncertain.len());
             return;
         }
-        if doubt.is_none() {
+        if unchecked_cause.is_none() {
             tally.missing_in_flight += uncertain.len() - self.unsettled;
         }
-        tally.add_absent(&uncertain, Some(doubt.unwrap_or(Doubt::InFlight)));
+        tally.add_absent(
+            &uncertain,
+            Some(unchecked_cause.unwrap_or(UncheckedCause::InFlight)),
+        );
     }
 }
 
@@ -65,17 +80,21 @@ mod tests {
     use crate::operations::audit::messages::sequences_between;
 
     /// The tally of the messages 1 to 5 without a trace. Later messages account for `superseded`.
-    fn tally_of(unsettled: u64, superseded: u64, doubt: Option<Doubt>) -> Tally {
-        let mut in_flight = InFlight {
+    fn tally_of(
+        unsettled: u64,
+        superseded: u64,
+        unchecked_cause: Option<UncheckedCause>,
+    ) -> AuditTally {
+        let mut in_flight = MessagesAboveFloor {
             without_trace: sequences_between(1, 5),
             unsettled,
-            ..InFlight::default()
+            ..MessagesAboveFloor::default()
         };
-        let mut tally = Tally::default();
+        let mut tally = AuditTally::default();
         in_flight.count_unsettled(&mut tally);
         let mut absent = &in_flight.without_trace - sequences_between(1, superseded);
-        in_flight.take_uncertain(&mut absent, doubt, &mut tally);
-        tally.add_absent(&absent, doubt);
+        in_flight.take_uncertain(&mut absent, unchecked_cause, &mut tally);
+        tally.add_absent(&absent, unchecked_cause);
         tally
     }
 
@@ -83,7 +102,7 @@ mod tests {
     fn as_many_messages_as_the_server_counts_are_unsettled() {
         for (unsettled, superseded) in [(5, 0), (2, 3)] {
             let tally = tally_of(unsettled, superseded, None);
-            assert_eq!(tally.count(Outcome::Unsettled), unsettled);
+            assert_eq!(tally.count(AuditOutcome::Unsettled), unsettled);
             assert!(tally.is_complete() && !tally.has_faults());
         }
     }
@@ -91,15 +110,15 @@ mod tests {
     #[test]
     fn more_messages_prove_a_fault_but_none_is_known_to_be_missing() {
         let tally = tally_of(2, 0, None);
-        assert_eq!(tally.unchecked[&Doubt::InFlight].len(), 5);
+        assert_eq!(tally.unchecked[&UncheckedCause::InFlight].len(), 5);
         assert_eq!(tally.missing_in_flight, 3);
         assert!(tally.missing.is_empty() && tally.has_faults());
     }
 
     #[test]
     fn they_prove_nothing_if_another_daemon_may_have_them() {
-        let tally = tally_of(2, 0, Some(Doubt::OtherDaemon));
-        assert_eq!(tally.unchecked[&Doubt::OtherDaemon].len(), 5);
+        let tally = tally_of(2, 0, Some(UncheckedCause::OtherDaemon));
+        assert_eq!(tally.unchecked[&UncheckedCause::OtherDaemon].len(), 5);
         assert!(!tally.has_faults());
     }
 
@@ -110,16 +129,16 @@ mod tests {
 
     #[test]
     fn doubled_records_count_unless_they_can_be_of_a_failed_write() {
-        for (unsettled, outcome) in [(3, Outcome::Unsettled), (2, Outcome::Doubled)] {
-            let mut in_flight = InFlight {
+        for (unsettled, outcome) in [(3, AuditOutcome::Unsettled), (2, AuditOutcome::Doubled)] {
+            let mut in_flight = MessagesAboveFloor {
                 without_trace: RoaringTreemap::from_iter([1]),
                 doubled: sequences_between(2, 3),
                 unsettled,
             };
-            let mut tally = Tally::default();
+            let mut tally = AuditTally::default();
             in_flight.count_unsettled(&mut tally);
             assert!(tally.count(outcome) >= 2, "{unsettled}");
-            assert_eq!(tally.has_faults(), outcome == Outcome::Doubled);
+            assert_eq!(tally.has_faults(), outcome == AuditOutcome::Doubled);
         }
     }
 }

@@ -1,27 +1,29 @@
-//! Reads which messages of the durable have a dead letter.
+//! Reads the dead-letter stream for an audit. A message with a dead letter needs no record in the
+//! sink.
 
 use super::AuditError;
 use super::messages::StoredMessages;
-use super::snapshot::Snapshot;
-use super::window::{Letter, Window};
+use super::snapshot::AuditSnapshot;
+use super::window::{AuditWindow, DeadLetterStatus};
 use crate::base::clock::Timestamp;
 use crate::dead_letter::{Form, is_newer, summarise};
 use crate::nats::{Connection, NatsError, PublisherSettings, find_capturing_stream};
-use crate::operations::progress::Progress;
+use crate::operations::progress::ProgressReporter;
 use crate::sinks::RecordVisitor as _;
 
 /// The dead-letter stream.
-pub(super) struct DeadLetters<'a> {
+pub(super) struct AuditedDeadLetters<'a> {
     connection: &'a Connection,
     stream: String,
     messages: StoredMessages<'a>,
 }
 
-impl<'a> DeadLetters<'a> {
+impl<'a> AuditedDeadLetters<'a> {
+    /// Opens the configured stream, or else the stream that captures the dead-letter subjects.
     pub(super) async fn open(
         connection: &'a Connection,
         settings: &PublisherSettings,
-        progress: &'a dyn Progress,
+        progress: &'a dyn ProgressReporter,
     ) -> Result<Self, NatsError> {
         let subject = settings.captured_subjects();
         let stream = match &settings.stream {
@@ -42,11 +44,12 @@ impl<'a> DeadLetters<'a> {
         })
     }
 
-    /// Notes the dead letters of this durable in the window. Other pipelines can share the stream.
+    /// Marks the messages that have a dead letter in `window`, the range of sequences that is being
+    /// audited. The dead letters of other pipelines, which can share the stream, are ignored.
     pub(super) async fn add_to_window(
         &self,
-        snapshot: &Snapshot,
-        window: &mut Window,
+        snapshot: &AuditSnapshot,
+        window: &mut AuditWindow,
     ) -> Result<(), AuditError> {
         let sequences = self.messages.present_sequences().await?;
         let mut messages = self.messages.read("reading dead letters", &sequences);
@@ -62,12 +65,13 @@ impl<'a> DeadLetters<'a> {
             };
             let is_of_durable =
                 snapshot.owns_letter(letter.stream.as_deref(), letter.consumer.as_deref());
+            // A large dead letter is split into parts, of which only the first counts.
             if let Some(sequence) = letter.stream_sequence
                 && is_of_durable
                 && letter.form != Form::LaterPart
             {
                 window.add_letter(
-                    Letter::Present,
+                    DeadLetterStatus::Present,
                     sequence,
                     letter.stored_at,
                     message.stored_at,
@@ -77,7 +81,7 @@ impl<'a> DeadLetters<'a> {
         Ok(())
     }
 
-    /// How many messages have left the stream, of whatever pipeline.
+    /// Returns how many dead letters have been removed from the stream, for all pipelines together.
     pub(super) async fn removed_count(&self) -> Result<u64, AuditError> {
         let state = self.connection.stream(&self.stream).await?.state;
         Ok(state.last_seq.saturating_sub(state.messages))

@@ -1,5 +1,9 @@
-//! The short audit with which a pipeline with a ledger starts. It notices a database that has gone
-//! back in time while no daemon was running.
+//! Detects at startup that a database has lost commits while no daemon was running, for example
+//! because it was restored from a backup.
+//!
+//! This needs a ledger, the table in which the sink lists the messages that it has applied. If the
+//! durable has acknowledged messages beyond the ledger's newest entry, a short audit checks whether
+//! they should have entries.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,32 +12,34 @@ use tokio::task::yield_now;
 use tokio::time::timeout;
 use tracing::{debug, info};
 
-use super::{AuditError, Auditor, Destinations, OtherDaemons};
+use super::{AuditError, Auditor, OtherDaemons, SinkReaders};
 use crate::base::clock::Timestamp;
 use crate::config::Settings;
 use crate::delivery::BoxFuture;
 use crate::diagnostics::describe_lost_commits;
 use crate::jetstream::api::StreamInfo;
 use crate::nats::{BoundConsumer, Connection};
-use crate::operations::progress::Progress;
+use crate::operations::progress::ProgressReporter;
 use crate::sinks::{ReadBackError, ReadScope, SequenceCollector};
 
 /// The search delays the first pull by at most this time.
 const TIMEOUT: Duration = Duration::from_secs(10);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// How many sequences are audited after the ledger's newest entry, and before the durable's position.
+/// The length of each of the two audited ranges: one after the ledger's newest entry, and one
+/// before the durable's position.
 const AUDITED_SEQUENCES: u64 = 1000;
 
-/// The text of a warning, if the ledger lacks an acknowledged message after its newest entry.
+/// Returns a warning if the ledger lacks an acknowledged message after its newest entry. If the
+/// search fails or times out, it logs the cause and returns `None`.
 pub(crate) fn find_lost_commits<'a>(
     settings: &'a Settings,
     bound: &'a BoundConsumer,
 ) -> BoxFuture<'a, Option<String>> {
     Box::pin(async move {
-        let stream = bound
-            .stream
-            .as_ref()
-            .filter(|_| settings.sink.chosen().has_ledger())?;
+        let stream = bound.stream.as_ref()?;
+        if !settings.sink.chosen().has_ledger() {
+            return None;
+        }
         let cause = match timeout(TIMEOUT, Box::pin(search(settings, bound, stream))).await {
             Ok(Ok(warning)) => return warning,
             Ok(Err(error)) => error.to_string(),
@@ -47,6 +53,7 @@ pub(crate) fn find_lost_commits<'a>(
     })
 }
 
+/// Compares the ledger with the durable's position, and returns the warning if commits are lost.
 async fn search(
     settings: &Settings,
     bound: &BoundConsumer,
@@ -54,6 +61,7 @@ async fn search(
 ) -> Result<Option<String>, AuditError> {
     let last = bound.info.delivered.stream_seq.min(stream.state.last_seq);
     let created = Timestamp(stream.created_at());
+    // A server can move a stream's creation time forward, so look for proof of an earlier time.
     let age = bound
         .connection()
         .older_than_stated(stream, Some(&bound.info));
@@ -62,9 +70,10 @@ async fn search(
         stream_created: created,
         stream_existed_at: age.map_or(created, |age| age.existed_at),
     };
-    let mut destinations = Destinations::open(settings, OtherDaemons::AsConfigured)?;
+    let mut sink_readers = SinkReaders::open(settings, OtherDaemons::AsConfigured)?;
     // An empty ledger proves nothing, since it can be newer than the durable.
-    let newest = newest_entry(&mut destinations, scope).await?;
+    let newest = newest_entry(&mut sink_readers, scope).await?;
+    // The gap after the newest entry is harmless if unacknowledged messages can explain it.
     let Some(newest) = newest.filter(|newest| last - newest > bound.info.num_ack_pending) else {
         return Ok(None);
     };
@@ -73,26 +82,34 @@ async fn search(
         first..=last.min(newest + AUDITED_SEQUENCES),
         first.max(last.saturating_sub(AUDITED_SEQUENCES))..=last,
     ];
-    // The user may lack the permissions of an audit, which must not affect the pipeline's readiness.
+    // The audit has its own connection, so that a denied permission does not affect the pipeline's
+    // readiness.
     let connection = Connection::open(&settings.connection, Arc::new(())).await?;
     let plan = Box::pin(async {
-        let mut auditor =
-            Auditor::new(&connection, settings, destinations, Vec::new(), &Unattended).await?;
+        let mut auditor = Auditor::new(
+            &connection,
+            settings,
+            sink_readers,
+            Vec::new(),
+            &SilentProgress,
+        )
+        .await?;
         auditor.plan_repair(&ranges).await
     })
     .await;
     connection.close(CLOSE_TIMEOUT).await;
     let plan = plan?;
-    if let Some(doubt) = plan.tally.warnings.texts().next() {
-        return Err(ReadBackError::Unavailable(doubt.to_owned()).into());
+    if let Some(warning) = plan.tally.warnings.texts().next() {
+        return Err(ReadBackError::Unavailable(warning.to_owned()).into());
     }
+    // The repair is only planned, never run. The messages that it would write are the lost commits.
     Ok((plan.writable() > 0).then(|| describe_lost_commits(first, last)))
 }
 
 /// The highest sequence of the scope that has an entry. It is usually near the end, so the search
 /// goes backwards in growing steps.
 async fn newest_entry(
-    destinations: &mut Destinations,
+    sink_readers: &mut SinkReaders,
     mut scope: ReadScope,
 ) -> Result<Option<u64>, AuditError> {
     let mut end = *scope.sequences.end();
@@ -102,22 +119,24 @@ async fn newest_entry(
         scope.sequences = before + 1..=end;
         let times = scope.stream_existed_at..=Timestamp(i64::MAX);
         let mut entries = SequenceCollector::new(scope.sequences.clone(), times);
-        destinations.read(&scope, &Unattended, &mut entries).await?;
+        sink_readers
+            .read(&scope, &SilentProgress, &mut entries)
+            .await?;
         if let Some(newest) = entries.found.max() {
             return Ok(Some(newest));
         }
         end = before;
         step = step.saturating_mul(8);
-        // A query of SQLite does not yield, so the timeout needs a turn.
+        // SQLite queries never yield to the runtime, so give the timeout a chance to fire.
         yield_now().await;
     }
     Ok(None)
 }
 
 /// The progress of an audit that nobody watches.
-struct Unattended;
+struct SilentProgress;
 
-impl Progress for Unattended {
+impl ProgressReporter for SilentProgress {
     fn begin(&self, _phase: &'static str, _total: Option<u64>) {}
 
     fn advance(&self, _done: u64) {}

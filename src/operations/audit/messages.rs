@@ -3,7 +3,7 @@
 use roaring::RoaringTreemap;
 
 use crate::nats::{ApiError, Connection, NatsError, Scan, StreamMessage, StreamScanner};
-use crate::operations::progress::{PhaseGuard, Progress};
+use crate::operations::progress::{PhaseGuard, ProgressReporter};
 
 /// The progress is updated after this many messages.
 const PROGRESS_STEP: u64 = 256;
@@ -12,11 +12,11 @@ const PROGRESS_STEP: u64 = 256;
 pub(super) struct StoredMessages<'a> {
     connection: &'a Connection,
     scanner: StreamScanner<'a>,
-    progress: &'a dyn Progress,
+    progress: &'a dyn ProgressReporter,
 }
 
 /// The messages of a set of sequences, in their order.
-pub(super) struct Messages<'a> {
+pub(super) struct StoredMessageScan<'a> {
     scan: Scan<'a>,
     sequences: &'a RoaringTreemap,
     /// How many messages were returned.
@@ -28,7 +28,7 @@ impl<'p> StoredMessages<'p> {
     pub(super) async fn open(
         connection: &'p Connection,
         stream: &str,
-        progress: &'p dyn Progress,
+        progress: &'p dyn ProgressReporter,
     ) -> Result<Self, NatsError> {
         let say = move |text: &str| progress.say(text);
         let scanner = StreamScanner::open(connection, stream, say).await?;
@@ -39,13 +39,14 @@ impl<'p> StoredMessages<'p> {
         })
     }
 
-    /// Reads those of the sequences that the stream has. `phase` is shown with the progress.
+    /// Starts reading the messages with these sequences, and skips any that the stream no longer
+    /// has. `phase` is the label of the progress display.
     pub(super) fn read<'a>(
         &'a self,
         phase: &'static str,
         sequences: &'a RoaringTreemap,
-    ) -> Messages<'a> {
-        Messages {
+    ) -> StoredMessageScan<'a> {
+        StoredMessageScan {
             scan: self.scanner.set(sequences),
             sequences,
             count: 0,
@@ -60,7 +61,8 @@ impl<'p> StoredMessages<'p> {
         Ok(sequences_between(state.first_seq, state.last_seq))
     }
 
-    /// The first message from this sequence on that matches one of the filters; none is all.
+    /// Returns the first sequence, from `sequence` on, whose message matches one of the subject
+    /// filters. Without filters, every message matches.
     pub(super) async fn first_from(
         &self,
         sequence: u64,
@@ -76,7 +78,7 @@ impl<'p> StoredMessages<'p> {
     }
 }
 
-impl Messages<'_> {
+impl StoredMessageScan<'_> {
     /// The next message; `None` at the end.
     pub(super) async fn next(&mut self) -> Result<Option<StreamMessage>, NatsError> {
         let message = self.scan.next().await?;

@@ -1,4 +1,7 @@
-//! Writes named messages through the checks and into the sink, if they are missing.
+//! `jetsink audit --repair`: writes missing messages into the sink, through the pipeline's stages.
+//!
+//! The operator names the sequences. `plan_repair` finds out which of them are missing, and
+//! `repair` writes those after the operator has confirmed the plan.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -8,15 +11,17 @@ use roaring::RoaringTreemap;
 
 use super::AuditError;
 use super::auditor::Auditor;
-use super::report::Report;
-use super::tally::Tally;
+use super::report::AuditReport;
+use super::tally::AuditTally;
 use crate::base::clock::Timestamp;
 use crate::config::Settings;
 use crate::delivery::{Rejected, Rejection};
 use crate::message::envelope::Envelope;
 use crate::nats::replayed;
-use crate::operations::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
-use crate::operations::replay::{OpenReplay, Purpose, ReplayError};
+use crate::operations::preview::{
+    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
+};
+use crate::operations::replay::{OpenReplay, ReplayError, ReplayPurpose};
 use crate::runner::{Added, Replay};
 use crate::sinks::ReadBackError;
 use crate::stages::Gate;
@@ -24,14 +29,16 @@ use crate::stages::Gate;
 /// What a repair would write. Nothing is written before [`Auditor::repair`] gets the plan.
 #[derive(Debug)]
 pub(crate) struct RepairPlan {
+    /// The sequences that the operator named.
     named: RoaringTreemap,
     /// The audit of the named messages.
-    pub(crate) tally: Tally,
-    /// The missing messages that the pipeline would accept, for each durable.
+    pub(crate) tally: AuditTally,
+    /// The missing messages that the pipeline would accept, by the index of their durable.
     writable: BTreeMap<u16, RoaringTreemap>,
-    /// How many missing messages it would not accept.
+    /// The number of missing messages that the pipeline would not accept.
     pub(crate) unwritable: u64,
-    /// The first [`LISTED_MESSAGES`](Self::LISTED_MESSAGES) of both kinds.
+    /// The messages to show to the operator: up to [`LISTED_MESSAGES`](Self::LISTED_MESSAGES)
+    /// writable messages, and as many unwritable ones.
     pub(crate) listed: Vec<PlannedMessage>,
 }
 
@@ -78,13 +85,14 @@ impl Auditor<'_> {
         Ok(plan)
     }
 
+    /// Sorts the missing messages into writable and unwritable, by a dry run of the pipeline.
     async fn preview(&self, plan: &mut RepairPlan) -> Result<(), AuditError> {
-        let previewer = Previewer::open(self.settings, Stages::All, Keys::All)?;
+        let previewer = Previewer::open(self.settings, PreviewStages::All, PreviewKeys::All)?;
         let mut messages = self.stream.read("preview", &plan.tally.missing);
         while let Some(message) = messages.next().await? {
             let durable = self.snapshot.durable_of(&message.subject);
             let durable = durable.map_or(0, |durable| durable.index);
-            let envelope = self.expectations.envelope(message);
+            let envelope = self.predictor.envelope(message);
             let planned = PlannedMessage {
                 sequence: envelope.stream_sequence,
                 stored_at: envelope.stored_at,
@@ -109,7 +117,7 @@ impl Auditor<'_> {
     }
 
     /// Writes the messages of the plan, and audits the named messages again.
-    pub(crate) async fn repair(&mut self, plan: RepairPlan) -> Result<Report, AuditError> {
+    pub(crate) async fn repair(&mut self, plan: RepairPlan) -> Result<AuditReport, AuditError> {
         let mut tally = plan.tally;
         let mut written = 0;
         for (durable, pipeline) in (0..=u16::MAX).zip(self.settings.pipelines()) {
@@ -120,12 +128,13 @@ impl Auditor<'_> {
         if !plan.writable.is_empty() {
             tally = self.audit(&plan.named).await?;
         }
-        Ok(Report {
+        Ok(AuditReport {
             repaired: Some(written),
-            ..Report::new(self, plan.named, tally)
+            ..AuditReport::new(self, plan.named, tally)
         })
     }
 
+    /// Opens the sink of one partition, writes the `confirmed` messages, and closes the sink.
     async fn open_and_write(
         &mut self,
         pipeline: &Settings,
@@ -133,7 +142,7 @@ impl Auditor<'_> {
         written: &mut u64,
     ) -> Result<(), AuditError> {
         let gate = Arc::new(Gate::open(pipeline.gate.clone())?);
-        let opened = OpenReplay::open(self.connection, pipeline, gate, Purpose::Repair).await;
+        let opened = OpenReplay::open(self.connection, pipeline, gate, ReplayPurpose::Repair).await;
         let mut sink = opened.map_err(|error| match error {
             ReplayError::Locked(cause) => AuditError::SinkLocked(cause),
             ReplayError::Unavailable(cause) => ReadBackError::Unavailable(cause).into(),
@@ -149,7 +158,7 @@ impl Auditor<'_> {
         ended
     }
 
-    /// Writes those of the confirmed messages that are still missing. Adds them to `written`.
+    /// Writes the `confirmed` messages that are still missing, and adds their number to `written`.
     async fn write_missing(
         &mut self,
         confirmed: &RoaringTreemap,
@@ -163,10 +172,11 @@ impl Auditor<'_> {
         let mut messages = self.stream.read("writing", &missing);
         loop {
             let envelope = messages.next().await?;
-            let envelope = envelope.map(|message| self.expectations.envelope(message));
+            let envelope = envelope.map(|message| self.predictor.envelope(message));
             let has_room = envelope
                 .as_ref()
                 .is_some_and(|next| replay.has_room_for(next));
+            // Flush when the batch is full, and after the last message.
             if !has_room && !is_batch_empty {
                 let flushed = replay.flush().await;
                 is_batch_empty = true;
@@ -201,14 +211,17 @@ impl Auditor<'_> {
     }
 }
 
+/// Returns why the pipeline would not store the message, or `None` if it would.
 fn obstacle(previewer: &Previewer, envelope: Envelope) -> Option<String> {
     if envelope.headers.raw_block().is_some() {
         return Some("its headers are malformed".to_owned());
     }
     match previewer.preview(envelope, SinkCheck::Refusals).outcome {
-        Outcome::Stored(_) => None,
-        Outcome::Skipped => Some("the transform skips it".to_owned()),
-        Outcome::Rejected(rejection) | Outcome::Refused(rejection) => Some(cause_of(&rejection)),
+        PreviewOutcome::Stored(_) => None,
+        PreviewOutcome::Skipped => Some("the transform skips it".to_owned()),
+        PreviewOutcome::Rejected(rejection) | PreviewOutcome::Refused(rejection) => {
+            Some(cause_of(&rejection))
+        }
     }
 }
 

@@ -3,26 +3,27 @@
 use roaring::RoaringTreemap;
 
 use super::auditor::Auditor;
-use super::tally::{Outcome, Tally};
+use super::tally::{AuditOutcome, AuditTally};
 
 #[derive(Debug)]
-pub(crate) struct Report {
+pub(crate) struct AuditReport {
     pub(crate) stream: String,
-    /// With partitions, the names of their durables begin with this.
+    /// The configured name of the durable. With partitions, it is the prefix of their durables.
     pub(crate) durable: String,
     /// The name and the ack floor of each audited durable.
     pub(crate) durables: Vec<(String, u64)>,
     pub(crate) sink: &'static str,
-    /// Where records go, as the end of a sentence.
+    /// A description of the sink's destination, worded to end a sentence.
     pub(crate) destination: String,
+    /// The audited sequences.
     pub(crate) sequences: RoaringTreemap,
-    pub(crate) tally: Tally,
+    pub(crate) tally: AuditTally,
     /// How many messages a repair has written; `None` for a plain audit.
     pub(crate) repaired: Option<u64>,
 }
 
-impl Report {
-    pub(super) fn new(auditor: &Auditor<'_>, sequences: RoaringTreemap, tally: Tally) -> Self {
+impl AuditReport {
+    pub(super) fn new(auditor: &Auditor<'_>, sequences: RoaringTreemap, tally: AuditTally) -> Self {
         let durables = auditor.snapshot.durables.iter();
         Self {
             stream: auditor.snapshot.stream_name().to_owned(),
@@ -38,14 +39,14 @@ impl Report {
         }
     }
 
-    /// Everything up to this sequence is settled.
+    /// Returns the sequence up to which all audited durables have settled every message.
     pub(crate) fn ack_floor(&self) -> u64 {
         let floors = self.durables.iter().map(|(_, floor)| *floor);
         floors.min().unwrap_or_default()
     }
 
-    /// Whether the operation has succeeded. A repair fails for a message that it cannot bring back
-    /// or check, and has nothing to do with doubled messages.
+    /// Whether the operation has succeeded. An audit fails on any fault. A repair fails if a
+    /// message is still missing or could not be checked, and ignores doubled messages.
     pub(crate) fn has_succeeded(&self) -> bool {
         match self.repaired {
             Some(_) => self.unrepaired() == 0,
@@ -56,6 +57,6 @@ impl Report {
     /// How many messages have neither a record nor a reason to lack one.
     pub(crate) fn unrepaired(&self) -> u64 {
         let tally = &self.tally;
-        tally.missing.len() + tally.untraced.len() + tally.count(Outcome::Unchecked)
+        tally.missing.len() + tally.untraced.len() + tally.count(AuditOutcome::Unchecked)
     }
 }

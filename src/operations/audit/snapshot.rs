@@ -1,16 +1,18 @@
-//! The durables and their stream when the audit begins. All that was settled then must be in the
-//! sink or in a dead letter, whatever a daemon does meanwhile.
+//! The state of the stream and its durables at the start of an audit.
+//!
+//! A daemon may keep running during the audit. Comparing against this fixed state makes that safe:
+//! every message that was settled then must already be in the sink or have a dead letter.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::AuditError;
-use super::window::{Delivery, Status};
+use super::window::{DeliveryStatus, SequenceStatus};
 use crate::base::clock::Timestamp;
 use crate::base::subject::SubjectPattern;
 use crate::config::Settings;
 use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
-use crate::message::envelope::{Identity, SourceNames};
+use crate::message::envelope::{Identity, SourceNames, bucket_of};
 use crate::nats::{ApiError, Connection, NatsError, StreamMessage};
 
 /// The server picks the first message of a durable slightly after its creation time, and the clocks
@@ -18,29 +20,30 @@ use crate::nats::{ApiError, Connection, NatsError, StreamMessage};
 const START_MARGIN: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
-pub(super) struct Snapshot {
-    /// One for each audited partition, in their order; one without partitions.
-    pub(super) durables: Vec<Durable>,
+pub(super) struct AuditSnapshot {
+    /// The durable of each audited partition, in order. An unpartitioned pipeline has one durable.
+    pub(super) durables: Vec<AuditedDurable>,
     pub(super) stream: StreamInfo,
-    /// The earliest time at which the stream is known to have existed.
+    /// The earliest time at which the stream is known to have existed. It can precede the reported
+    /// creation time, which a server sometimes moves forward.
     pub(super) existed_at: Timestamp,
 }
 
 #[derive(Debug)]
-pub(super) struct Durable {
-    /// Its position in [`Snapshot::durables`].
+pub(super) struct AuditedDurable {
+    /// Its position in [`AuditSnapshot::durables`].
     pub(super) index: u16,
     pub(super) source: Arc<SourceNames>,
     pub(super) partition: Option<u32>,
     pub(super) info: ConsumerInfo,
-    pub(super) start: Start,
-    /// Parsed once; none for all subjects.
+    pub(super) start: DurableStart,
+    /// The subject filters. An empty list matches all subjects.
     filters: Vec<SubjectPattern>,
 }
 
 /// Where the durable began.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Start {
+pub(super) enum DurableStart {
     Sequence(u64),
     Time(Timestamp),
     /// At the end of the stream when the durable was created. The server does not say which
@@ -50,15 +53,15 @@ pub(super) enum Start {
 
 /// Where a message is, relative to the start of the durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Position {
+enum StartRelation {
     Before,
     /// So close to the start that its time does not tell.
     Near,
     After,
 }
 
-impl Snapshot {
-    /// `pipelines` read the stream of this name.
+impl AuditSnapshot {
+    /// Reads the state of `stream` and of the durable of each of the `pipelines`.
     pub(super) async fn take(
         connection: &Connection,
         stream: &str,
@@ -67,7 +70,7 @@ impl Snapshot {
         // The durables come first, so that their positions are within the stream.
         let mut durables = Vec::new();
         for (index, pipeline) in (0..=u16::MAX).zip(pipelines) {
-            durables.push(Durable::read(connection, index, pipeline).await?);
+            durables.push(AuditedDurable::read(connection, index, pipeline).await?);
         }
         let stream = connection.stream(stream).await?;
         let ages = durables
@@ -85,13 +88,14 @@ impl Snapshot {
         &self.stream.config.name
     }
 
-    /// The first original of a restored message.
+    /// If `jetsink restore` published this message, returns the sequence and timestamp that it had
+    /// before its first restore.
     pub(super) fn before_restores(&self, message: &StreamMessage) -> Option<Identity> {
         Identity::before_restores(&message.headers, self.stream_name(), self.existed_at)
     }
 
     /// The durable whose filters let this subject pass.
-    pub(super) fn durable_of(&self, subject: &str) -> Option<&Durable> {
+    pub(super) fn durable_of(&self, subject: &str) -> Option<&AuditedDurable> {
         let mut durables = self.durables.iter();
         durables.find(|durable| durable.delivers(subject))
     }
@@ -99,47 +103,49 @@ impl Snapshot {
     /// When the durable was created, if it reads a whole key-value bucket or object store.
     pub(super) fn bucket_durable_created(&self) -> Option<Timestamp> {
         let stream = self.stream_name();
-        let is_bucket = stream.starts_with("KV_") || stream.starts_with("OBJ_");
+        let is_bucket = bucket_of(stream).is_some() || stream.starts_with("OBJ_");
         let durable = self.unfiltered_durable()?;
         is_bucket.then(|| Timestamp(nanoseconds(&durable.info.created)))
     }
 
-    /// The one durable, if it gets every message of the stream.
-    pub(super) fn unfiltered_durable(&self) -> Option<&Durable> {
+    /// Returns the durable if there is only one and it has no subject filter.
+    pub(super) fn unfiltered_durable(&self) -> Option<&AuditedDurable> {
         let [durable] = self.durables.as_slice() else {
             return None;
         };
         durable.filters.is_empty().then_some(durable)
     }
 
-    /// Whether a dead letter with this stream and durable is from the audited pipeline. The dead
-    /// letters of nats-sinks can lack the durable.
+    /// Whether a dead letter that names this stream and durable is from the audited pipeline. Dead
+    /// letters that the program nats-sinks wrote may name no durable.
     pub(super) fn owns_letter(&self, stream: Option<&str>, durable: Option<&str>) -> bool {
         let mut durables = self.durables.iter();
         stream == Some(self.stream_name())
             && durable.is_none_or(|name| durables.any(|known| known.source.consumer == name))
     }
 
-    pub(super) fn status_of(&self, message: Identity, subject: &str) -> Status {
+    /// Returns whether a durable consumes the message, and how far it had got with it.
+    pub(super) fn status_of(&self, message: Identity, subject: &str) -> SequenceStatus {
         let Some(durable) = self.durable_of(subject) else {
-            return Status::NotConsumed;
+            return SequenceStatus::NotConsumed;
         };
         let position = durable.start.position_of(message);
-        if position == Position::Before {
-            Status::NotConsumed
+        if position == StartRelation::Before {
+            SequenceStatus::NotConsumed
         } else if message.sequence > durable.last_delivered() {
-            Status::Undelivered
+            SequenceStatus::Undelivered
         } else {
-            Status::Delivered(Delivery {
+            SequenceStatus::Delivered(DeliveryStatus {
                 durable: durable.index,
-                is_near_start: position == Position::Near,
+                is_near_start: position == StartRelation::Near,
                 is_above_floor: message.sequence > durable.ack_floor(),
             })
         }
     }
 
-    /// Messages with an earlier timestamp are from an earlier stream of this name. A mirror keeps
-    /// the timestamps of its origin, so it has no such bound.
+    /// Returns the earliest timestamp that a message of this stream can have. Older records are
+    /// from an earlier stream of the same name. A mirror keeps its origin's timestamps, so it has
+    /// no bound.
     pub(super) const fn earliest_timestamp(&self) -> Timestamp {
         if self.stream.config.mirror.is_some() {
             Timestamp(0)
@@ -149,7 +155,7 @@ impl Snapshot {
     }
 }
 
-impl Durable {
+impl AuditedDurable {
     async fn read(
         connection: &Connection,
         index: u16,
@@ -177,7 +183,7 @@ impl Durable {
             index,
             source: SourceNames::shared(stream, name),
             partition: pipeline.consumer.partition,
-            start: Start::of(&info),
+            start: DurableStart::of(&info),
             filters,
             info,
         })
@@ -187,18 +193,18 @@ impl Durable {
         self.filters.is_empty() || self.filters.iter().any(|filter| filter.matches(subject))
     }
 
-    /// Everything up to this sequence is settled.
+    /// Returns the sequence up to which every message is settled.
     pub(super) const fn ack_floor(&self) -> u64 {
         self.info.done_up_to()
     }
 
-    /// Nothing after this sequence is settled.
+    /// Returns the highest delivered sequence. No later message can be settled.
     pub(super) fn last_delivered(&self) -> u64 {
         self.info.delivered.stream_seq.max(self.ack_floor())
     }
 }
 
-impl Start {
+impl DurableStart {
     fn of(durable: &ConsumerInfo) -> Self {
         let config = &durable.config;
         match (config.deliver_policy.as_str(), &config.opt_start_time) {
@@ -209,12 +215,16 @@ impl Start {
         }
     }
 
-    fn position_of(self, message: Identity) -> Position {
+    fn position_of(self, message: Identity) -> StartRelation {
         match self {
-            Self::Sequence(first) if message.sequence < first => Position::Before,
-            Self::Time(time) | Self::Creation(time) if message.stored_at < time => Position::Before,
-            Self::Creation(time) if message.stored_at < time.plus(START_MARGIN) => Position::Near,
-            Self::Sequence(_) | Self::Time(_) | Self::Creation(_) => Position::After,
+            Self::Sequence(first) if message.sequence < first => StartRelation::Before,
+            Self::Time(time) | Self::Creation(time) if message.stored_at < time => {
+                StartRelation::Before
+            }
+            Self::Creation(time) if message.stored_at < time.plus(START_MARGIN) => {
+                StartRelation::Near
+            }
+            Self::Sequence(_) | Self::Time(_) | Self::Creation(_) => StartRelation::After,
         }
     }
 }

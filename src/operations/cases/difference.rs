@@ -1,31 +1,32 @@
-//! Compares the metadata and the stored body of a message with those that its case expects.
+//! Compares what a pipeline would store for a message with what a case of `jetsink test` expects.
 
 use std::collections::BTreeMap;
 
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{Case, METADATA_FIELDS, rows};
+use super::{METADATA_FIELDS, TestCase, rows};
 use crate::base::json::{self, Members};
 use crate::base::text::on_one_line;
 use crate::message::envelope::{Envelope, Metadata};
-use crate::operations::preview::{Outcome, Preview};
+use crate::operations::preview::{Preview, PreviewOutcome};
 
 const STORED_PAYLOAD: &str = "stored_payload";
 
 /// One field that differs.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct Difference {
+pub(crate) struct CaseDifference {
     pub(crate) field: String,
     pub(crate) expected: Value,
     pub(crate) found: Value,
 }
 
-/// Everything that differs from what the case expects, except the outcome.
-pub(super) fn all(case: &Case, envelope: &Envelope, preview: &Preview) -> Vec<Difference> {
+/// Returns the differences in metadata, body, headers and rows. The caller checks whether the
+/// message passes or is rejected as expected.
+pub(super) fn all(case: &TestCase, envelope: &Envelope, preview: &Preview) -> Vec<CaseDifference> {
     let mut differences = of_metadata(&case.metadata, envelope, &preview.metadata);
     differences.extend(of_payload(case, preview));
-    if let Outcome::Stored(stored) = &preview.outcome {
+    if let PreviewOutcome::Stored(stored) = &preview.outcome {
         differences.extend(of_headers(case, &stored.record));
         differences.extend(rows::compare(
             case,
@@ -35,13 +36,13 @@ pub(super) fn all(case: &Case, envelope: &Envelope, preview: &Preview) -> Vec<Di
     differences
 }
 
-/// Fields that the case does not name are not compared. A blank text expects no value. The case
-/// gives a document as a table or as JSON text.
+/// Compares the metadata fields that the case names. A blank string expects that the field is
+/// absent. An expected JSON object can be written as a TOML table or as a string of JSON.
 fn of_metadata(
     expected: &BTreeMap<String, Value>,
     envelope: &Envelope,
     metadata: &Metadata,
-) -> Vec<Difference> {
+) -> Vec<CaseDifference> {
     let parsed = |text: &Option<String>| {
         text.as_ref()
             .and_then(|text| serde_json::from_str(text).ok())
@@ -63,7 +64,7 @@ fn of_metadata(
             Some(text) => text.into(),
             None => expected.clone(),
         };
-        Difference {
+        CaseDifference {
             field: field.clone(),
             expected,
             found: found(field),
@@ -74,28 +75,29 @@ fn of_metadata(
         .collect()
 }
 
-/// How the body that the sink gets differs from `stored_payload`.
-fn of_payload(case: &Case, preview: &Preview) -> Option<Difference> {
+/// Compares the body that the sink would get with `stored_payload`. If both are JSON, white space
+/// and the order of keys are ignored.
+fn of_payload(case: &TestCase, preview: &Preview) -> Option<CaseDifference> {
     let expected = case.stored_payload.as_ref()?;
     let found = preview.plain_body.as_ref()?;
     let is_equal = match (json::strict(expected.as_bytes()), json::strict(found)) {
         (Some(expected), Some(found)) => normalized(expected) == normalized(found),
         (None, _) | (_, None) => expected.as_bytes() == found,
     };
-    (!is_equal).then(|| Difference {
+    (!is_equal).then(|| CaseDifference {
         field: STORED_PAYLOAD.to_owned(),
         expected: expected.as_str().into(),
         found: String::from_utf8_lossy(found).into(),
     })
 }
 
-/// How the headers that the sink gets differ from `stored_headers`.
-fn of_headers(case: &Case, stored: &Envelope) -> impl Iterator<Item = Difference> {
+/// Compares the headers that the sink would get with `stored_headers`.
+fn of_headers(case: &TestCase, stored: &Envelope) -> impl Iterator<Item = CaseDifference> {
     case.stored_headers.iter().filter_map(|(name, expected)| {
         let values = stored.headers.all_ignoring_case(name);
         let values: Vec<_> = values.map(|value| String::from_utf8_lossy(value)).collect();
         let found = values.join(", ");
-        (found != *expected).then(|| Difference {
+        (found != *expected).then(|| CaseDifference {
             field: format!("stored_headers.{name}"),
             expected: expected.as_str().into(),
             found: found.into(),
@@ -103,8 +105,8 @@ fn of_headers(case: &Case, stored: &Envelope) -> impl Iterator<Item = Difference
     })
 }
 
-/// Strict JSON without white space and with sorted keys. Numbers keep their spelling, since a
-/// parser would round them.
+/// Rewrites valid JSON without white space and with sorted keys. Numbers keep their spelling, since
+/// a parser would round them.
 fn normalized(text: &str) -> String {
     let members = Members::of(text).map(|member| match member.name() {
         Some(name) => format!("{}:{}", json::quoted(&name), normalized(member.value)),
@@ -121,8 +123,8 @@ fn normalized(text: &str) -> String {
     }
 }
 
-impl Difference {
-    /// In words.
+impl CaseDifference {
+    /// Describes the difference in one line for the user.
     pub(crate) fn text(&self) -> String {
         if let (STORED_PAYLOAD, Value::String(expected), Value::String(found)) =
             (self.field.as_str(), &self.expected, &self.found)

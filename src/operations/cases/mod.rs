@@ -10,11 +10,11 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde_json::Value;
 
-use self::difference::Difference;
+use self::difference::CaseDifference;
 use super::finding::FindingReport;
-use super::message::Message;
-use super::preview::{Keys, Outcome, Preview, Previewer, SinkCheck, Stages};
-use super::signing::{self, SignError, SignWith};
+use super::message::OperationMessage;
+use super::preview::{Preview, PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck};
+use super::signing::{self, SignError, SigningKeySource};
 use crate::base::error::chain;
 use crate::base::reason::ReasonCode;
 use crate::config::Settings;
@@ -25,14 +25,15 @@ use crate::stages::explain::for_subject;
 
 /// One case: a message, and the expected result of the checks.
 #[derive(Debug)]
-pub(crate) struct Case {
+pub(crate) struct TestCase {
     pub(crate) name: String,
-    pub(crate) message: Message,
+    pub(crate) message: OperationMessage,
     /// The key that signs the message before the checks.
-    pub(crate) sign: Option<SignWith>,
-    /// Whether the authenticity check may be skipped where no key is read.
+    pub(crate) sign: Option<SigningKeySource>,
+    /// Whether the signature check is skipped when the cases run with `--without-keys`.
     pub(crate) assume_signed: bool,
-    /// `pass`; `warn` where a policy in mode `warn` reports the message; `skip`; or a reason code.
+    /// The expected outcome: `pass`, `skip`, the reason code of a rejection, or `warn` if a policy
+    /// in mode `warn` reports the message.
     pub(crate) expect: String,
     /// The stage of the rejection, if the case names one.
     pub(crate) stage: Option<String>,
@@ -69,12 +70,12 @@ pub(crate) struct CaseResult {
     /// Whether the signature was assumed to be valid.
     pub(crate) signature_assumed: bool,
     pub(crate) expected: String,
-    /// What the checks said; `None` where they could not run.
+    /// The actual outcome; `None` if the checks could not run.
     pub(crate) found: Option<FindingReport>,
-    /// Why they could not run.
+    /// The error that kept the checks from running.
     pub(crate) error: Option<String>,
     /// The metadata, stored payload, table or rows that differ from the expected ones.
-    pub(crate) differences: Vec<Difference>,
+    pub(crate) differences: Vec<CaseDifference>,
 }
 
 /// Why a case cannot be previewed.
@@ -90,23 +91,23 @@ enum CaseError {
     Gate(#[from] GateError),
 }
 
-/// The stages of a configuration, with or without keys.
-pub(crate) struct Evaluator<'a> {
+/// Runs test cases through the stages of a configuration, without writing anything.
+pub(crate) struct CaseEvaluator<'a> {
     settings: &'a Settings,
-    /// `None` where no key is read: each case then opens the rules for its subject.
+    /// `None` with `--without-keys`. Each case then opens only the rules for its own subject.
     previewer: Option<Previewer>,
 }
 
-impl<'a> Evaluator<'a> {
+impl<'a> CaseEvaluator<'a> {
     pub(crate) fn open(settings: &'a Settings, without_keys: bool) -> Result<Self, GateError> {
-        let open = || Previewer::open(settings, Stages::All, Keys::ExceptEncryption);
+        let open = || Previewer::open(settings, PreviewStages::All, PreviewKeys::ExceptEncryption);
         Ok(Self {
             settings,
             previewer: (!without_keys).then(open).transpose()?,
         })
     }
 
-    pub(crate) fn evaluate(&self, case: &Case) -> CaseResult {
+    pub(crate) fn evaluate(&self, case: &TestCase) -> CaseResult {
         let signature_assumed = self.previewer.is_none() && case.assume_signed;
         let mut result = CaseResult {
             name: case.name.clone(),
@@ -131,13 +132,17 @@ impl<'a> Evaluator<'a> {
         result
     }
 
+    /// Signs the message if the case asks for that, and runs the stages. Returns the message as it
+    /// entered the stages, and their result.
     fn preview(
         &self,
-        case: &Case,
+        case: &TestCase,
         signature_assumed: bool,
     ) -> Result<(Envelope, Preview), CaseError> {
         let mut message = case.message.clone();
-        if let Some(sign) = case.sign.as_ref().filter(|_| !signature_assumed) {
+        if let Some(sign) = &case.sign
+            && !signature_assumed
+        {
             signing::sign_message(&mut message, &self.settings.gate, sign)?;
         }
         let consumer = &self.settings.consumer;
@@ -151,26 +156,28 @@ impl<'a> Evaluator<'a> {
         Ok((envelope, preview))
     }
 
-    /// The stages for one subject. Fails where they need a key.
+    /// Opens the stages for one subject without reading a key. Fails if a signature must be
+    /// verified.
     fn without_keys(&self, subject: &str, signature_assumed: bool) -> Result<Previewer, CaseError> {
         let stages = if signature_assumed {
-            Stages::WithoutAuthenticity
+            PreviewStages::WithoutAuthenticity
         } else if needs_keys(&for_subject(&self.settings.gate, subject).authenticity) {
             return Err(CaseError::NeedsKey);
         } else {
-            Stages::All
+            PreviewStages::All
         };
         Ok(Previewer::for_subject(
             self.settings,
             subject,
             stages,
-            Keys::SignaturesOnly,
+            PreviewKeys::SignaturesOnly,
         )?)
     }
 }
 
-impl Case {
-    /// The sink is asked only if the case expects something of it.
+impl TestCase {
+    /// Chooses whether the preview includes the sink: only if the case expects rows, a table or a
+    /// refusal.
     fn sink_check(&self) -> SinkCheck {
         let expects_refusal = self.expect == ReasonCode::SinkRefused.as_str();
         if self.rows.is_some() || self.table.is_some() || expects_refusal {
@@ -180,12 +187,13 @@ impl Case {
         }
     }
 
-    fn expects(&self, outcome: &Outcome) -> bool {
+    /// Whether the outcome, and the rejecting stage if the case names one, are as expected.
+    fn expects(&self, outcome: &PreviewOutcome) -> bool {
         let (found, stage) = match outcome {
-            Outcome::Stored(stored) if stored.warning.is_some() => ("warn", None),
-            Outcome::Stored(_) => ("pass", None),
-            Outcome::Skipped => ("skip", None),
-            Outcome::Rejected(rejection) | Outcome::Refused(rejection) => {
+            PreviewOutcome::Stored(stored) if stored.warning.is_some() => ("warn", None),
+            PreviewOutcome::Stored(_) => ("pass", None),
+            PreviewOutcome::Skipped => ("skip", None),
+            PreviewOutcome::Rejected(rejection) | PreviewOutcome::Refused(rejection) => {
                 (rejection.reason.as_str(), Some(rejection.stage.as_str()))
             }
         };

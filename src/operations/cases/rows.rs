@@ -1,16 +1,17 @@
-//! Compares the table and the rows of a message with those that its case expects.
+//! Compares the table and rows that a message would get with those that a case of `jetsink test`
+//! expects.
 
 use serde_json::Value;
 
-use super::difference::Difference;
-use super::{Case, ExpectedRow};
+use super::difference::CaseDifference;
+use super::{ExpectedRow, TestCase};
 use crate::base::time::WrittenTime;
 use crate::sinks::{RowValue, TableRows};
 
-pub(super) fn compare(case: &Case, found: &TableRows) -> Vec<Difference> {
+pub(super) fn compare(case: &TestCase, found: &TableRows) -> Vec<CaseDifference> {
     let mut differences = Vec::new();
     if case.table.is_some() && case.table != found.table {
-        differences.push(Difference {
+        differences.push(CaseDifference {
             field: "table".into(),
             expected: case.table.clone().into(),
             found: found.table.clone().into(),
@@ -20,7 +21,7 @@ pub(super) fn compare(case: &Case, found: &TableRows) -> Vec<Difference> {
         return differences;
     };
     if expected.len() != found.rows.len() {
-        differences.push(Difference {
+        differences.push(CaseDifference {
             field: "rows".into(),
             expected: expected.len().into(),
             found: found.rows.len().into(),
@@ -32,7 +33,8 @@ pub(super) fn compare(case: &Case, found: &TableRows) -> Vec<Difference> {
     differences
 }
 
-fn compare_row(index: usize, expected: &ExpectedRow, row: &[RowValue]) -> Vec<Difference> {
+/// Returns the differences in the row at `index`. Columns that the case omits are not compared.
+fn compare_row(index: usize, expected: &ExpectedRow, row: &[RowValue]) -> Vec<CaseDifference> {
     let differences = expected.iter().filter_map(|(column, expected)| {
         let found = match row.iter().find(|cell| cell.column == *column) {
             Some(cell) if is_equal(expected, cell.value.as_deref().unwrap_or_default()) => {
@@ -42,7 +44,7 @@ fn compare_row(index: usize, expected: &ExpectedRow, row: &[RowValue]) -> Vec<Di
             Some(cell) => cell.value.clone().into(),
             None => "no such column".into(),
         };
-        Some(Difference {
+        Some(CaseDifference {
             field: format!("rows[{index}].{column}"),
             expected: as_text(expected).into(),
             found,
@@ -51,7 +53,8 @@ fn compare_row(index: usize, expected: &ExpectedRow, row: &[RowValue]) -> Vec<Di
     differences.collect()
 }
 
-/// TOML has no null, so an empty text stands for NULL too.
+/// Whether a cell's text equals the expected value. TOML has no null, so NULL is compared as an
+/// empty string.
 fn is_equal(expected: &toml::Value, found: &str) -> bool {
     match expected {
         toml::Value::Float(number) => found.parse() == Ok(*number),
@@ -65,14 +68,14 @@ fn is_equal(expected: &toml::Value, found: &str) -> bool {
     }
 }
 
-/// A column of the type `timestamp` matches each spelling of its times.
+/// Whether the cell is a timestamp, or an array of timestamps, with the expected instants in any
+/// notation.
 fn has_same_times(expected: &toml::Value, cell: &RowValue) -> bool {
     let kind = cell.column_type.as_deref().unwrap_or_default();
-    let Some(found) = cell
-        .value
-        .as_deref()
-        .filter(|_| kind.starts_with("timestamp"))
-    else {
+    if !kind.starts_with("timestamp") {
+        return false;
+    }
+    let Some(found) = cell.value.as_deref() else {
         return false;
     };
     let Some(expected) = expected.as_array() else {

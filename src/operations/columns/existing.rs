@@ -1,7 +1,11 @@
-//! The proposal for a table that exists: its own columns and key, and a ledger if it needs one.
+//! Proposes the settings `columns`, `key` and `ledger` for a table that already exists.
+//!
+//! Each column is matched by name with a field of the sampled messages. jetsink must also recognize
+//! redelivered messages. It does so by its own bookkeeping columns if the table has them. Otherwise
+//! the proposal adds a *ledger*, a separate table that lists the applied messages.
 
-use super::lines::Line;
-use super::proposal::Sample;
+use super::lines::ProposedColumn;
+use super::proposal::MessageSample;
 use super::supply::{SuppliedValue, SuppliedValues};
 use super::text::{Proposal, TableMisfit};
 use crate::base::text::counted;
@@ -14,37 +18,41 @@ use crate::sinks::catalog::{ColumnContent, ColumnFallback, ExistingColumn, Exist
 pub(super) const IDENTITY_COLUMNS: [&str; 3] = ["stream", "stream_sequence", "timestamp"];
 /// The columns by which jetsink finds the newer message in a table with a key.
 const VERSION_COLUMNS: [&str; 2] = ["stream_sequence", "stream_created"];
-/// With this much of the table's name, both tables of a ledger have names of at most 63 bytes.
+/// A ledger's name includes at most this much of the table's name. That keeps the names of the
+/// ledger's two tables within PostgreSQL's limit of 63 bytes.
 const MAX_TABLE_BYTES_IN_LEDGER: usize = 40;
 
-/// A sample, and the table that is to store it.
+/// Matches a sample of messages with the table that is to store them.
 pub(super) struct TableFit<'a> {
-    pub(super) sample: &'a Sample,
+    pub(super) sample: &'a MessageSample,
+    /// The table settings that the configuration already has.
     pub(super) outline: &'a TableOutline,
+    /// The table as the database describes it.
     pub(super) table: &'a ExistingTable,
+    /// Whether the stream is a key-value bucket.
     pub(super) is_bucket: bool,
     /// Whether the configuration names a ledger.
     pub(super) has_ledger: bool,
 }
 
 /// A column, and the value that the messages supply for it.
-type Pair<'a> = (&'a ExistingColumn, SuppliedValue<'a>);
+type SuppliedColumn<'a> = (&'a ExistingColumn, SuppliedValue<'a>);
 
 impl<'a> TableFit<'a> {
-    /// `ledger` is the name for a ledger, should the table need one.
+    /// Builds the proposal. `ledger` is the name to use if the table needs a ledger.
     pub(super) fn propose(&self, ledger: String) -> Proposal {
         let lines = self
             .sample
             .lines(self.outline, self.is_bucket)
             .into_columns();
-        let pairs = self.pairs(&lines);
+        let supplied_columns = self.supplied_columns(&lines);
         let mut proposal = Proposal {
-            key: self.key(&pairs).unwrap_or_default(),
+            key: self.key(&supplied_columns).unwrap_or_default(),
             ledger: self.needs_ledger().then_some(ledger),
-            misfit: self.misfit(&pairs),
+            misfit: self.misfit(&supplied_columns),
             ..Proposal::default()
         };
-        for (column, value) in &pairs {
+        for (column, value) in &supplied_columns {
             let path = toml_string(&value.path);
             let setting = match self.options(column, value).join(", ").as_str() {
                 "" => path,
@@ -52,7 +60,7 @@ impl<'a> TableFit<'a> {
             };
             proposal.columns += &format!("{} = {setting}\n", toml_key(&column.name));
         }
-        self.list_unstored_fields(&lines, &pairs, &mut proposal);
+        self.list_unstored_fields(&lines, &supplied_columns, &mut proposal);
         if !self.uses_ledger() && !self.has_columns_of_jetsink() {
             proposal.notes.push(format!(
                 "table {} lacks jetsink's own columns; jetsink check --connect prints the SQL that adds them",
@@ -62,7 +70,9 @@ impl<'a> TableFit<'a> {
         proposal
     }
 
-    fn pairs(&self, lines: &[Line]) -> Vec<Pair<'a>> {
+    /// Returns the table's columns for which the messages have a value, each with that value.
+    /// `lines` are the columns that a new table would get.
+    fn supplied_columns(&self, lines: &[ProposedColumn]) -> Vec<SuppliedColumn<'a>> {
         let has_rows = self.outline.rows.is_some();
         let values = SuppliedValues::new(self.sample, lines, has_rows, self.is_bucket);
         let bucket_key = self.bucket_key(&values);
@@ -76,18 +86,19 @@ impl<'a> TableFit<'a> {
         };
         let columns = self.table.columns.iter();
         columns
-            .filter(|column| self.is_open(column))
+            .filter(|column| self.accepts_message_value(column))
             .filter_map(pair)
             .collect()
     }
 
-    /// The column for the key of a bucket. A delete has no body, so no field can supply it.
+    /// Chooses the column that stores the key of a key-value bucket. Its value must come from the
+    /// subject and not from a field, because a delete has no body.
     fn bucket_key(&self, values: &SuppliedValues<'_>) -> Option<&'a String> {
         if !self.is_bucket || self.outline.rows.is_some() {
             return None;
         }
         let table = self.table;
-        // A column that the database numbers by itself is not meant for the bucket's keys.
+        // Avoid a column whose values the database generates, such as an auto-increment id.
         let takes_key = |name: &&String| {
             let holds_names = table.column(name).is_some_and(|column| {
                 matches!(column.content, ColumnContent::Text | ColumnContent::Uuid)
@@ -131,8 +142,9 @@ impl<'a> TableFit<'a> {
         self.has_ledger || self.needs_ledger()
     }
 
-    /// Whether neither the database nor jetsink fills the column by itself.
-    fn is_open(&self, column: &ExistingColumn) -> bool {
+    /// Whether a message may supply the column: the database does not compute it, and it is not one
+    /// of jetsink's bookkeeping columns.
+    fn accepts_message_value(&self, column: &ExistingColumn) -> bool {
         let name = column.name.as_str();
         let is_of_jetsink = match name {
             _ if self.uses_ledger() => false,
@@ -148,14 +160,18 @@ impl<'a> TableFit<'a> {
         self.outline.values.iter().any(|(name, _)| name == column)
     }
 
-    /// The primary key if the messages supply all of it, or else the only such unique index.
-    fn key(&self, pairs: &[Pair<'_>]) -> Option<Vec<String>> {
+    /// Proposes the setting `key`: the primary key if the messages supply all its columns, or else
+    /// the only unique index that they supply. Returns `None` if a key is configured or none is
+    /// usable.
+    fn key(&self, supplied_columns: &[SuppliedColumn<'_>]) -> Option<Vec<String>> {
         let can_replace_rows = self.uses_ledger() || self.has_all(&VERSION_COLUMNS);
         if !self.outline.key.is_empty() || !can_replace_rows {
             return None;
         }
         let is_supplied = |name: &String| {
-            let pair = pairs.iter().find(|(column, _)| column.name == *name);
+            let pair = supplied_columns
+                .iter()
+                .find(|(column, _)| column.name == *name);
             self.is_configured(name)
                 || pair.is_some_and(|(column, value)| {
                     value.is_always_set || column.fallback == ColumnFallback::Error
@@ -174,28 +190,34 @@ impl<'a> TableFit<'a> {
         only(&indexes).cloned()
     }
 
-    fn misfit(&self, pairs: &[Pair<'_>]) -> Option<TableMisfit> {
+    /// Returns why the table would accept no row: no column matches, or a required column has no
+    /// value.
+    fn misfit(&self, supplied_columns: &[SuppliedColumn<'_>]) -> Option<TableMisfit> {
         let table = self.table.name.clone();
-        if pairs.is_empty() && self.outline.values.is_empty() {
+        if supplied_columns.is_empty() && self.outline.values.is_empty() {
             return Some(TableMisfit::NoColumn(table));
         }
         let is_unsupplied = |column: &&ExistingColumn| {
             (column.fallback == ColumnFallback::Error || self.outline.key.contains(&column.name))
-                && self.is_open(column)
+                && self.accepts_message_value(column)
                 && !self.is_configured(&column.name)
-                && !pairs.iter().any(|(paired, _)| paired.name == column.name)
+                && !supplied_columns
+                    .iter()
+                    .any(|(paired, _)| paired.name == column.name)
         };
         let columns = self.table.columns.iter().filter(is_unsupplied);
         let columns: Vec<_> = columns.map(|column| column.name.clone()).collect();
         (!columns.is_empty()).then_some(TableMisfit::Unsupplied { table, columns })
     }
 
-    /// What the type of the column does not say about reading the value.
+    /// Returns the TOML options, such as `unit` or `format`, that converting the value needs in
+    /// addition to the column's type.
     fn options(&self, column: &ExistingColumn, value: &SuppliedValue<'_>) -> Vec<String> {
         let Some(field) = value.field else {
             return Vec::new();
         };
         let mut options = Vec::new();
+        // The messages are Debezium change events, so the table mirrors a source table.
         let is_change = self.sample.has_changes;
         let has_bytes = match &field.declared {
             Some(DataType::Array(element)) => **element == DataType::Bytes,
@@ -243,15 +265,20 @@ impl<'a> TableFit<'a> {
     }
 
     /// Adds a comment for each field that no column stores, in the form that a new column needs.
-    fn list_unstored_fields(&self, lines: &[Line], pairs: &[Pair<'_>], proposal: &mut Proposal) {
+    fn list_unstored_fields(
+        &self,
+        lines: &[ProposedColumn],
+        supplied_columns: &[SuppliedColumn<'_>],
+        proposal: &mut Proposal,
+    ) {
         let configured = self
             .outline
             .values
             .iter()
             .filter_map(|(_, value)| value.as_path());
         let mut stored: Vec<_> = configured.map(ToString::to_string).collect();
-        stored.extend(pairs.iter().map(|(_, value)| value.path.clone()));
-        let is_unstored = |line: &&Line| {
+        stored.extend(supplied_columns.iter().map(|(_, value)| value.path.clone()));
+        let is_unstored = |line: &&ProposedColumn| {
             let mut remainders = stored
                 .iter()
                 .filter_map(|path| line.path.strip_prefix(path.as_str()));
@@ -276,12 +303,17 @@ impl<'a> TableFit<'a> {
     }
 }
 
-fn only<T>(items: &[T]) -> Option<&T> {
-    items.first().filter(|_| items.len() == 1)
+/// Returns the item if there is exactly one.
+const fn only<T>(items: &[T]) -> Option<&T> {
+    match items {
+        [item] => Some(item),
+        _ => None,
+    }
 }
 
-/// A ledger belongs to one pipeline, so its name has a checksum of the source and the table. The
-/// durable does not count: with a new ledger, a new durable would apply every message again.
+/// Returns a name for the table's ledger. A ledger belongs to one pipeline, so the name has a
+/// checksum of the table, stream and subjects. It omits the durable, because a new durable with a
+/// new ledger would apply every message again.
 pub(super) fn ledger_name(table: &str, stream: &str, subjects: &[String]) -> String {
     let checksum = crc32fast::hash(format!("{table}\n{stream}\n{}", subjects.join(" ")).as_bytes());
     let (schema, unqualified) = table.split_at(table.rfind('.').map_or(0, |dot| dot + 1));

@@ -1,8 +1,10 @@
-//! Proposes `columns`, from the schemas of the rules, a sample of the stream, and the destination.
+//! Proposes the setting `columns` of a table, for `jetsink columns` and `jetsink init`. The
+//! proposal is based on recent messages, on the schemas in the transform rules, and on the table if
+//! it exists.
 //!
-//! `proposal` collects the fields of the sample, and `lines` makes the columns of a new table from
-//! them. For a table that is `existing`, `supply` finds the value of each column. `text` has the
-//! result. `types` proposes only the types, for the columns of flags.
+//! The module `proposal` collects the fields of the messages, and `lines` turns them into the
+//! columns of a new table. `existing` and `supply` match them with an existing table instead.
+//! `text` formats the result, and `types` infers the types for `--column` flags.
 
 mod existing;
 #[cfg(test)]
@@ -16,10 +18,10 @@ mod text;
 mod types;
 
 use self::existing::{IDENTITY_COLUMNS, TableFit, ledger_name};
-use self::proposal::{MAX_DEPTH, Sample};
+use self::proposal::{MAX_DEPTH, MessageSample};
 pub(crate) use self::text::{Proposal, ProposedSetting};
-use super::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
-use super::sample::{self, Selection};
+use super::preview::{PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck};
+use super::sample::{self, SampleRequest};
 use crate::base::json;
 use crate::base::subject::SubjectPattern;
 use crate::base::text::counted;
@@ -33,7 +35,7 @@ use crate::sinks::catalog::ExistingTable;
 use crate::sinks::{ReadBackError, TableOutline};
 use crate::stages::GateError;
 
-/// The columns that a table without the setting `columns` has beside those of every table.
+/// The columns that jetsink creates if `columns` is not set, besides its bookkeeping columns.
 const BUILTIN_COLUMNS: [&str; 4] = ["subject", "message_id", "headers", "payload"];
 const KEPT_COLUMNS: &str = "# The table has these columns already. Without their lines, new rows would have NULL in them.\n";
 const ROWS_ADVICE: &str = "# Each payload is an array of objects. For a row for each object, \
@@ -45,9 +47,9 @@ const BUCKET_KEY_ADVICE: &str = "each revision of a key gets a row; for the curr
 /// How many messages a proposal reads, unless the user chooses.
 pub(crate) const DEFAULT_SAMPLE_SIZE: u64 = 1000;
 
-/// Why a configuration can have no columns from the body.
+/// Why no columns can be proposed for a configuration.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Unsuitable {
+pub(crate) enum UnsuitableConfiguration {
     #[error(
         "the {0} sink has no table; choose a database as sink.type, or Parquet as the format of objects"
     )]
@@ -62,7 +64,7 @@ pub(crate) enum Unsuitable {
 
 /// Why there is no sample.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum NoSample {
+pub(crate) enum SampleError {
     #[error(transparent)]
     Nats(#[from] NatsError),
     #[error("stream {0} has no message with a payload for this durable; publish some first")]
@@ -74,25 +76,29 @@ pub(crate) enum NoSample {
 }
 
 /// Proposes the columns for one configuration.
-pub(crate) struct Proposer {
+pub(crate) struct ColumnProposer {
     /// Columns see a message after the transform. `None` if the configuration has none.
     transform: Option<Previewer>,
+    /// The table settings of the configuration, such as `key` and `rows`.
     table: TableOutline,
     secret_headers: Redaction,
     mirrors_buckets: bool,
 }
 
-impl Proposer {
-    /// Reads no key: a masked value has the same type as a hashed one.
-    pub(crate) fn open(settings: &Settings) -> Result<Self, Unsuitable> {
+impl ColumnProposer {
+    /// Prepares a proposal for the configured sink. It reads no secret keys: the transform masks
+    /// values instead of hashing them, which gives the same type.
+    pub(crate) fn open(settings: &Settings) -> Result<Self, UnsuitableConfiguration> {
         let Some(table) = settings.sink.chosen().table_outline() else {
-            return Err(Unsuitable::NoTable(settings.sink.name()));
+            return Err(UnsuitableConfiguration::NoTable(settings.sink.name()));
         };
         Self::for_table(table, settings)
     }
 
     /// Proposes columns that suit any database, whatever the sink of the settings is.
-    pub(crate) fn without_destination(settings: &Settings) -> Result<Self, Unsuitable> {
+    pub(crate) fn without_destination(
+        settings: &Settings,
+    ) -> Result<Self, UnsuitableConfiguration> {
         let table = TableOutline {
             supports_rows: true,
             ..TableOutline::default()
@@ -100,12 +106,21 @@ impl Proposer {
         Self::for_table(table, settings)
     }
 
-    fn for_table(table: TableOutline, settings: &Settings) -> Result<Self, Unsuitable> {
+    fn for_table(
+        table: TableOutline,
+        settings: &Settings,
+    ) -> Result<Self, UnsuitableConfiguration> {
         let encryption = &settings.gate.encryption;
         if let Some(index) = encryption.rule_within(&settings.consumer.filter_subjects) {
-            return Err(Unsuitable::Encrypted(index));
+            return Err(UnsuitableConfiguration::Encrypted(index));
         }
-        let open = || Previewer::open(settings, Stages::TransformOnly, Keys::SignaturesOnly);
+        let open = || {
+            Previewer::open(
+                settings,
+                PreviewStages::TransformOnly,
+                PreviewKeys::SignaturesOnly,
+            )
+        };
         let has_transform = !settings.gate.transform.is_off();
         let awaited = settings.awaited_dead_letter.as_deref();
         let secret_headers = match settings.dead_letter.as_ref().or(awaited) {
@@ -127,13 +142,14 @@ impl Proposer {
         self
     }
 
-    /// The proposal from this many recent messages, and from the table if that can be read.
+    /// Samples up to `messages` recent messages and proposes columns. If the destination cannot be
+    /// read, it assumes a new table and says so in a note.
     pub(crate) async fn propose(
         &self,
         connection: &Connection,
         settings: &Settings,
         messages: u64,
-    ) -> Result<Proposal, NoSample> {
+    ) -> Result<Proposal, SampleError> {
         let (table, note) = match self.table.existing_table().await {
             Ok(table) => (table, None),
             Err(ReadBackError::Unsupported) => (None, None),
@@ -151,14 +167,15 @@ impl Proposer {
         Ok(proposal)
     }
 
-    /// As [`propose`](Self::propose), for a table that has been read. `None` is a new table.
+    /// Like [`propose`](Self::propose), but the caller has read the table. `None` means a new
+    /// table.
     pub(crate) async fn propose_for(
         &self,
         table: Option<&ExistingTable>,
         connection: &Connection,
         settings: &Settings,
         messages: u64,
-    ) -> Result<Proposal, NoSample> {
+    ) -> Result<Proposal, SampleError> {
         let sample = self.sample(connection, settings, messages).await?;
         let origin = format!(
             "From {} of stream {}",
@@ -177,16 +194,18 @@ impl Proposer {
         })
     }
 
+    /// Collects the fields of up to `messages` recent messages. Fails if no message has a body.
     async fn sample(
         &self,
         connection: &Connection,
         settings: &Settings,
         messages: u64,
-    ) -> Result<Sample, NoSample> {
+    ) -> Result<MessageSample, SampleError> {
         let stream = &settings.consumer.stream;
-        let mut sample = Sample::default();
-        // A delete has little more than its key, but one of Debezium still names all fields.
-        let mut deleted_rows = Sample::default();
+        let mut sample = MessageSample::default();
+        // Deletes carry little more than their key, so they are left out. Debezium's deletes still
+        // name all fields, and serve as a fallback if there are no other messages.
+        let mut deleted_rows = MessageSample::default();
         let add = |record: &Record| {
             if !record.ends_key() && !record.is_delete() {
                 self.add(record, &mut sample);
@@ -204,8 +223,8 @@ impl Proposer {
         }
         if sample.messages() == 0 {
             return Err(match self.transform {
-                Some(_) => NoSample::NonePasses(stream.clone()),
-                None => NoSample::Empty(stream.clone()),
+                Some(_) => SampleError::NonePasses(stream.clone()),
+                None => SampleError::Empty(stream.clone()),
             });
         }
         self.apply_schemas(settings, &mut sample);
@@ -222,7 +241,7 @@ impl Proposer {
     ) -> Result<(), NatsError> {
         let stream = &settings.consumer.stream;
         let source = SourceNames::shared(stream, &settings.consumer.durable);
-        let selection = Selection {
+        let selection = SampleRequest {
             stream,
             filters: settings.consumer.filter_subjects.clone(),
             is_partitioned: settings.partitioned.is_some(),
@@ -233,7 +252,8 @@ impl Proposer {
             let Some(transform) = &self.transform else {
                 return add(&Record::new(envelope));
             };
-            if let Outcome::Stored(stored) = transform.preview(envelope, SinkCheck::Nothing).outcome
+            if let PreviewOutcome::Stored(stored) =
+                transform.preview(envelope, SinkCheck::Nothing).outcome
             {
                 add(&stored.record);
             }
@@ -241,7 +261,8 @@ impl Proposer {
         .await
     }
 
-    fn apply_schemas(&self, settings: &Settings, sample: &mut Sample) {
+    /// Overrides the sampled types with the types that the transform's schemas declare.
+    fn apply_schemas(&self, settings: &Settings, sample: &mut MessageSample) {
         let filters = settings.consumer.filter_subjects.iter();
         let filters: Vec<_> = filters
             .filter_map(|filter| SubjectPattern::parse(filter).ok())
@@ -267,12 +288,13 @@ impl Proposer {
         }
     }
 
-    fn suits_rows(&self, sample: &Sample) -> bool {
+    /// Whether to suggest the setting `rows`, because every payload is an array of objects.
+    fn suits_rows(&self, sample: &MessageSample) -> bool {
         self.table.supports_rows && self.table.rows.is_none() && sample.has_only_batches()
     }
 
-    /// The columns of a table that stays as it is.
-    fn fit(&self, sample: &Sample, settings: &Settings, table: &ExistingTable) -> Proposal {
+    /// Proposes values for the columns of an existing table, without adding columns to it.
+    fn fit(&self, sample: &MessageSample, settings: &Settings, table: &ExistingTable) -> Proposal {
         let consumer = &settings.consumer;
         let mut outline = self.table.clone();
         let has_rows = self.suits_rows(sample) && table.column("item_index").is_some();
@@ -298,10 +320,10 @@ impl Proposer {
         proposal
     }
 
-    /// A column for each field, in a new table or as an addition to the `existing` one.
+    /// Proposes a column for each field, in a new table or as an addition to the `existing` table.
     fn all_fields(
         &self,
-        sample: &Sample,
+        sample: &MessageSample,
         settings: &Settings,
         existing: Option<&ExistingTable>,
     ) -> Proposal {
@@ -314,13 +336,15 @@ impl Proposer {
             ending.push_str(KEPT_COLUMNS);
             ending.extend(BUILTIN_COLUMNS.map(|name| format!("{name} = \"{name}\"\n")));
         }
-        if let Some(existing) = existing.filter(|_| !table.adds_columns) {
+        if let Some(existing) = existing
+            && !table.adds_columns
+        {
             proposal.notes.push(format!(
                 "table {} exists; jetsink check --connect prints the SQL that adds the new columns",
                 existing.name
             ));
         }
-        // A key or an existing table has decided what a row stands for.
+        // Suggest `key` or `rows` only if nothing has decided yet what one row represents.
         let is_undecided = existing.is_none() && table.key.is_empty() && table.rows.is_none();
         // The sinks that have the setting `rows` also have `key`.
         if is_undecided && is_bucket && table.supports_rows {
@@ -344,14 +368,15 @@ impl Proposer {
         proposal
     }
 
-    /// Whether the header is the publisher's, and no secret.
+    /// Whether a header gets a column. Headers of NATS or jetsink, and secret headers, do not.
     fn is_proposed(&self, header: &str) -> bool {
         !(is_command(header)
             || header.starts_with("Jetsink-")
             || self.secret_headers.covers(header))
     }
 
-    fn add(&self, record: &Record, sample: &mut Sample) {
+    /// Adds the body, headers and array items of one message to the sample.
+    fn add(&self, record: &Record, sample: &mut MessageSample) {
         let has_id = record.headers.iter().any(|(name, _)| name == "Nats-Msg-Id");
         sample.message_ids += usize::from(has_id);
         sample.add(&record.payload, record.stored_at);
@@ -388,7 +413,7 @@ pub(crate) fn has_builtin_columns(table: &ExistingTable) -> bool {
     names.all(|name| table.column(name).is_some())
 }
 
-/// The JSON that `rows` gives for a message.
+/// Evaluates the setting `rows` for a message, and returns the resulting array as JSON.
 fn array_of(rows: &RowExpression, record: &Record) -> Option<String> {
     let body = record.json_body().skipping_byte_order_mark();
     match rows.as_path() {

@@ -1,6 +1,6 @@
 use std::collections::BTreeSet;
 
-use super::proposal::Sample;
+use super::proposal::MessageSample;
 use crate::base::clock::Timestamp;
 use crate::base::value::{DataType, Digits};
 use crate::message::expression::RowExpression;
@@ -8,8 +8,8 @@ use crate::sinks::{ColumnLimits, TableOutline};
 
 const NOW: Timestamp = Timestamp(1_798_240_615_000_000_000);
 
-fn sample(bodies: &[&[u8]]) -> Sample {
-    let mut sample = Sample::default();
+fn sample(bodies: &[&[u8]]) -> MessageSample {
+    let mut sample = MessageSample::default();
     for body in bodies {
         sample.add(body, NOW);
     }
@@ -57,7 +57,7 @@ items = { from = "payload.items", type = "json" }  # in 1 of 2
 note = { from = "payload.note", type = "text" }  # always null
 code = { from = "payload.code", type = "text" }
 ratio = { from = "payload.ratio", type = "float" }  # in 1 of 2
-# Not JSON, and so a dead letter with these columns: 1 message.
+# 1 message without valid JSON would be dead-lettered with these columns.
 "#;
     assert_eq!(proposal(&[first, b"", b"broken", second]), expected);
 }

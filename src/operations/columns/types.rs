@@ -1,6 +1,7 @@
-//! Proposes types for columns whose values the user has chosen.
+//! Infers the types of the columns that `--column` flags define, by evaluating their expressions on
+//! recent messages.
 
-use super::{DEFAULT_SAMPLE_SIZE, Proposer};
+use super::{ColumnProposer, DEFAULT_SAMPLE_SIZE};
 use crate::base::json;
 use crate::base::value::DataType;
 use crate::config::Settings;
@@ -9,7 +10,7 @@ use crate::message::proposal::shape::Shape;
 use crate::message::record::Record;
 use crate::nats::{Connection, NatsError};
 
-impl Proposer {
+impl ColumnProposer {
     /// Returns the type of each value in the recent messages; `None` if no message has that value.
     pub(crate) async fn types_of(
         &self,
@@ -33,7 +34,8 @@ impl Proposer {
             .collect())
     }
 
-    /// The JSON that a column gets in each row of a message.
+    /// Evaluates a column's expression on a message, and returns the result for each row as JSON. A
+    /// message has several rows if the setting `rows` splits an array, and a delete has none.
     fn results(&self, value: &RowExpression, record: &Record) -> Vec<String> {
         if record.is_delete() || record.ends_key() {
             return Vec::new();
@@ -62,7 +64,8 @@ impl Proposer {
     }
 }
 
-/// A flag cannot set `empty_is_null`, so values with empty strings among them stay text.
+/// Returns a type that accepts all observed values. If some are empty strings, that is text,
+/// because a flag cannot set `empty_is_null`.
 fn storable_type(shape: &Shape) -> DataType {
     if shape.has_empty_strings() {
         DataType::Text

@@ -1,15 +1,16 @@
-//! Resolves the keys of nats-sinks' MySQL sink that become one setting: `url`, `columns` and `key`.
+//! Prepares the MySQL sink of a nats-sinks configuration for translation. nats-sinks spreads over
+//! several keys what jetsink has in one setting each: `url`, `columns` and `key`.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
+use super::JsonTable;
 use crate::message::record::child_path;
-
-type Table = Map<String, Value>;
 
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_').remove(b'-').remove(b'.');
 
-/// The columns that jetsink can fill: their key in `columns`, default name, field path and type.
+/// The columns of nats-sinks that jetsink can fill. Each entry has the key in nats-sinks'
+/// `columns`, the default column name, jetsink's field path and the type.
 const COLUMNS: [(&str, &str, &str, &str); 11] = [
     ("stream_name", "STREAM_NAME", "stream", "text"),
     (
@@ -39,8 +40,9 @@ const COLUMNS: [(&str, &str, &str, &str); 11] = [
     ),
 ];
 
-/// Removes the keys that it has used. Those that stay get their lines from the table of keys.
-pub(super) fn combine_keys(sink: &mut Table) {
+/// Inserts `url`, `columns` and `key` into the sink's section, and removes the keys that they
+/// replace. The caller translates the remaining keys one by one.
+pub(super) fn combine_keys(sink: &mut JsonTable) {
     sink.retain(|_, value| !value.is_null());
     if let Some(url) = take_url(sink) {
         sink.insert("url".into(), url.into());
@@ -53,24 +55,25 @@ pub(super) fn combine_keys(sink: &mut Table) {
         let name = names.get(field).and_then(Value::as_str);
         name.unwrap_or(default).to_owned()
     };
+    // With the strategy `payload_field`, the message id comes from a field of the payload.
     let idempotency = take_table(sink, "idempotency");
     let strategy = idempotency.get("strategy").and_then(Value::as_str);
     let id_field = idempotency.get("payload_field").and_then(Value::as_str);
-    let id_path = id_field
-        .filter(|_| strategy == Some("payload_field"))
-        .map(|field| {
-            field
-                .split('.')
-                .fold("payload".to_owned(), |path, name| child_path(&path, name))
-        });
+    let id_path = match (strategy, id_field) {
+        (Some("payload_field"), Some(field)) => {
+            let steps = field.split('.');
+            Some(steps.fold("payload".to_owned(), |path, name| child_path(&path, name)))
+        }
+        _ => None,
+    };
 
     // jetsink creates a table only if its columns have types.
     let creates = sink.remove("auto_create") == Some(Value::Bool(true));
     let columns = COLUMNS.iter().map(|(field, default, path, data_type)| {
-        let from = id_path
-            .as_deref()
-            .filter(|_| *field == "message_id")
-            .unwrap_or(path);
+        let from = match id_path.as_deref() {
+            Some(id_path) if *field == "message_id" => id_path,
+            Some(_) | None => *path,
+        };
         let value = if creates {
             json!({ "from": from, "type": data_type })
         } else {
@@ -80,6 +83,7 @@ pub(super) fn combine_keys(sink: &mut Table) {
     });
     sink.insert("columns".into(), Value::Object(columns.collect()));
 
+    // jetsink deduplicates by stream and sequence anyway. Any other unique columns become `key`.
     let identity = json!([
         name_of("stream_name", "STREAM_NAME"),
         name_of("stream_sequence", "STREAM_SEQUENCE")
@@ -91,15 +95,20 @@ pub(super) fn combine_keys(sink: &mut Table) {
     let key = written
         .cloned()
         .or_else(|| by_id.then(|| json!([name_of("message_id", "MESSAGE_ID")])));
-    match key.filter(|_| sink.get("mode").is_none_or(|mode| mode != "append")) {
-        Some(key) => drop(sink.insert("key".into(), key)),
-        // A message that comes again has the same values, so these change nothing.
-        None => sink.retain(|key, _| !["mode", "upsert_update_columns"].contains(&key.as_str())),
+    let only_appends = sink.get("mode").is_some_and(|mode| mode == "append");
+    if let Some(key) = key
+        && !only_appends
+    {
+        sink.insert("key".into(), key);
+    } else {
+        // A redelivered message has the same values, so the upsert settings would change nothing.
+        sink.retain(|key, _| !["mode", "upsert_update_columns"].contains(&key.as_str()));
     }
 }
 
-/// `None` without user or database, which nats-sinks requires too.
-fn take_url(sink: &mut Table) -> Option<String> {
+/// Removes the connection keys and returns them as a URL. Returns `None` if the user or the
+/// database is missing, which nats-sinks refuses too.
+fn take_url(sink: &mut JsonTable) -> Option<String> {
     let [host, port, user, database, ssl_disabled] =
         ["host", "port", "user", "database", "ssl_disabled"].map(|key| sink.remove(key));
     let escaped = |value: Option<Value>| {
@@ -127,7 +136,7 @@ fn take_url(sink: &mut Table) -> Option<String> {
     ))
 }
 
-fn take_table(sink: &mut Table, key: &str) -> Table {
+fn take_table(sink: &mut JsonTable, key: &str) -> JsonTable {
     let value = sink.remove(key).unwrap_or_default();
     value.as_object().cloned().unwrap_or_default()
 }

@@ -1,12 +1,11 @@
 //! Translates the section `encryption`. nats-sinks has defaults that its rules inherit, and a
 //! switch for all other subjects; jetsink has only rules. In both, the first matching rule wins.
 
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
+use super::JsonTable;
 use super::protections::{encrypts, is_off, is_on};
 use crate::base::subject::SubjectPattern;
-
-type Table = Map<String, Value>;
 
 /// The keys that a rule inherits.
 const INHERITED: [&str; 6] = [
@@ -18,19 +17,25 @@ const INHERITED: [&str; 6] = [
     "tag_length",
 ];
 
-/// The rules of `[encryption]`, and a line for each thing that is not among them.
+/// jetsink's encryption rules for a nats-sinks configuration.
 #[derive(Default)]
-pub(super) struct Rules {
+pub(super) struct TranslatedEncryption {
+    /// The entries of `encryption.rules`.
     pub(super) tables: Vec<Value>,
+    /// A message to the user for each key that could not be translated.
     pub(super) left_out: Vec<String>,
     /// The subject of each rule, and whether it encrypts.
     subjects: Vec<(SubjectPattern, bool)>,
 }
 
-impl Rules {
-    pub(super) fn translate(theirs: &Table) -> Self {
+impl TranslatedEncryption {
+    /// Translates the section `encryption` of `theirs`, the whole nats-sinks configuration.
+    pub(super) fn translate(theirs: &JsonTable) -> Self {
         let mut rules = Self::default();
-        let Some(section) = theirs.get("encryption").filter(|_| encrypts(theirs)) else {
+        if !encrypts(theirs) {
+            return rules;
+        }
+        let Some(section) = theirs.get("encryption") else {
             return rules;
         };
         let listed = section.get("rules").and_then(Value::as_array);
@@ -59,7 +64,8 @@ impl Rules {
         false
     }
 
-    /// Translates the rule with this index. Without `rule`, adds the rule for all other subjects.
+    /// Translates one rule, given with its index, using the defaults in `section`. If `rule` is
+    /// `None`, it adds a catch-all rule from those defaults.
     fn add(&mut self, section: &Value, rule: Option<(usize, &Value)>) {
         let (path, table, subject) = match rule {
             Some((index, rule)) => {
@@ -125,7 +131,7 @@ impl Rules {
     }
 
     fn report_unknown_keys(&mut self, path: &str, table: &Value, also_known: &str) {
-        for key in table.as_object().into_iter().flat_map(Table::keys) {
+        for key in table.as_object().into_iter().flat_map(JsonTable::keys) {
             if !INHERITED.contains(&key.as_str()) && key != "enabled" && key != also_known {
                 self.left_out.push(format!(
                     "{path}.{key}: nats-sinks 0.4.3 does not have this key"

@@ -1,21 +1,20 @@
-//! Translates the sink `fanout` of nats-sinks into a folder: a pipeline for each named sink, and
-//! one file with the sections that all of them share.
+//! Translates the sink `fanout` of nats-sinks, which routes messages to several named sinks. A
+//! jetsink pipeline has one sink, so the result is a directory: a file for each sink's pipeline,
+//! and one file with the sections that they share.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
-use super::routing::{Routing, Selection};
+use super::routing::{Routing, SinkSelection};
 use super::translate::{Translation, translate_named};
-use super::{REMARK, sections_as_toml};
-use crate::config::folder::Folder;
+use super::{FILE_HEADING, JsonTable, sections_as_toml};
+use crate::config::directory::ConfigDirectory;
 use crate::config::{ConfigError, Environment, insert};
 
-type Table = Map<String, Value>;
-
-/// The name of a sink begins with a letter, so no pipeline gets this file.
+/// The file with the shared sections. No pipeline's name begins with `_`, so it cannot collide.
 const SHARED_FILE: &str = "_common.toml";
 
 /// The keys of `sink` that are a short form of `routing`, with their names there.
@@ -31,7 +30,7 @@ const NEW_DURABLES: &str = "nats.consumer: each pipeline has a new durable, whic
     where nats-sinks has stopped, and a work queue allows only one reader of a subject: see \
     docs/guides/migrating.md#fan-out-and-routing";
 
-/// Why a fan-out cannot be translated. nats-sinks refuses the same.
+/// Why a fan-out cannot be translated. nats-sinks also refuses such a fan-out.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FanoutError {
     #[error("sink.type is not \"fanout\", so the result is one file: leave out --output")]
@@ -48,26 +47,30 @@ pub(crate) enum FanoutError {
     UnknownSink(String),
 }
 
-/// The files of the folder, and a line for each key that is not in them.
-struct Pipelines {
-    /// The name of each, and all its sections.
-    files: Vec<(String, Table)>,
+/// The translated pipelines, before they are written.
+struct FanoutPipelines {
+    /// The name and the settings of each pipeline.
+    files: Vec<(String, JsonTable)>,
+    /// A message to the user for each key that could not be translated.
     left_out: Vec<String>,
 }
 
-/// Why no folder was written.
+/// Why the directory was not written.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum FolderError {
+pub(crate) enum DirectoryImportError {
     #[error(transparent)]
     Fanout(#[from] FanoutError),
-    #[error("cannot write into {}: {cause}", folder.display())]
-    Write { folder: PathBuf, cause: io::Error },
+    #[error("cannot write into {}: {cause}", directory.display())]
+    Write {
+        directory: PathBuf,
+        cause: io::Error,
+    },
 }
 
-/// A folder of translated pipelines.
+/// A directory of translated pipelines.
 #[derive(Debug)]
-pub(crate) struct WrittenFolder {
-    folder: PathBuf,
+pub(crate) struct ImportedDirectory {
+    directory: PathBuf,
     pub(crate) paths: Vec<PathBuf>,
     /// A line for each key that is not translated.
     pub(crate) left_out: Vec<String>,
@@ -75,43 +78,50 @@ pub(crate) struct WrittenFolder {
     pub(crate) without_sink: Vec<String>,
 }
 
-impl WrittenFolder {
-    /// Loads the pipelines that have a sink. The problems of the others would be about the default
-    /// sink, which nobody has chosen.
-    pub(crate) fn load(&self) -> Result<Folder, ConfigError> {
-        let mut folder = Folder::load(&self.folder, &Environment::default(), None)?;
+impl ImportedDirectory {
+    /// Loads the written pipelines, so that the caller can report their problems. It omits
+    /// pipelines without a translated sink, whose errors would be about a default sink that nobody
+    /// chose.
+    pub(crate) fn load(&self) -> Result<ConfigDirectory, ConfigError> {
+        let mut directory = ConfigDirectory::load(&self.directory, &Environment::default(), None)?;
         for name in &self.without_sink {
-            folder.pipelines.remove(name);
+            directory.pipelines.remove(name);
         }
-        Ok(folder)
+        Ok(directory)
     }
 }
 
-/// Writes the folder `out`.
-pub(super) fn import(theirs: Table, out: &Path) -> Result<WrittenFolder, FolderError> {
+/// Translates `theirs`, the nats-sinks configuration, and writes the result into the directory
+/// `out`.
+pub(super) fn import(
+    theirs: JsonTable,
+    out: &Path,
+) -> Result<ImportedDirectory, DirectoryImportError> {
     let mut pipelines = translate(theirs)?;
     let shared = pipelines.take_shared();
-    let paths = write(out, &shared, &pipelines.files).map_err(|cause| FolderError::Write {
-        folder: out.to_owned(),
-        cause,
-    })?;
+    let paths =
+        write(out, &shared, &pipelines.files).map_err(|cause| DirectoryImportError::Write {
+            directory: out.to_owned(),
+            cause,
+        })?;
     let files = pipelines.files.into_iter();
     let without_sink = files.filter(|(_, file)| !file.contains_key("sink"));
-    Ok(WrittenFolder {
-        folder: out.to_owned(),
+    Ok(ImportedDirectory {
+        directory: out.to_owned(),
         paths,
         left_out: pipelines.left_out,
         without_sink: without_sink.map(|(name, _)| name).collect(),
     })
 }
 
-fn translate(mut theirs: Table) -> Result<Pipelines, FanoutError> {
+/// Translates the configuration once for each routed sink, as if that were its only sink.
+fn translate(mut theirs: JsonTable) -> Result<FanoutPipelines, FanoutError> {
     let (routing, sinks) = take_fanout(&mut theirs)?;
     let targets = routing.sinks();
     if !routing.enabled || targets.is_empty() {
         return Err(FanoutError::NoTarget);
     }
-    let mut pipelines = Pipelines {
+    let mut pipelines = FanoutPipelines {
         files: Vec::new(),
         left_out: vec![NEW_DURABLES.to_owned()],
     };
@@ -141,8 +151,8 @@ fn translate(mut theirs: Table) -> Result<Pipelines, FanoutError> {
     Ok(pipelines)
 }
 
-/// Takes the routing and the named sinks out. Both can stand at the top or within `sink`.
-fn take_fanout(theirs: &mut Table) -> Result<(Routing, Table), FanoutError> {
+/// Removes and returns the routing and the named sinks. Each can be at the top level or in `sink`.
+fn take_fanout(theirs: &mut JsonTable) -> Result<(Routing, JsonTable), FanoutError> {
     let Some(Value::Object(mut sink)) = theirs.remove("sink") else {
         return Err(FanoutError::NoFanout);
     };
@@ -154,7 +164,7 @@ fn take_fanout(theirs: &mut Table) -> Result<(Routing, Table), FanoutError> {
         return Err(FanoutError::NoFanout);
     }
     sink.retain(|_, value| !value.is_null());
-    let mut inline: Table = INLINE_ROUTING
+    let mut inline: JsonTable = INLINE_ROUTING
         .iter()
         .filter_map(|(short, long)| Some(((*long).to_owned(), sink.remove(*short)?)))
         .collect();
@@ -174,8 +184,8 @@ fn take_fanout(theirs: &mut Table) -> Result<(Routing, Table), FanoutError> {
     Ok((routing, sinks.as_object().cloned().unwrap_or_default()))
 }
 
-/// The filters of the durable of nats-sinks.
-fn consumed_subjects(settings: &Table) -> Vec<String> {
+/// Returns the subject filters of the original durable, or `>` if it has none.
+fn consumed_subjects(settings: &JsonTable) -> Vec<String> {
     let consumer = settings.get("consumer");
     let filters = consumer.and_then(|consumer| consumer.get("filter_subjects")?.as_array());
     let filters = filters.into_iter().flatten().filter_map(Value::as_str);
@@ -187,7 +197,7 @@ fn consumed_subjects(settings: &Table) -> Vec<String> {
 }
 
 /// Gives a pipeline its own durable, and only the messages of its routes.
-fn restrict(settings: &mut Table, name: &str, Selection { filters, keep }: Selection) {
+fn restrict(settings: &mut JsonTable, name: &str, SinkSelection { filters, keep }: SinkSelection) {
     let consumer = settings.get("consumer");
     if let Some(durable) = consumer.and_then(|consumer| consumer.get("durable")?.as_str()) {
         let durable = format!("{durable}-{name}");
@@ -202,8 +212,8 @@ fn restrict(settings: &mut Table, name: &str, Selection { filters, keep }: Selec
     }
 }
 
-impl Pipelines {
-    /// A name for this sink that suits a file and a durable.
+impl FanoutPipelines {
+    /// Turns a sink's name into a unique name that is valid for a file and a durable.
     fn unused_name(&self, sink: &str) -> String {
         let is_unfit = |sign: char| !sign.is_ascii_alphanumeric() && sign != '_';
         let mut name = sink.trim_start_matches('_').replace(is_unfit, "-");
@@ -213,12 +223,12 @@ impl Pipelines {
         name
     }
 
-    /// Moves the sections that are equal in all pipelines out of them.
-    fn take_shared(&mut self) -> Table {
+    /// Removes and returns the sections that are equal in all pipelines.
+    fn take_shared(&mut self) -> JsonTable {
         let first = self.files.first();
         let mut shared = first.map(|(_, first)| first.clone()).unwrap_or_default();
         shared.retain(|section, value| {
-            let is_equal = |(_, file): &(String, Table)| file.get(section) == Some(value);
+            let is_equal = |(_, file): &(String, JsonTable)| file.get(section) == Some(value);
             !["consumer", "transform", "sink"].contains(&section.as_str())
                 && self.files.iter().all(is_equal)
         });
@@ -229,8 +239,12 @@ impl Pipelines {
     }
 }
 
-/// Returns the paths of the written files.
-fn write(out: &Path, shared: &Table, files: &[(String, Table)]) -> io::Result<Vec<PathBuf>> {
+/// Writes the files into `out`, which must be new or empty, and returns their paths.
+fn write(
+    out: &Path,
+    shared: &JsonTable,
+    files: &[(String, JsonTable)],
+) -> io::Result<Vec<PathBuf>> {
     fs::create_dir_all(out)?;
     if out.read_dir()?.next().is_some() {
         return Err(io::Error::other("it is not empty; name a new directory"));
@@ -239,7 +253,8 @@ fn write(out: &Path, shared: &Table, files: &[(String, Table)]) -> io::Result<Ve
     let pipelines = files.iter();
     let pipelines = pipelines.map(|(name, file)| (format!("{name}.toml"), extends.as_str(), file));
     let mut written = Vec::new();
-    for (name, head, sections) in pipelines.chain([(SHARED_FILE.to_owned(), REMARK, shared)]) {
+    for (name, head, sections) in pipelines.chain([(SHARED_FILE.to_owned(), FILE_HEADING, shared)])
+    {
         let text = sections_as_toml(sections).map_err(io::Error::other)?;
         let path = out.join(name);
         File::create_new(&path)?.write_all(format!("{head}{text}").as_bytes())?;

@@ -1,16 +1,21 @@
-//! The routing policy of nats-sinks, as the subject filters and the `keep` of each sink.
+//! Translates the routes by which nats-sinks sends messages to several sinks.
+//!
+//! In jetsink each sink has its own pipeline, which must select the same messages. It does so with
+//! subject filters on its durable and, where those are not enough, with a `keep` condition in the
+//! expression language CEL.
 
 use serde::Deserialize;
 use serde_json::Value;
 
-/// `routing`. Like nats-sinks this refuses unknown keys: a lost condition would widen a route.
+/// The section `routing`. Unknown keys are refused, because an ignored condition would widen a
+/// route.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Routing {
     pub(super) enabled: bool,
     mode: Mode,
     no_match: NoMatch,
-    default_targets: OneOrMany<Target>,
+    default_targets: OneOrMany<RouteTarget>,
     routes: Vec<Route>,
     /// It sets only how long nats-sinks waits for optional sinks.
     #[serde(rename = "target_sink_types")]
@@ -26,6 +31,7 @@ enum Mode {
     All,
 }
 
+/// The treatment of a message that matches no route.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum NoMatch {
@@ -42,10 +48,10 @@ struct Route {
     _name: String,
     #[serde(rename = "match")]
     conditions: Conditions,
-    targets: OneOrMany<Target>,
+    targets: OneOrMany<RouteTarget>,
 }
 
-/// All that are set must hold. Each list of values can also be written as one value.
+/// The conditions of a route, all of which must hold. A list can also be written as a single value.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Conditions {
@@ -70,7 +76,7 @@ struct HeaderCondition {
     untagged,
     expecting = "a target is the name of a sink, or an object with `sink`"
 )]
-enum Target {
+enum RouteTarget {
     Name(String),
     Policy {
         sink: String,
@@ -92,10 +98,10 @@ enum OneOrMany<T> {
 
 /// The messages that one sink gets.
 #[derive(Debug)]
-pub(super) struct Selection {
+pub(super) struct SinkSelection {
     /// Narrower filters for its durable, if its routes allow them.
     pub(super) filters: Option<Vec<String>>,
-    /// `None`: every message of its durable.
+    /// The CEL condition for keeping a message; `None` if the filters are enough.
     pub(super) keep: Option<String>,
 }
 
@@ -103,7 +109,7 @@ impl Routing {
     /// The sinks that get messages, each once, in the order of the routes.
     pub(super) fn sinks(&self) -> Vec<&str> {
         let mut sinks = Vec::new();
-        for sink in self.targets().map(Target::sink) {
+        for sink in self.targets().map(RouteTarget::sink) {
             if !sinks.contains(&sink) {
                 sinks.push(sink);
             }
@@ -111,28 +117,32 @@ impl Routing {
         sinks
     }
 
-    fn targets(&self) -> impl Iterator<Item = &Target> {
+    fn targets(&self) -> impl Iterator<Item = &RouteTarget> {
         let of_routes = self.routes.iter().flat_map(|route| route.targets.all());
         of_routes.chain(self.fallback())
     }
 
-    fn fallback(&self) -> &[Target] {
+    /// Returns the targets for messages that match no route.
+    fn fallback(&self) -> &[RouteTarget] {
         match self.no_match {
             NoMatch::DefaultRoute => self.default_targets.all(),
             NoMatch::Reject | NoMatch::Ignore => &[],
         }
     }
 
-    /// What `sink` gets of the messages that the `consumed` filters let through.
-    pub(super) fn selection(&self, sink: &str, consumed: &[String]) -> Selection {
+    /// Returns the filters and the condition that select the messages of `sink`. `consumed` are the
+    /// subject filters of the original durable.
+    pub(super) fn selection(&self, sink: &str, consumed: &[String]) -> SinkSelection {
+        // One condition for each route to the sink. An empty string is always true.
         let mut alternatives = Vec::new();
         let mut subjects = Some(Vec::new());
         let mut depends_on_subject_only = true;
         let numbered = self.routes.iter().enumerate();
         for (index, route) in numbered.filter(|(_, route)| route.leads_to(sink)) {
-            let earlier = self.routes.iter().take(index);
+            // In the mode `first`, an earlier route to other sinks takes messages from this route.
+            let preceding = if self.mode == Mode::First { index } else { 0 };
+            let earlier = self.routes.iter().take(preceding);
             let shadowing: Vec<_> = earlier
-                .filter(|_| self.mode == Mode::First)
                 .filter(|other| !other.leads_to(sink) && other.can_match_with(route))
                 .collect();
             depends_on_subject_only &= shadowing.is_empty() && route.is_subject_only();
@@ -141,6 +151,7 @@ impl Routing {
             alternatives.push(terms.join(" && "));
             subjects = subjects.map(|known| [known, route.subjects_within(consumed)].concat());
         }
+        // A default target also gets the messages that no other route matches, on any subject.
         if self.fallback().iter().any(|target| target.sink() == sink) {
             let others = self.routes.iter().filter(|route| !route.leads_to(sink));
             let terms: Vec<_> = others.map(Route::negation).collect();
@@ -150,13 +161,13 @@ impl Routing {
         let filters = subjects.and_then(disjoint);
         let gets_all = alternatives.iter().any(String::is_empty)
             || (filters.is_some() && depends_on_subject_only);
-        Selection {
+        SinkSelection {
             filters,
             keep: (!gets_all).then(|| alternatives.join("\n|| ")),
         }
     }
 
-    /// A line for each part of the policy that jetsink does not have.
+    /// Returns a warning for each routing feature in use that jetsink lacks.
     pub(super) fn left_out(&self, consumed: &[String]) -> Vec<String> {
         let mut lines = Vec::new();
         let is_routed = |filter: &String| {
@@ -170,7 +181,7 @@ impl Routing {
                     .to_owned(),
             );
         }
-        if self.targets().any(Target::is_optional) {
+        if self.targets().any(RouteTarget::is_optional) {
             lines.push(
                 "routing: no sink is optional in jetsink: if a sink is down, its messages wait on \
                  the stream, and the other sinks continue"
@@ -212,6 +223,7 @@ impl Route {
         subject.chain(self.conditions.beyond_subject()).collect()
     }
 
+    /// Returns a CEL expression that is true if the route does not match.
     fn negation(&self) -> String {
         match self.terms().join(" && ") {
             always if always.is_empty() => "false".to_owned(),
@@ -221,6 +233,7 @@ impl Route {
 }
 
 impl Conditions {
+    /// Returns a CEL expression for each condition other than the subject.
     fn beyond_subject(&self) -> Vec<String> {
         let mut terms = Vec::new();
         for (field, values) in [
@@ -250,7 +263,7 @@ impl Conditions {
     }
 }
 
-impl Target {
+impl RouteTarget {
     fn sink(&self) -> &str {
         let (Self::Name(sink) | Self::Policy { sink, .. }) = self;
         sink
@@ -271,7 +284,7 @@ impl<T> OneOrMany<T> {
     }
 }
 
-/// `None`: every subject matches.
+/// Returns a CEL expression that matches the subject pattern, or `None` if every subject matches.
 fn subject_term(pattern: &str) -> Option<String> {
     if pattern == ">" {
         return None;
@@ -288,7 +301,7 @@ fn subject_term(pattern: &str) -> Option<String> {
     Some(format!("subject.matches({})", literal(regex)))
 }
 
-/// One text can hold several labels, separated by semicolons.
+/// Returns a CEL test for each label. One string can hold several labels, separated by semicolons.
 fn label_terms(labels: &Value) -> Vec<String> {
     let texts = texts(labels);
     let labels = texts.iter().flat_map(|text| text.split(';')).map(str::trim);
@@ -308,12 +321,12 @@ fn texts(values: &Value) -> Vec<String> {
     }
 }
 
-/// Strings and lists of JSON are also literals of CEL.
+/// Formats a string or a list as a CEL literal, which has the same syntax as JSON.
 fn literal(value: impl Into<Value>) -> String {
     value.into().to_string()
 }
 
-/// The pattern of the subjects that match both.
+/// Returns the pattern for the subjects that match both patterns, or `None` if no subject does.
 fn intersection(left: &str, right: &str) -> Option<String> {
     let mut left = left.split('.');
     let mut right = right.split('.');
@@ -331,7 +344,8 @@ fn intersection(left: &str, right: &str) -> Option<String> {
     Some(tokens.join("."))
 }
 
-/// The patterns without those that another covers, if they are filters that a server accepts.
+/// Drops each pattern that another pattern covers. Returns `None` if none is left or some still
+/// overlap, since a server refuses overlapping filters.
 fn disjoint(mut patterns: Vec<String>) -> Option<Vec<String>> {
     patterns.sort();
     patterns.dedup();

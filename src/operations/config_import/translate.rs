@@ -1,61 +1,70 @@
-//! Translates a configuration of nats-sinks with the table of keys.
+//! Translates a configuration of nats-sinks (`theirs`) into settings for jetsink (`ours`).
+//!
+//! It walks through the JSON and looks each key up in [`KEYS`]. A key that cannot be translated is
+//! *left out*, with a message that tells the user what to do instead.
 
 use std::time::Duration;
 
-use serde_json::{Map, Value};
+use serde_json::Value;
 
-use super::database;
-use super::encryption::Rules;
-use super::keys::{DEFAULTS, KEYS, NO_EFFECT, OF_SINGLE_OBJECTS, OFF, SAME};
+use super::encryption::TranslatedEncryption;
+use super::keys::{
+    DEFAULTS, DISABLED_SECTIONS, KEYS, NO_EFFECT, OF_SINGLE_OBJECTS, UNCHANGED_SECTIONS,
+};
 use super::protections::{fill_emptied_rules, resolve_required_encryption};
+use super::{JsonTable, database};
 use crate::base::secret::server_url::{self, UserInfo};
 use crate::base::value::{duration, size};
 use crate::config::insert;
 
-type Table = Map<String, Value>;
-
-/// What jetsink has for a key.
+/// The way to translate one key of nats-sinks. Unless stated otherwise, the first field is the name
+/// of the jetsink setting that gets the value.
 pub(super) enum Equivalent {
-    /// This key.
+    /// Copies the value, and converts sizes and durations to jetsink's notation.
     Is(&'static str),
-    /// This key, for a value that has jetsink's form already.
+    /// Copies a value unchanged that was already built from several keys.
     Combined(&'static str),
-    /// This key, with other names for some values.
+    /// Renames the value by these pairs of their name and our name. Other values are lowercased.
     Named(&'static str, &'static [(&'static str, &'static str)]),
-    /// This key. Null means "none", and not "not set".
+    /// Like `Is`, but null becomes an empty string instead of leaving the setting unset.
     Text(&'static str),
-    /// This key, a list. Null is an empty one, and a text alone is a list too.
+    /// Copies a list. Null becomes an empty list, and a string becomes a list of one.
     List(&'static str),
-    /// This list of tables.
+    /// Translates each table in a list, such as a list of rules.
     Tables(&'static str),
-    /// This table of templates.
+    /// Copies a table of strings and escapes their braces, which jetsink would read as
+    /// placeholders.
     Templates(&'static str),
-    /// This key for a URL, or the second one for a file with a URL that has credentials or a query.
+    /// Copies a URL. A URL with credentials or a query is a secret, so the second setting names a
+    /// file for it instead.
     Url(&'static str, &'static str),
-    /// The servers, and the authentication that a URL can have.
+    /// Splits server URLs into addresses and credentials.
     Servers,
-    /// This key for a file with the secret, and the name of the file.
+    /// Points the setting to a file, named by the second field, into which the user must put the
+    /// secret.
     Secret(&'static str, &'static str),
-    /// jetsink always does as with this value. For other values: what to do instead.
+    /// jetsink has no setting, and behaves as with the value in the first field. The second field
+    /// is the advice for any other value.
     Always(&'static str, &'static str),
-    /// jetsink always does as with any of these texts. For others: what to do instead.
+    /// Like `Always`, with several acceptable values.
     OneOf(&'static [&'static str], &'static str),
-    /// jetsink does not have it. What to do instead.
+    /// jetsink lacks the feature. The field is the advice.
     Never(&'static str),
 }
 
-/// The settings of jetsink, and a line for each key that is not among them.
+/// The settings for jetsink, and a message for each key that was left out.
 pub(super) struct Translation {
-    pub(super) settings: Table,
+    pub(super) settings: JsonTable,
     pub(super) left_out: Vec<String>,
 }
 
-pub(super) fn translate(theirs: &Table) -> Translation {
+pub(super) fn translate(theirs: &JsonTable) -> Translation {
     translate_named(theirs, None)
 }
 
-/// `sink_name`: `sink` is the one of this name among several.
-pub(super) fn translate_named(theirs: &Table, sink_name: Option<&str>) -> Translation {
+/// Translates a configuration. If its sink is one of several in a fan-out, `sink_name` identifies
+/// that sink in messages and in the names of secret files.
+pub(super) fn translate_named(theirs: &JsonTable, sink_name: Option<&str>) -> Translation {
     let sink = theirs
         .get("sink")
         .and_then(|sink| sink.get("type"))
@@ -65,9 +74,9 @@ pub(super) fn translate_named(theirs: &Table, sink_name: Option<&str>) -> Transl
         sink_name: sink_name.map(str::to_owned),
         left_out: Vec::new(),
     };
-    let mut settings = Table::new();
+    let mut settings = JsonTable::new();
     let mut effective = without_overruled(theirs.clone());
-    let encryption = Rules::translate(theirs);
+    let encryption = TranslatedEncryption::translate(theirs);
     let unmet = resolve_required_encryption(&mut effective, |subject| {
         encryption.encrypts_all_of(subject)
     });
@@ -92,16 +101,16 @@ pub(super) fn translate_named(theirs: &Table, sink_name: Option<&str>) -> Transl
 }
 
 /// Resolves the keys of a sink that depend on each other.
-fn combine_keys(sink: &mut Table) {
+fn combine_keys(sink: &mut JsonTable) {
     if let Some(Value::String(bucket)) = sink.get("bucket").cloned() {
         let prefix = sink.remove("prefix");
-        let folder = prefix
+        let directory = prefix
             .as_ref()
             .and_then(Value::as_str)
             .map(|prefix| format!("/{prefix}"));
         sink.insert(
             "bucket".into(),
-            format!("s3://{bucket}{}", folder.unwrap_or_default()).into(),
+            format!("s3://{bucket}{}", directory.unwrap_or_default()).into(),
         );
     }
     // A bare payload has none of the fields that these keys include.
@@ -114,7 +123,7 @@ fn combine_keys(sink: &mut Table) {
 }
 
 /// Two settings have a newer and an older key. Removes the key that nats-sinks ignores.
-fn without_overruled(mut theirs: Table) -> Table {
+fn without_overruled(mut theirs: JsonTable) -> JsonTable {
     for (newer, older) in [
         (
             ("consumer_management", "filter_subjects"),
@@ -143,7 +152,8 @@ struct Translator {
 }
 
 impl Translator {
-    fn table(&mut self, at: &str, theirs: &Table, ours: &mut Table) {
+    /// Translates every key of the table at the path `at`, including the defaults that it omits.
+    fn table(&mut self, at: &str, theirs: &JsonTable, ours: &mut JsonTable) {
         let join = |name: &str| {
             if at.is_empty() {
                 name.to_owned()
@@ -166,11 +176,15 @@ impl Translator {
         }
     }
 
-    fn key(&mut self, key: &str, value: &Value, ours: &mut Table) {
+    /// Translates one key, given by its full path, into `ours`, or reports it as left out.
+    fn key(&mut self, key: &str, value: &Value, ours: &mut JsonTable) {
         let path = self.path(key);
         let is_section = value.is_object() || value.is_null();
         let is_off = is_section && matches!(value.get("enabled"), None | Some(Value::Bool(false)));
-        if let Some((_, instead)) = OFF.iter().find(|(section, _)| is_off && *section == path) {
+        if let Some((_, instead)) = DISABLED_SECTIONS
+            .iter()
+            .find(|(section, _)| is_off && *section == path)
+        {
             instead
                 .iter()
                 .for_each(|(key, value)| insert(ours, key, json(value)));
@@ -197,8 +211,11 @@ impl Translator {
             );
         } else if let Value::Object(table) = value {
             self.table(key, table, ours);
-        } else if SAME.iter().any(|table| path.starts_with(table)) {
-            // In a list of tables, a name is that within its table.
+        } else if UNCHANGED_SECTIONS
+            .iter()
+            .any(|table| path.starts_with(table))
+        {
+            // Within a list of tables, `ours` is one of the tables, so the key is relative to it.
             let our_key = path.rsplit_once("[].").map_or(&*path, |(_, name)| name);
             if !value.is_null() {
                 insert(ours, our_key, in_our_form(key, value));
@@ -208,7 +225,8 @@ impl Translator {
         }
     }
 
-    /// The key as the table of keys has it: `rules[0].key` is `rules[].key` there, and `sink.path` is `sink.file.path`.
+    /// Returns the key in the notation of [`KEYS`]: `rules[0].key` becomes `rules[].key`, and
+    /// `sink.path` becomes `sink.file.path` for a file sink.
     fn path(&self, key: &str) -> String {
         let is_digit = |sign: char| sign.is_ascii_digit();
         let path = key
@@ -224,7 +242,13 @@ impl Translator {
         }
     }
 
-    fn translate(&mut self, equivalent: &Equivalent, key: &str, value: &Value, ours: &mut Table) {
+    fn translate(
+        &mut self,
+        equivalent: &Equivalent,
+        key: &str,
+        value: &Value,
+        ours: &mut JsonTable,
+    ) {
         match (equivalent, value) {
             (Equivalent::Text(our_key), Value::Null) => insert(ours, our_key, "".into()),
             (Equivalent::List(our_key), Value::Null) => insert(ours, our_key, json("[]")),
@@ -251,7 +275,7 @@ impl Translator {
             (Equivalent::Tables(our_key), _) => self.tables(our_key, key, value, ours),
             (Equivalent::Templates(our_key), _) => {
                 let escaped = value.to_string().replace('{', "{{").replace('}', "}}");
-                // The braces of the table itself are no text.
+                // Undo the doubling of the JSON object's own outer braces.
                 let table = escaped
                     .strip_prefix('{')
                     .and_then(|text| text.strip_suffix('}'));
@@ -284,8 +308,8 @@ impl Translator {
         }
     }
 
-    /// Adds tables to a list, which can have tables of another key already.
-    fn tables(&mut self, our_key: &str, key: &str, theirs: &Value, ours: &mut Table) {
+    /// Translates a list of tables and appends them to `our_key`, which another key may have begun.
+    fn tables(&mut self, our_key: &str, key: &str, theirs: &Value, ours: &mut JsonTable) {
         let pointer = format!("/{}", our_key.replace('.', "/"));
         let list = Value::Object(ours.clone())
             .pointer(&pointer)
@@ -293,7 +317,7 @@ impl Translator {
             .cloned();
         let mut list = list.unwrap_or_default();
         for (index, theirs) in theirs.as_array().into_iter().flatten().enumerate() {
-            let mut table = Table::new();
+            let mut table = JsonTable::new();
             if let Value::Object(theirs) = theirs {
                 self.table(&format!("{key}[{index}]"), theirs, &mut table);
             }
@@ -302,7 +326,7 @@ impl Translator {
         insert(ours, our_key, list.into());
     }
 
-    fn servers(&mut self, key: &str, value: &Value, ours: &mut Table) {
+    fn servers(&mut self, key: &str, value: &Value, ours: &mut JsonTable) {
         let urls = value
             .as_array()
             .map_or_else(|| vec![value], |urls| urls.iter().collect());
@@ -330,8 +354,9 @@ impl Translator {
         insert(ours, "nats.servers", servers.into());
     }
 
-    /// The secret itself appears nowhere.
-    fn secret(&mut self, our_key: &str, file: &str, key: &str, ours: &mut Table) {
+    /// Sets `our_key` to the path of a secret file, and asks the user to write that file. The
+    /// secret itself is never copied or printed.
+    fn secret(&mut self, our_key: &str, file: &str, key: &str, ours: &mut JsonTable) {
         // Each rule and each sink has a secret of its own.
         let rule_index = key.split(['[', ']']).nth(1);
         let owner = rule_index.or_else(|| self.within_named_sink(key).map(|(name, _)| name));
@@ -341,7 +366,7 @@ impl Translator {
         insert(ours, our_key, file.into());
     }
 
-    /// For a key of a named sink: that name, and what follows `sink` in the key.
+    /// If the key belongs to a sink of a fan-out, returns the sink's name and the key after `sink`.
     fn within_named_sink<'key>(&self, key: &'key str) -> Option<(&str, &'key str)> {
         Some((self.sink_name.as_deref()?, key.strip_prefix("sink")?))
     }
@@ -357,7 +382,8 @@ impl Translator {
     }
 }
 
-/// A value in the form that jetsink reads. The keys of nats-sinks end with the unit.
+/// Converts a value to jetsink's notation. A number gets the unit with which its key ends, such as
+/// `_ms` or `_bytes`.
 fn in_our_form(key: &str, value: &Value) -> Value {
     let per_second = if key.ends_with("_ms") { 1000.0 } else { 1.0 };
     match value {
@@ -381,7 +407,7 @@ fn in_our_form(key: &str, value: &Value) -> Value {
     }
 }
 
-/// A value of the table of keys: JSON, or else text.
+/// Parses the text as JSON, or takes it as a string if that fails.
 fn json(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|_| text.into())
 }

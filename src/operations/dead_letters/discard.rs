@@ -1,4 +1,5 @@
-//! Deletes dead letters for good. Each gets an audit line with the reason.
+//! `jetsink dlq discard`: deletes dead letters permanently. Before a letter is deleted, an audit
+//! line (one JSON object) records the letter and the operator's reason.
 
 use std::fs::{File, OpenOptions};
 use std::io::Write as _;
@@ -9,36 +10,38 @@ use serde_json::{Map, Value, json};
 
 use super::DlqError;
 use super::delete::{Deletion, delete};
-use super::durables::Durables;
+use super::durables::CountsByDurable;
 use super::letter::Letter;
-use super::reader::{Letters, Tally};
-use super::selection::Chosen;
-use super::session::Session;
+use super::reader::{LetterReader, ReadTally};
+use super::selection::ChosenLetters;
+use super::session::DlqSession;
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::input::expand_home;
 use crate::base::text::json_for_terminal;
 use crate::nats::Requests;
 use crate::operations::discards::DiscardRecorder;
 
-/// Stored messages that are deleted together. The audit lines of their dead letters are synced together too.
+/// About this many stored messages are deleted as a group, after one sync of the audit file.
 const GROUP_MESSAGES: usize = 256;
 
 /// Which dead letters to discard, and why.
-pub(crate) struct Request {
-    pub(crate) chosen: Chosen,
+pub(crate) struct DiscardRequest {
+    pub(crate) chosen: ChosenLetters,
     pub(crate) limit: u64,
+    /// The operator's reason, for the audit lines.
     pub(crate) because: String,
     /// Without a file, the session's reporter gets the audit lines.
     pub(crate) audit_file: Option<PathBuf>,
 }
 
 /// A discard that the stream allows. Nothing is deleted yet.
-pub(crate) struct Plan(Request);
+pub(crate) struct DiscardPlan(DiscardRequest);
 
-/// Counts of what was done.
+/// The numbers of dead letters by their result.
 #[derive(Debug, Default)]
-pub(crate) struct Outcome {
-    pub(crate) discarded: Durables,
+pub(crate) struct DiscardCounts {
+    pub(crate) discarded: CountsByDurable,
+    /// Letters whose deletion failed.
     pub(crate) kept: u64,
     pub(crate) gone_already: u64,
     /// Skipped, since a newer jetsink made them.
@@ -46,9 +49,9 @@ pub(crate) struct Outcome {
 }
 
 /// How a discard ended.
-pub(crate) struct Report {
-    pub(crate) outcome: Outcome,
-    /// The error that ended it early. The counts are correct all the same.
+pub(crate) struct DiscardReport {
+    pub(crate) outcome: DiscardCounts,
+    /// The error that ended the discard early, if any. The counts are valid in either case.
     pub(crate) ended: Result<(), DlqError>,
 }
 
@@ -61,22 +64,23 @@ pub(crate) fn open_audit_file(path: &Path) -> Result<File, DlqError> {
     file.map_err(|error| DlqError::file(path, &error))
 }
 
-impl Request {
-    pub(crate) fn plan(self, session: &Session) -> Result<Plan, DlqError> {
+impl DiscardRequest {
+    /// Checks that the stream allows deletions.
+    pub(crate) fn plan(self, session: &DlqSession) -> Result<DiscardPlan, DlqError> {
         session.require_deletable()?;
-        Ok(Plan(self))
+        Ok(DiscardPlan(self))
     }
 }
 
-impl Plan {
+impl DiscardPlan {
     /// Calls `on_letter` for each dead letter that would be discarded.
     pub(crate) async fn inspect(
         &self,
-        session: &mut Session,
+        session: &mut DlqSession,
         mut on_letter: impl FnMut(&Letter),
-    ) -> Result<Tally, DlqError> {
-        let Request { chosen, limit, .. } = &self.0;
-        let mut letters = Letters::chosen(chosen, session).await?;
+    ) -> Result<ReadTally, DlqError> {
+        let DiscardRequest { chosen, limit, .. } = &self.0;
+        let mut letters = LetterReader::chosen(chosen, session).await?;
         letters.begin_phase("counting", *limit, session);
         for _ in 0..*limit {
             let Some((letter, _)) = letters.next(session).await? else {
@@ -90,23 +94,24 @@ impl Plan {
     /// Discards the dead letters, until the last one is gone or `interrupted` completes.
     pub(crate) async fn run(
         self,
-        session: &mut Session,
+        session: &mut DlqSession,
         interrupted: impl Future + Send,
-    ) -> Report {
-        let mut outcome = Outcome::default();
+    ) -> DiscardReport {
+        let mut outcome = DiscardCounts::default();
         let ended = self.0.discard(session, interrupted, &mut outcome).await;
-        Report { outcome, ended }
+        DiscardReport { outcome, ended }
     }
 }
 
-impl Request {
+impl DiscardRequest {
+    /// Audits and deletes the letters group by group, and counts the results in `outcome`.
     async fn discard(
         &self,
-        session: &mut Session,
+        session: &mut DlqSession,
         interrupted: impl Future + Send,
-        outcome: &mut Outcome,
+        outcome: &mut DiscardCounts,
     ) -> Result<(), DlqError> {
-        let mut letters = Letters::chosen(&self.chosen, session).await?;
+        let mut letters = LetterReader::chosen(&self.chosen, session).await?;
         let mut file = self
             .audit_file
             .as_deref()
@@ -117,8 +122,8 @@ impl Request {
             DiscardRecorder::new(&session.connection, session.pages.stream(), &self.because);
         let mut left = self.limit;
         letters.begin_phase("discarding", left, session);
-        // Ctrl-C ends the command only between two groups, so that every dead letter with an audit line is also deleted and
-        // counted.
+        // Ctrl-C ends the command only between two groups, so that every dead letter with an audit
+        // line is also deleted and counted.
         let mut interrupted = pin!(async {
             interrupted.await;
         });
@@ -137,12 +142,14 @@ impl Request {
             }
             let lines = group.iter().map(|letter| (letter.facts(), "discard"));
             self.audit(session, file.as_mut(), lines)?;
+            // Leave a record in NATS too, so that `jetsink audit` can account for the messages.
             let summaries: Vec<_> = group.iter().map(|letter| &letter.summary).collect();
             if let Err(error) = recorder.record(&summaries).await {
                 session.reporter.say(&format!("warning: {error}"));
             }
             let (deletions, ended) = delete(session, &mut requests, &group).await;
-            // The audit already says that each dead letter was discarded. A second line corrects that.
+            // The audit already says that each dead letter was discarded. A second line corrects
+            // that.
             let mut corrections = Vec::new();
             for (letter, deletion) in group.iter().zip(deletions) {
                 left -= 1;
@@ -166,10 +173,11 @@ impl Request {
         }
     }
 
-    /// Writes an audit line for each dead letter. An audit file is synced when this function returns.
+    /// Writes an audit line for each dead letter. An audit file is synced when this function
+    /// returns.
     fn audit(
         &self,
-        session: &Session,
+        session: &DlqSession,
         file: Option<&mut File>,
         letters: impl IntoIterator<Item = (Map<String, Value>, &'static str)>,
     ) -> Result<(), DlqError> {
@@ -198,10 +206,10 @@ impl Request {
     }
 }
 
-/// The next dead letters to delete together.
+/// Reads the next group of at most `limit` dead letters. An empty group means the end.
 async fn next_group(
-    letters: &mut Letters,
-    session: &mut Session,
+    letters: &mut LetterReader,
+    session: &mut DlqSession,
     limit: u64,
 ) -> Result<Vec<Letter>, DlqError> {
     let mut group = Vec::new();

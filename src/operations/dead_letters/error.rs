@@ -1,4 +1,5 @@
-//! What can go wrong in an operation on dead letters.
+//! The errors of operations on dead letters. A [`KeepReason`] concerns a single letter, and every
+//! other error ends the operation.
 
 use std::io;
 use std::path::Path;
@@ -8,7 +9,7 @@ use crate::nats::{NatsError, SendError};
 /// Why one dead letter stays as it is, or is not imported. The operation goes on with the others.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct Kept(pub(crate) String);
+pub(crate) struct KeepReason(pub(crate) String);
 
 /// Why an operation, or its work on one dead letter, ended early.
 #[derive(Debug, thiserror::Error)]
@@ -23,11 +24,11 @@ pub(crate) enum DlqError {
         cause: String,
         remedy: String,
     },
-    /// The caller cannot take a result.
+    /// The operation's output cannot be written.
     #[error("cannot write the output: {0}")]
     Output(#[from] io::Error),
     #[error(transparent)]
-    Kept(#[from] Kept),
+    Kept(#[from] KeepReason),
     /// A redrive has waited in vain for room in a stream.
     #[error("{0}")]
     Stalled(String),
@@ -51,7 +52,7 @@ impl DlqError {
     }
 
     pub(super) fn kept(why: impl Into<String>) -> Self {
-        Self::Kept(Kept(why.into()))
+        Self::Kept(KeepReason(why.into()))
     }
 
     pub(super) fn file(path: &Path, error: &io::Error) -> Self {
@@ -59,8 +60,11 @@ impl DlqError {
     }
 }
 
-/// Separates what concerns one dead letter from an error that ends the operation.
-pub(crate) fn separate_kept<T>(result: Result<T, DlqError>) -> Result<Result<T, Kept>, DlqError> {
+/// Moves a [`KeepReason`] into the inner result, so that `?` on the outer result propagates only
+/// the errors that end the operation.
+pub(crate) fn separate_kept<T>(
+    result: Result<T, DlqError>,
+) -> Result<Result<T, KeepReason>, DlqError> {
     match result {
         Err(DlqError::Kept(why)) => Ok(Err(why)),
         other => other.map(Ok),

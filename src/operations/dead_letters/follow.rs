@@ -1,4 +1,4 @@
-//! Follows a dead-letter stream as it grows. It needs no consumer.
+//! `jetsink dlq tail`: polls a dead-letter stream for new letters, without creating a consumer.
 
 use std::io;
 use std::time::Duration;
@@ -7,25 +7,25 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::DlqError;
 use super::letter::Letter;
-use super::reader::{Letters, skipped_newer};
-use super::selection::Selection;
-use super::session::Session;
+use super::reader::{LetterReader, skipped_newer};
+use super::selection::LetterSelection;
+use super::session::DlqSession;
 use crate::jetstream::api::nanoseconds;
 use crate::nats::NatsError;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// How long the server may be away.
+/// Reads may fail for this long before the command gives up.
 const MAX_SERVER_OUTAGE: Duration = Duration::from_secs(30);
-/// How long the stream may be away: somebody may create it again.
+/// The stream may be missing for this long, in case somebody is recreating it.
 const MAX_STREAM_ABSENCE: Duration = Duration::from_secs(5);
 
 /// Calls `on_letter` for each new dead letter, until that fails or the stream is gone.
 pub(crate) async fn follow(
-    selection: &Selection,
-    session: &mut Session,
+    selection: &LetterSelection,
+    session: &mut DlqSession,
     mut on_letter: impl FnMut(&Letter) -> io::Result<()>,
 ) -> Result<(), DlqError> {
-    let mut letters = Letters::following(selection, session.state.last);
+    let mut letters = LetterReader::following(selection, session.state.last);
     let mut tick = interval(POLL_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut last_read = Instant::now();
@@ -39,7 +39,7 @@ pub(crate) async fn follow(
     }
 }
 
-/// How long jetsink goes on without a successful read.
+/// Returns how long this error is tolerated after the last successful read.
 const fn max_outage(error: &NatsError) -> Duration {
     if matches!(error, NatsError::Missing(_)) {
         MAX_STREAM_ABSENCE
@@ -48,19 +48,20 @@ const fn max_outage(error: &NatsError) -> Duration {
     }
 }
 
+/// Calls `on_letter` for each selected letter that was stored since the last poll.
 async fn read_new(
-    selection: &Selection,
-    session: &mut Session,
+    selection: &LetterSelection,
+    session: &mut DlqSession,
     on_letter: &mut impl FnMut(&Letter) -> io::Result<()>,
-    letters: &mut Letters,
+    letters: &mut LetterReader,
 ) -> Result<(), DlqError> {
     let state = session.pages.state().await?;
     if state.created != session.state.created && is_recreated(session).await? {
         // The stream was created again, and begins at sequence 1.
-        *letters = Letters::following(selection, 0);
+        *letters = LetterReader::following(selection, 0);
     } else if state.last < letters.last {
         // The stream was restored to an earlier state.
-        *letters = Letters::following(selection, state.last);
+        *letters = LetterReader::following(selection, state.last);
     }
     letters.extend_to(state.last);
     session.state = state;
@@ -75,8 +76,9 @@ async fn read_new(
     Ok(())
 }
 
-/// Whether the stream is another one than at the last read. Some servers change its `created` when they restart.
-async fn is_recreated(session: &Session) -> Result<bool, NatsError> {
+/// Whether the stream was deleted and created again since the last poll. A new creation time alone
+/// does not prove that, because some servers change it when they restart.
+async fn is_recreated(session: &DlqSession) -> Result<bool, NatsError> {
     let stream = session.connection.stream(session.pages.stream()).await?;
     Ok(!stream.is_same_as(nanoseconds(&session.state.created)))
 }

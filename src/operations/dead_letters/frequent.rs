@@ -1,4 +1,5 @@
-//! Finds the most frequent values in bounded memory. The publishers of dead letters decide how many different values there are.
+//! Finds the most frequent values in bounded memory. The publishers of dead letters decide how many
+//! different values there are.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -8,33 +9,34 @@ const DEFAULT_MAX_BYTES: usize = 64 << 20;
 /// Bytes that a value takes besides its text.
 const OVERHEAD_BYTES: usize = 64;
 
-/// How often a value occurred. Both numbers are the same as long as all values fit into the memory.
+/// Bounds for how often a value occurred. They are equal as long as all values fit into memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Count {
+pub(crate) struct CountBounds {
     pub(crate) at_least: u64,
     pub(crate) at_most: u64,
 }
 
-/// The counts of all values. When the memory is full, the rarer half is forgotten. So a frequent value is found, however late it
-/// first occurs.
+/// The counts of all values. When the memory is full, the rarer half is forgotten. So a frequent
+/// value is found, however late it first occurs.
 #[derive(Debug)]
-pub(crate) struct Counts {
-    values: BTreeMap<String, Count>,
+pub(crate) struct FrequentValues {
+    values: BTreeMap<String, CountBounds>,
     max_bytes: usize,
     bytes: usize,
     total: u64,
-    /// How often a forgotten value can have occurred.
+    /// An upper bound for the count of any forgotten value. A value that looks new may have
+    /// occurred this often before.
     forgotten: u64,
 }
 
-impl Default for Counts {
+impl Default for FrequentValues {
     fn default() -> Self {
         Self::within(DEFAULT_MAX_BYTES)
     }
 }
 
-impl Counts {
-    /// Counts in this much memory.
+impl FrequentValues {
+    /// Creates a counter that uses about `max_bytes` of memory at most.
     pub(crate) const fn within(max_bytes: usize) -> Self {
         Self {
             values: BTreeMap::new(),
@@ -58,7 +60,7 @@ impl Counts {
         self.bytes += value.len() + OVERHEAD_BYTES;
         self.values.insert(
             value.to_owned(),
-            Count {
+            CountBounds {
                 at_least: 1,
                 at_most: self.forgotten + 1,
             },
@@ -78,8 +80,9 @@ impl Counts {
         self.forgotten = median;
     }
 
-    /// The most frequent values, and how much of the total their counts leave.
-    pub(crate) fn top(&self, limit: usize) -> (Vec<(&str, Count)>, u64) {
+    /// Returns the `limit` most frequent values, and the number of occurrences that their lower
+    /// bounds do not account for.
+    pub(crate) fn top(&self, limit: usize) -> (Vec<(&str, CountBounds)>, u64) {
         let mut all: Vec<_> = self
             .values
             .iter()
@@ -96,8 +99,8 @@ impl Counts {
 mod tests {
     use super::*;
 
-    const fn exactly(count: u64) -> Count {
-        Count {
+    const fn exactly(count: u64) -> CountBounds {
+        CountBounds {
             at_least: count,
             at_most: count,
         }
@@ -105,7 +108,7 @@ mod tests {
 
     #[test]
     fn the_most_frequent_values_come_first() {
-        let mut counts = Counts::default();
+        let mut counts = FrequentValues::default();
         for value in ["a", "b", "c", "b"] {
             counts.add(value);
         }
@@ -117,7 +120,7 @@ mod tests {
 
     #[test]
     fn a_frequent_value_is_found_after_the_memory_was_full() {
-        let mut counts = Counts::default();
+        let mut counts = FrequentValues::default();
         for value in ["early", "early", "late"] {
             counts.add(value);
         }
@@ -132,7 +135,7 @@ mod tests {
         let expected = vec![
             (
                 "late",
-                Count {
+                CountBounds {
                     at_least: 5,
                     at_most: 6,
                 },

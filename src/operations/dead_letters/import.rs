@@ -1,15 +1,18 @@
-//! Publishes exported dead letters again. The server confirms each of them. A letter is not stored again
-//! while the stream still has it, nor within the duplicate window.
+//! `jetsink dlq import`: publishes the lines of an export to a dead-letter stream, and checks the
+//! server's confirmation of each.
+//!
+//! An import can be repeated. A message is not stored again while the stream still has the exported
+//! message, nor within the stream's duplicate window.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 
-use super::durables::Durables;
-use super::export::Line;
-use super::redrive::destinations::{Destinations, Unconfirmed};
-use super::session::Session;
-use super::{DlqError, Kept, separate_kept};
+use super::durables::CountsByDurable;
+use super::export::ExportedLine;
+use super::redrive::destinations::{DestinationStreams, InvalidConfirmation};
+use super::session::DlqSession;
+use super::{DlqError, KeepReason, separate_kept};
 use crate::base::clock::Timestamp;
 use crate::base::input::{InputError, Lines};
 use crate::base::json;
@@ -21,16 +24,17 @@ use crate::nats::{
     find_capturing_stream, found,
 };
 
-/// Bytes of a line. No server accepts a message above 64 MiB, which are 86 MiB in base64, and twice that in UTF-16.
+/// The longest line. No server accepts a message above 64 MiB, which is 86 MiB in base64, and twice
+/// that in UTF-16.
 pub(crate) const MAX_LINE_BYTES: u64 = 192 << 20;
-/// The lines of a group are published together. It ends with the line that reaches one of these.
+/// Lines are published in groups. A group ends at this many lines, or at `GROUP_BYTES`.
 const GROUP_LINES: usize = 256;
 const GROUP_BYTES: usize = 2 << 20;
 
 /// The lines to import.
-pub(crate) struct Request {
+pub(crate) struct ImportRequest {
     pub(crate) lines: Lines,
-    /// What the lines are read from, for errors.
+    /// The name of the input, for error messages.
     pub(crate) source: String,
     /// The subject to publish to, instead of the one in each line.
     pub(crate) to: Option<String>,
@@ -38,54 +42,57 @@ pub(crate) struct Request {
 
 /// Counts of stored messages.
 #[derive(Debug, Default)]
-pub(crate) struct Outcome {
+pub(crate) struct ImportCounts {
     pub(crate) imported: u64,
     /// How many of these the stream had already.
     pub(crate) already_there: u64,
     pub(crate) refused: u64,
-    pub(crate) durables: Durables,
+    pub(crate) durables: CountsByDurable,
 }
 
 /// How an import ended.
-pub(crate) struct Report {
-    pub(crate) outcome: Outcome,
-    /// The error that ended it early. The counts are correct all the same.
+pub(crate) struct ImportReport {
+    pub(crate) outcome: ImportCounts,
+    /// The error that ended the import early, if any. The counts are valid in either case.
     pub(crate) ended: Result<(), DlqError>,
 }
 
 /// The message of a line.
-struct Entry {
-    /// The sequence and time that it had, if it was exported from a stream of this name.
+struct ImportedMessage {
+    /// The sequence and time of the exported message, if it came from a stream with the
+    /// destination's name.
     exported_as: Option<(u64, Timestamp)>,
     subject: String,
     headers: Headers,
     body: Bytes,
 }
 
-/// Lines by their numbers.
-type Group = Vec<(u64, Result<Entry, Kept>)>;
+/// The number of each line, with its message or the reason why it is not imported.
+type LineGroup = Vec<(u64, Result<ImportedMessage, KeepReason>)>;
 
-struct Import<'a> {
-    session: &'a mut Session,
+/// The state of a running import.
+struct LetterImporter<'a> {
+    session: &'a mut DlqSession,
     requests: Requests,
+    /// Reads stored messages in batches, to compare them with the imported messages.
     reads: ReadAhead,
-    destinations: Destinations,
-    outcome: Outcome,
+    destinations: DestinationStreams,
+    outcome: ImportCounts,
 }
 
-impl Request {
-    pub(crate) async fn run(self, session: &mut Session) -> Result<Report, DlqError> {
-        let mut import = Import {
+impl ImportRequest {
+    pub(crate) async fn run(self, session: &mut DlqSession) -> Result<ImportReport, DlqError> {
+        let mut import = LetterImporter {
             requests: Requests::open(&session.connection).await?,
             reads: ReadAhead::new(&session.connection),
-            destinations: Destinations::new(&session.connection, session.request_timeout),
+            destinations: DestinationStreams::new(&session.connection, session.request_timeout),
             session,
-            outcome: Outcome::default(),
+            outcome: ImportCounts::default(),
         };
         let ended = import
             .import_all(&self.source, self.lines, self.to.as_deref())
             .await;
-        Ok(Report {
+        Ok(ImportReport {
             outcome: import.outcome,
             ended,
         })
@@ -96,13 +103,13 @@ pub(crate) fn unreadable(source: &str, error: &InputError) -> DlqError {
     DlqError::refused(format!("cannot read {source}: {error}"))
 }
 
-/// Reads the line with this number.
-fn parse(text: &str, number: u64) -> Result<Line, DlqError> {
-    if Line::is_newer(text) {
+/// Parses one line. A newer format refuses only this line, whereas invalid JSON ends the import.
+fn parse(text: &str, number: u64) -> Result<ExportedLine, DlqError> {
+    if ExportedLine::is_newer(text) {
         return Err(DlqError::kept(ParseError::Newer.to_string()));
     }
     serde_json::from_str(text).map_err(|error| {
-        // The position in the text is within this one line.
+        // Drop the parser's "at line 1", which would contradict the line number in the file.
         let text = json::describe(&error);
         let cause = text.rsplit_once(" at line ").map_or(text.as_str(), |(cause, _)| cause);
         DlqError::refused(format!(
@@ -113,7 +120,7 @@ fn parse(text: &str, number: u64) -> Result<Line, DlqError> {
     })
 }
 
-impl Import<'_> {
+impl LetterImporter<'_> {
     async fn import_all(
         &mut self,
         source: &str,
@@ -124,7 +131,7 @@ impl Import<'_> {
         self.session.reporter.begin("importing (KiB)", size);
         let mut number = 0;
         loop {
-            let mut group = Group::new();
+            let mut group = LineGroup::new();
             let has_more = self.read_group(source, &mut lines, to, &mut number, &mut group);
             // The lines before an unreadable one are still imported.
             self.import(group).await?;
@@ -141,7 +148,7 @@ impl Import<'_> {
         lines: &mut Lines,
         to: Option<&str>,
         number: &mut u64,
-        group: &mut Group,
+        group: &mut LineGroup,
     ) -> Result<bool, DlqError> {
         let mut bytes = 0;
         while group.len() < GROUP_LINES && bytes < GROUP_BYTES {
@@ -162,16 +169,24 @@ impl Import<'_> {
         Ok(true)
     }
 
-    fn entry(&self, text: &str, number: u64, to: Option<&str>) -> Result<Entry, DlqError> {
+    /// Parses and decodes one line.
+    fn entry(
+        &self,
+        text: &str,
+        number: u64,
+        to: Option<&str>,
+    ) -> Result<ImportedMessage, DlqError> {
         let line = parse(text, number)?;
         let (subject, headers, body) = message(&line, to).map_err(DlqError::kept)?;
         if is_newer(&headers, &body) {
             return Err(DlqError::kept(ParseError::Newer.to_string()));
         }
-        let exported_as = Timestamp::from_rfc3339(&line.stored_at)
-            .filter(|_| line.stream == self.session.pages.stream())
-            .map(|stored_at| (line.sequence, stored_at));
-        Ok(Entry {
+        let exported_as = if line.stream == self.session.pages.stream() {
+            Timestamp::from_rfc3339(&line.stored_at).map(|stored_at| (line.sequence, stored_at))
+        } else {
+            None
+        };
+        Ok(ImportedMessage {
             exported_as,
             subject,
             headers,
@@ -180,7 +195,7 @@ impl Import<'_> {
     }
 
     /// Publishes the messages in their order, and then awaits all confirmations.
-    async fn import(&mut self, group: Group) -> Result<(), DlqError> {
+    async fn import(&mut self, group: LineGroup) -> Result<(), DlqError> {
         let stream = self.session.pages.stream();
         self.reads.plan(group.iter().filter_map(|(_, entry)| {
             let (sequence, _) = entry.as_ref().ok()?.exported_as?;
@@ -231,7 +246,7 @@ impl Import<'_> {
         ended
     }
 
-    fn count(&mut self, entry: &Entry, was_there: bool) {
+    fn count(&mut self, entry: &ImportedMessage, was_there: bool) {
         self.outcome.imported += 1;
         self.outcome.already_there += u64::from(was_there);
         let summary = summarise(&entry.headers, &entry.body);
@@ -240,8 +255,9 @@ impl Import<'_> {
         }
     }
 
-    /// `None` if the stream still has the very message that was exported.
-    async fn publish(&mut self, entry: &Entry) -> Result<Option<Ticket>, DlqError> {
+    /// Publishes a message, and returns the ticket that identifies the server's response. Returns
+    /// `None` without publishing if the stream still has the exported message.
+    async fn publish(&mut self, entry: &ImportedMessage) -> Result<Option<Ticket>, DlqError> {
         if let Some((sequence, stored_at)) = entry.exported_as
             && let Some(stored) = self.read(sequence).await?
             && stored.stored_at == stored_at
@@ -258,7 +274,11 @@ impl Import<'_> {
     }
 
     /// Checks the confirmation of a message. Returns whether the stream had it already.
-    async fn verify(&mut self, entry: &Entry, response: Answer) -> Result<bool, DlqError> {
+    async fn verify(
+        &mut self,
+        entry: &ImportedMessage,
+        response: Answer,
+    ) -> Result<bool, DlqError> {
         let stored = match response {
             Answer::Published(stored) => {
                 stored.map_err(|refused| DlqError::kept(refused.to_string()))?
@@ -274,7 +294,7 @@ impl Import<'_> {
             .await
         {
             Ok(stored) => stored,
-            Err(Unconfirmed::Elsewhere(WrongStream::Name { found, .. })) => {
+            Err(InvalidConfirmation::Elsewhere(WrongStream::Name { found, .. })) => {
                 return Err(DlqError::kept(format!(
                     "stream {found} has stored it: {}",
                     self.not_captured()
@@ -285,7 +305,8 @@ impl Import<'_> {
         if !stored.is_duplicate() {
             return Ok(false);
         }
-        // The server knows the id from its duplicate window, but the message may have been deleted since.
+        // The server knows the id from its duplicate window, but the message may have been deleted
+        // since.
         let (stream, sequence) = (stored.stream(), stored.sequence());
         let why = match self.read(sequence).await? {
             Some(found) if is_same(&found, &entry.headers, &entry.body) => return Ok(true),
@@ -298,7 +319,8 @@ impl Import<'_> {
         Err(DlqError::kept(why))
     }
 
-    /// Whether a message on this subject can reach the stream. A subject that no stream captures can be mapped to one of its subjects.
+    /// Whether a message on this subject can reach the stream. A subject that no stream captures is
+    /// tried too, because the server may map it to one of the stream's subjects.
     async fn may_capture(&self, subject: &str) -> bool {
         let captures = |filter: &String| {
             SubjectPattern::parse(filter).is_ok_and(|pattern| pattern.matches(subject))
@@ -339,9 +361,12 @@ fn is_same(found: &StreamMessage, headers: &Headers, body: &Bytes) -> bool {
     found.body == *body && lines(&found.headers) == lines(headers)
 }
 
-/// The message to publish. The only header that the server obeys is a new message id,
-/// since the duplicate window may still have the id that the daemon gave it.
-fn message(line: &Line, to: Option<&str>) -> Result<(String, Headers, Bytes), &'static str> {
+/// Returns the subject, headers and body to publish. Headers that are commands to the server are
+/// dropped. The message gets a new id, because the duplicate window may still have the old id.
+fn message(
+    line: &ExportedLine,
+    to: Option<&str>,
+) -> Result<(String, Headers, Bytes), &'static str> {
     let decode = |text: &str| {
         STANDARD
             .decode(text)
@@ -390,7 +415,7 @@ mod tests {
     fn a_line_becomes_a_message_without_foreign_commands() {
         let block = "NATS/1.0\r\nNats-Msg-Id: jetsink.dlq.S.w.1.2\r\nNats-Sinks-Error-Type: X\r\nJetsink-Reason: y\r\n\
                      Nats-Expected-Stream: OTHER\r\n\r\n";
-        let line = Line {
+        let line = ExportedLine {
             schema: None,
             stream: "DLQ".into(),
             sequence: 7,
@@ -412,7 +437,7 @@ mod tests {
         ];
         assert_eq!(lines, expected);
         assert_eq!((subject.as_str(), body.as_ref()), ("dlq.src", &b"body"[..]));
-        let broken = Line {
+        let broken = ExportedLine {
             body_base64: "?".into(),
             ..line
         };

@@ -1,25 +1,28 @@
-//! Finds the complete original of a dead letter. What the letter does not have comes from the source stream, if the message there
-//! is still the same: stream, sequence, time and subject must match.
+//! Finds the complete *original* of a dead letter: the message that was rejected.
+//!
+//! A dead letter can lack the payload, or have redacted headers. The original is then read from the
+//! source stream, provided that the message there has the letter's sequence, time and subject.
 
 use std::sync::Arc;
 
-use super::reader::{Letters, letter_at};
-use super::session::{Reporter, Session};
-use super::{DlqError, Kept};
+use super::reader::{LetterReader, letter_at};
+use super::session::{DlqSession, Reporter};
+use super::{DlqError, KeepReason};
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::subject::{partition_of, without_partition};
 use crate::dead_letter::Recovered;
 use crate::nats::{ApiError, Connection, ReadAhead};
-use crate::operations::message::Message;
+use crate::operations::message::OperationMessage;
 
-/// The complete original of a dead letter in a stream. `sequences` are those of one or more of its parts.
+/// The complete original of a dead letter in a stream. `sequences` are those of one or more of its
+/// parts.
 pub(crate) async fn original(
     connection: &Connection,
     stream: &str,
     sequences: &[u64],
     reporter: Arc<dyn Reporter>,
-) -> Result<Message, DlqError> {
-    let mut session = Session::open(connection.clone(), stream, reporter).await?;
+) -> Result<OperationMessage, DlqError> {
+    let mut session = DlqSession::open(connection.clone(), stream, reporter).await?;
     let first = sequences.first().copied().unwrap_or_default();
     let (letter, message) = letter_at(&mut session, first).await?;
     let is_part =
@@ -30,34 +33,35 @@ pub(crate) async fn original(
         )));
     }
     let recovered = letter.original(&mut session, message).await?;
-    Originals::new(connection)
+    OriginalFinder::new(connection)
         .find_complete(&recovered, false)
         .await
         .map_err(DlqError::Kept)
 }
 
-/// Why the source stream does not give the original.
-enum Absence {
+/// The reason why an original cannot be taken from the source stream.
+enum MissingOriginal {
     /// The stream no longer has it.
     Gone(String),
     /// jetsink cannot find out, or the dead letter does not match the message.
     Unproven(String),
 }
 
-/// Finds originals.
+/// Finds the originals of successive dead letters, and batches the reads from their source streams.
 #[derive(Debug)]
-pub(crate) struct Originals {
+pub(crate) struct OriginalFinder {
     connection: Connection,
     reads: ReadAhead,
     /// A source stream was read since the last call of [`read_ahead`](Self::read_ahead).
     has_read: bool,
     /// The last stream that was found to have partitions.
     partitioned: Option<String>,
-    /// The last stream that could not be read, with the reason. It is not asked again for the next dead letter.
+    /// The last stream that could not be read, with the reason. It is not asked again for the next
+    /// dead letter.
     unreadable: Option<(String, String)>,
 }
 
-impl Originals {
+impl OriginalFinder {
     pub(crate) fn new(connection: &Connection) -> Self {
         Self {
             connection: connection.clone(),
@@ -68,8 +72,9 @@ impl Originals {
         }
     }
 
-    /// If the last dead letter has needed its source stream, the next ones probably do too.
-    pub(super) fn read_ahead(&mut self, letters: &Letters) {
+    /// Plans to read the originals of the upcoming letters if the last letter needed its source
+    /// stream, since the next letters probably do too.
+    pub(super) fn read_ahead(&mut self, letters: &LetterReader) {
         if std::mem::take(&mut self.has_read) && self.reads.is_finished() {
             let unreadable = self.unreadable.as_ref().map(|(stream, _)| stream);
             self.reads.plan(letters.upcoming().filter_map(|letter| {
@@ -79,41 +84,46 @@ impl Originals {
         }
     }
 
-    /// The original from the dead letter, or else from the source stream; or why there is none. Where only the body is wanted,
-    /// its headers may be incomplete.
+    /// Returns the original from the dead letter, or from the source stream if the letter is
+    /// incomplete. With `body_only`, incomplete headers are accepted.
     pub(crate) async fn find_complete(
         &mut self,
         letter: &Recovered,
         body_only: bool,
-    ) -> Result<Message, Kept> {
+    ) -> Result<OperationMessage, KeepReason> {
         require_opened(letter)?;
         let lack = match original_in_letter(letter, body_only) {
             Ok(message) => return Ok(message),
-            // The header block is malformed, so no client can send it, even if the source stream has it.
+            // The header block is malformed, so no client can send it, even if the source stream
+            // has it.
             Err(lack) if letter.summary.headers_unread => return Err(lack),
             Err(lack) => lack,
         };
         match self.stored(letter).await {
             Ok(message) => Ok(message),
-            Err(Absence::Gone(why) | Absence::Unproven(why)) => {
+            Err(MissingOriginal::Gone(why) | MissingOriginal::Unproven(why)) => {
                 let advice = if letter.redacted.is_empty() {
                     ""
                 } else {
                     REDACTED_ADVICE
                 };
-                Err(Kept(format!("{lack}, and {why}{advice}")))
+                Err(KeepReason(format!("{lack}, and {why}{advice}")))
             }
         }
     }
 
-    /// The original that goes into the sink. If the source stream still has the message, jetsink takes it from there. The sink
-    /// remembers the identity of each message, and a forged dead letter must not use the identity of a genuine one.
-    pub(crate) async fn find_verified(&mut self, letter: &Recovered) -> Result<Message, Kept> {
+    /// Returns the original for a direct write into a sink. The dead letter is trusted only if the
+    /// source stream no longer has the message. The sink deduplicates by sequence and time, so a
+    /// forged letter could otherwise displace a genuine message.
+    pub(crate) async fn find_verified(
+        &mut self,
+        letter: &Recovered,
+    ) -> Result<OperationMessage, KeepReason> {
         require_opened(letter)?;
         match self.stored(letter).await {
             Ok(message) => Ok(message),
-            Err(Absence::Gone(_)) => self.find_complete(letter, false).await,
-            Err(Absence::Unproven(why)) => Err(Kept(why)),
+            Err(MissingOriginal::Gone(_)) => self.find_complete(letter, false).await,
+            Err(MissingOriginal::Unproven(why)) => Err(KeepReason(why)),
         }
     }
 
@@ -122,15 +132,16 @@ impl Originals {
         self.stored(letter).await.is_ok()
     }
 
-    async fn stored(&mut self, letter: &Recovered) -> Result<Message, Absence> {
+    /// Reads the original from the source stream, and verifies that it is the letter's message.
+    async fn stored(&mut self, letter: &Recovered) -> Result<OperationMessage, MissingOriginal> {
         let summary = &letter.summary;
         let (Some(stream), Some(sequence)) = (&summary.stream, summary.stream_sequence) else {
-            return Err(Absence::Unproven(
+            return Err(MissingOriginal::Unproven(
                 "the dead letter does not name the stream and sequence of its original".into(),
             ));
         };
         let Some(stored_at) = summary.stored_at else {
-            return Err(Absence::Unproven(
+            return Err(MissingOriginal::Unproven(
                 "the message was lost before the dead letter was written".into(),
             ));
         };
@@ -139,43 +150,46 @@ impl Originals {
             .as_ref()
             .filter(|(unreadable, _)| unreadable == stream)
         {
-            return Err(Absence::Unproven(why.clone()));
+            return Err(MissingOriginal::Unproven(why.clone()));
         }
         self.has_read = true;
         let mut found = match self.reads.get(stream, sequence).await {
             Ok(found) => found,
             Err(ApiError::MessageNotFound) => {
-                return Err(Absence::Gone(format!(
+                return Err(MissingOriginal::Gone(format!(
                     "stream {stream} no longer has message {sequence}"
                 )));
             }
             Err(ApiError::StreamNotFound) => {
-                return Err(Absence::Gone(format!("there is no stream {stream}")));
+                return Err(MissingOriginal::Gone(format!(
+                    "there is no stream {stream}"
+                )));
             }
             Err(error) => {
                 let why = format!("stream {stream} cannot be read: {error}");
                 self.unreadable = Some((stream.clone(), why.clone()));
-                return Err(Absence::Unproven(why));
+                return Err(MissingOriginal::Unproven(why));
             }
         };
         let another = format!("stream {stream} has another message {sequence} now");
         if found.stored_at != stored_at {
-            return Err(Absence::Gone(another));
+            return Err(MissingOriginal::Gone(another));
         }
         if found.subject != summary.subject && self.has_partitions(stream).await {
             let partition = partition_of(&found.subject);
             found.subject = without_partition(found.subject, partition);
         }
-        // Anybody who can write to the dead-letter stream can name a message that he must not read. So the subject in the letter
-        // must be that of the message.
+        // Whoever can write to the dead-letter stream could name a message that they may not read.
+        // So the letter's subject must match too.
         if found.subject != summary.subject {
-            return Err(Absence::Unproven(another));
+            return Err(MissingOriginal::Unproven(another));
         }
-        Message::stored(found)
-            .map_err(|error| Absence::Unproven(format!("no client can send it: {error}")))
+        OperationMessage::stored(found)
+            .map_err(|error| MissingOriginal::Unproven(format!("no client can send it: {error}")))
     }
 
-    /// Whether the stream puts a partition before its subjects, which dead letters then lack.
+    /// Whether the stream prefixes its subjects with a partition number. Dead letters have the
+    /// subject without that prefix.
     async fn has_partitions(&mut self, stream: &str) -> bool {
         if self.partitioned.as_deref() != Some(stream) {
             let found = self.connection.stream(stream).await;
@@ -195,38 +209,42 @@ const REDACTED_ADVICE: &str = " (to keep these values in future dead letters, re
 pub(crate) const NEEDS_KEY: &str =
     "its payload is encrypted; jetsink dlq show, redrive and ui open it with --key-file FILE";
 
-/// Without the key the source stream is not asked either: the operator was not meant to see the body.
-fn require_opened(letter: &Recovered) -> Result<(), Kept> {
+/// Fails if the letter's body is still encrypted. The source stream is not a fallback then, because
+/// an operator without the key is not meant to see the body.
+fn require_opened(letter: &Recovered) -> Result<(), KeepReason> {
     match letter.sealed {
-        Some(_) => Err(Kept(NEEDS_KEY.into())),
+        Some(_) => Err(KeepReason(NEEDS_KEY.into())),
         None => Ok(()),
     }
 }
 
-/// The original as the dead letter has it, or what the letter lacks.
-pub(crate) fn original_in_letter(letter: &Recovered, body_only: bool) -> Result<Message, Kept> {
+/// Builds the original from the dead letter alone. The error says what the letter lacks.
+pub(crate) fn original_in_letter(
+    letter: &Recovered,
+    body_only: bool,
+) -> Result<OperationMessage, KeepReason> {
     require_opened(letter)?;
     let payload = letter
         .body
         .clone()
-        .ok_or_else(|| Kept("it does not have the payload".into()))?;
+        .ok_or_else(|| KeepReason("it does not have the payload".into()))?;
     let headers = match &letter.headers {
         headers if body_only => headers.clone().unwrap_or_default(),
         Some(_) if !letter.redacted.is_empty() => {
-            return Err(Kept(format!(
+            return Err(KeepReason(format!(
                 "the values of {} are redacted (dead_letter.redact_headers)",
                 letter.redacted.join(", ")
             )));
         }
         Some(headers) if headers.raw_block().is_none() => headers.clone(),
         Some(_) | None => {
-            return Err(Kept(
+            return Err(KeepReason(
                 "it does not have the original's headers, or has them as bytes that no client can send"
                     .into(),
             ));
         }
     };
-    Ok(Message {
+    Ok(OperationMessage {
         subject: letter.summary.subject.clone(),
         headers,
         payload,

@@ -1,11 +1,11 @@
-//! The pipelines whose dead letters an operation knows about: none, that of one file, or those of a
-//! folder.
+//! The pipelines that the operator has passed with `-c`: none, one file, or a directory of files.
+//! Operations use them to find the server, and the pipeline that has made a dead letter.
 
 use std::path::{Path, PathBuf};
 
-use super::{DlqError, Kept};
+use super::{DlqError, KeepReason};
 use crate::base::input::expand_home;
-use crate::config::folder::{Folder, uses_same_account};
+use crate::config::directory::{ConfigDirectory, uses_same_account};
 use crate::config::{self, ConfigError, Environment, Loaded, Settings};
 use crate::dead_letter::Summary;
 use crate::nats::ConnectionSettings;
@@ -15,8 +15,8 @@ const STOPPED_SUFFIX: &str = ".toml.off";
 
 /// One configured pipeline.
 #[derive(Clone, Debug)]
-pub(crate) struct Pipeline {
-    /// Its name in the folder; `None` for a single file.
+pub(crate) struct KnownPipeline {
+    /// Its name in the directory; `None` for a single file.
     pub(crate) name: Option<String>,
     file: PathBuf,
     pub(crate) loaded: Loaded,
@@ -24,33 +24,34 @@ pub(crate) struct Pipeline {
 
 /// The configuration of an operation. The default has no pipeline.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Pipelines {
-    list: Vec<Pipeline>,
-    folder: Option<PathBuf>,
-    /// One line for each file of the folder that is not valid.
+pub(crate) struct KnownPipelines {
+    list: Vec<KnownPipeline>,
+    directory: Option<PathBuf>,
+    /// One line for each file of the directory that is not valid.
     pub(crate) warnings: Vec<String>,
-    connected: Option<Box<Connected>>,
+    connected: Option<Box<ConnectedServer>>,
 }
 
-/// The server that an operation stays on when it reads the configuration again.
+/// The connection that an operation has made, which outlasts a reload of the configuration.
 #[derive(Clone, Debug)]
-struct Connected {
+struct ConnectedServer {
+    /// The settings from which the connection was made, for comparison with reloaded settings.
     as_configured: Settings,
-    /// With the values of the context, if there is one.
+    /// The effective settings, including the values from a NATS context.
     connection: ConnectionSettings,
 }
 
-impl Pipeline {
+impl KnownPipeline {
     pub(crate) const fn settings(&self) -> &Settings {
         &self.loaded.settings
     }
 
-    /// Whether its file has been renamed so that a daemon does not run it.
+    /// Whether the file was renamed to `.toml.off`, so that no daemon runs the pipeline.
     pub(crate) fn is_stopped(&self) -> bool {
         self.file.to_string_lossy().ends_with(STOPPED_SUFFIX)
     }
 
-    /// Whether a daemon that runs it keeps other writers out of its destination.
+    /// Whether the running pipeline locks its output directory against other writers.
     pub(crate) fn locks_directory(&self) -> bool {
         let settings = self.settings();
         let exclusive = settings
@@ -60,7 +61,7 @@ impl Pipeline {
         exclusive.is_some_and(|exclusive| exclusive.key == "directory")
     }
 
-    /// How to stop it in a daemon that runs a folder.
+    /// Returns instructions for stopping only this pipeline in a daemon that runs a directory.
     pub(super) fn how_to_stop(&self) -> String {
         let file = self.file.to_string_lossy();
         let file = file.strip_suffix(".off").unwrap_or(&file);
@@ -76,10 +77,10 @@ impl Pipeline {
     }
 }
 
-impl Pipelines {
+impl KnownPipelines {
     pub(crate) fn of_file(file: &Path, loaded: Loaded) -> Self {
         Self {
-            list: vec![Pipeline {
+            list: vec![KnownPipeline {
                 name: None,
                 file: file.to_owned(),
                 loaded,
@@ -88,22 +89,22 @@ impl Pipelines {
         }
     }
 
-    /// The valid pipelines of a folder. Stopped ones count too, since a pipeline that locks its
-    /// directory must be stopped for a redrive.
-    pub(crate) fn of_folder(path: &Path) -> Result<Self, ConfigError> {
-        Self::read_folder(path, &Environment::of_process())
+    /// Loads the valid pipelines of a directory. Stopped pipelines are included, because a pipeline
+    /// that locks its output must be stopped for a redrive.
+    pub(crate) fn of_directory(path: &Path) -> Result<Self, ConfigError> {
+        Self::read_directory(path, &Environment::of_process())
     }
 
-    fn read_folder(path: &Path, environment: &Environment) -> Result<Self, ConfigError> {
+    fn read_directory(path: &Path, environment: &Environment) -> Result<Self, ConfigError> {
         let mut pipelines = Self {
-            folder: Some(path.to_owned()),
+            directory: Some(path.to_owned()),
             ..Self::default()
         };
-        let folder = Folder::load(path, environment, None)?;
-        for (name, checked) in &folder.pipelines {
+        let directory = ConfigDirectory::load(path, environment, None)?;
+        for (name, checked) in &directory.pipelines {
             let file = path.join(format!("{name}.toml"));
             match checked {
-                Ok(valid) => pipelines.list.push(Pipeline { name: Some(name.clone()), file, loaded: valid.loaded.clone() }),
+                Ok(valid) => pipelines.list.push(KnownPipeline { name: Some(name.clone()), file, loaded: valid.loaded.clone() }),
                 Err(_) => pipelines.warnings.push(format!(
                     "warning: {} is not valid, so its pipeline is left out; jetsink check -c {} says why",
                     file.display(),
@@ -118,8 +119,9 @@ impl Pipelines {
         Ok(pipelines)
     }
 
-    fn add_stopped(&mut self, folder: &Path, environment: &Environment) {
-        let entries = expand_home(folder)
+    /// Adds the pipelines of the directory's `.toml.off` files.
+    fn add_stopped(&mut self, directory: &Path, environment: &Environment) {
+        let entries = expand_home(directory)
             .read_dir()
             .into_iter()
             .flatten()
@@ -129,17 +131,17 @@ impl Pipelines {
             .filter_map(|entry| {
                 let file_name = entry.file_name().into_string().ok()?;
                 let name = file_name.strip_suffix(STOPPED_SUFFIX)?.to_owned();
-                let file = folder.join(file_name);
+                let file = directory.join(file_name);
                 let loaded = config::load(&file, environment).ok()?;
-                Some(Pipeline {
+                Some(KnownPipeline {
                     name: Some(name),
                     file,
                     loaded,
                 })
             });
         let stopped: Vec<_> = stopped.collect();
-        // Where two files have one durable, a running one wins. Of two stopped ones, neither does.
-        let is_unambiguous = |pipeline: &&Pipeline| {
+        // A stopped pipeline is used only if no other file has the same durable.
+        let is_unambiguous = |pipeline: &&KnownPipeline| {
             let consumer = &pipeline.settings().consumer;
             let all = self.list.iter().chain(&stopped);
             let same = all.filter(|other| other.has_durable(&consumer.stream, &consumer.durable));
@@ -158,8 +160,9 @@ impl Pipelines {
         Ok(Some(first.settings().clone()))
     }
 
-    /// Another account can have a stream and a durable of the same names, and its sink must not get
-    /// the dead letters of this one.
+    /// Fails if a pipeline of the directory uses another server or account than `settings`. That
+    /// account could have a stream and a durable of the same names, and its sink must not get these
+    /// dead letters.
     fn require_account_of(&self, settings: &Settings) -> Result<(), DlqError> {
         let mut pipelines = self.list.iter().filter(|pipeline| pipeline.name.is_some());
         match pipelines.find(|pipeline| !uses_same_account(settings, pipeline.settings())) {
@@ -175,7 +178,7 @@ impl Pipelines {
     /// Gives every pipeline the connection that was made from [`server`](Self::server).
     pub(crate) fn set_connection(&mut self, connection: &ConnectionSettings) {
         if let (None, Some(first)) = (&self.connected, self.list.first()) {
-            self.connected = Some(Box::new(Connected {
+            self.connected = Some(Box::new(ConnectedServer {
                 as_configured: first.settings().clone(),
                 connection: connection.clone(),
             }));
@@ -187,9 +190,9 @@ impl Pipelines {
 
     /// Reads the configuration again, so that the operator can correct it and see the effect.
     pub(crate) fn reload(&self) -> Result<Self, DlqError> {
-        let reloaded = match (&self.folder, self.list.first()) {
-            (Some(folder), _) => Self::of_folder(folder),
-            (None, Some(Pipeline { file, loaded, .. })) => {
+        let reloaded = match (&self.directory, self.list.first()) {
+            (Some(directory), _) => Self::of_directory(directory),
+            (None, Some(KnownPipeline { file, loaded, .. })) => {
                 config::reload(file, &loaded.effective, &Environment::of_process())
                     .map(|loaded| Self::of_file(file, loaded))
             }
@@ -217,50 +220,57 @@ impl Pipelines {
         Ok(())
     }
 
-    pub(crate) fn all(&self) -> &[Pipeline] {
+    pub(crate) fn all(&self) -> &[KnownPipeline] {
         &self.list
     }
 
     /// The pipeline, if the configuration is a single file.
-    pub(crate) fn single(&self) -> Option<&Pipeline> {
-        self.list.first().filter(|_| self.folder.is_none())
+    pub(crate) fn single(&self) -> Option<&KnownPipeline> {
+        if self.directory.is_some() {
+            return None;
+        }
+        self.list.first()
     }
 
-    /// Whether the operator has given neither a file nor a folder.
+    /// Whether the operator has given neither a file nor a directory.
     pub(crate) const fn is_absent(&self) -> bool {
-        self.list.is_empty() && self.folder.is_none()
+        self.list.is_empty() && self.directory.is_none()
     }
 
     /// The pipeline that has made a dead letter, with its index in [`all`](Self::all).
-    pub(crate) fn of_letter(&self, letter: &Summary) -> Result<(usize, &Pipeline), Kept> {
+    pub(crate) fn of_letter(
+        &self,
+        letter: &Summary,
+    ) -> Result<(usize, &KnownPipeline), KeepReason> {
         if let Some(pipeline) = self.single() {
             return require_same_durable(letter, pipeline.settings()).map(|()| (0, pipeline));
         }
         let stream = letter.stream.as_deref().unwrap_or("-");
         let Some(durable) = &letter.consumer else {
-            return Err(Kept(
+            return Err(KeepReason(
                 "it does not name its durable; pass the file of its pipeline with -c FILE".into(),
             ));
         };
         let mut pipelines = self.list.iter().enumerate();
         pipelines.find(|(_, pipeline)| pipeline.has_durable(stream, durable)).ok_or_else(|| {
-            Kept(format!("it is from durable {durable} of stream {stream}, which no valid file of the directory has"))
+            KeepReason(format!("it is from durable {durable} of stream {stream}, which no valid file of the directory has"))
         })
     }
 }
 
-fn require_same_durable(letter: &Summary, settings: &Settings) -> Result<(), Kept> {
+/// Fails if the letter comes from another stream or durable than the pipeline's.
+fn require_same_durable(letter: &Summary, settings: &Settings) -> Result<(), KeepReason> {
     let pipeline_stream = &settings.consumer.stream;
     let pipeline_durable = &settings.consumer.durable;
     let stream = letter.stream.as_deref().unwrap_or("-");
     if stream != pipeline_stream {
-        return Err(Kept(format!(
+        return Err(KeepReason(format!(
             "it is from stream {stream}, but the pipeline reads stream {pipeline_stream}; \
              --from-stream {pipeline_stream} skips such letters"
         )));
     }
     match &letter.consumer {
-        Some(durable) if !settings.consumer.has_durable(durable) => Err(Kept(format!(
+        Some(durable) if !settings.consumer.has_durable(durable) => Err(KeepReason(format!(
             "it is from durable {durable}, but the pipeline has durable {pipeline_durable}; redrive \
              it with the configuration of {durable}, or with -c DIRECTORY; --durable \
              {pipeline_durable} skips such letters"
@@ -274,20 +284,20 @@ mod tests {
     use super::*;
 
     /// Each file is its name, its durable and the port of its server.
-    fn folder(files: &[(&str, &str, u16)]) -> Pipelines {
-        let folder = tempfile::tempdir().unwrap();
+    fn directory(files: &[(&str, &str, u16)]) -> KnownPipelines {
+        let directory = tempfile::tempdir().unwrap();
         for (name, durable, port) in files {
             let text = format!(
                 "nats.servers = ['nats://127.0.0.1:{port}']\n\
                  consumer = {{ stream = 'S', durable = '{durable}' }}\n\
                  sink.file.directory = '/data/{name}'\n"
             );
-            std::fs::write(folder.path().join(name), text).unwrap();
+            std::fs::write(directory.path().join(name), text).unwrap();
         }
-        Pipelines::read_folder(folder.path(), &Environment::default()).unwrap()
+        KnownPipelines::read_directory(directory.path(), &Environment::default()).unwrap()
     }
 
-    fn name_for(pipelines: &Pipelines, stream: &str, durable: &str) -> Option<String> {
+    fn name_for(pipelines: &KnownPipelines, stream: &str, durable: &str) -> Option<String> {
         let letter = Summary {
             stream: Some(stream.into()),
             consumer: Some(durable.into()),
@@ -298,7 +308,7 @@ mod tests {
 
     #[test]
     fn a_letter_belongs_to_the_one_file_with_its_stream_and_durable() {
-        let pipelines = folder(&[
+        let pipelines = directory(&[
             ("new.toml", "a", 1),
             ("old.toml.off", "a", 1),
             ("files.toml.off", "b", 1),
@@ -313,14 +323,14 @@ mod tests {
 
     #[test]
     fn a_stopped_file_does_not_stand_in_for_an_invalid_one() {
-        let pipelines = folder(&[("new.toml", "a'", 1), ("old.toml.off", "a", 1)]);
+        let pipelines = directory(&[("new.toml", "a'", 1), ("old.toml.off", "a", 1)]);
         assert_eq!(pipelines.warnings.len(), 1);
         assert_eq!(name_for(&pipelines, "S", "a"), None);
     }
 
     #[test]
-    fn a_folder_with_two_servers_is_refused() {
-        let error = folder(&[("a.toml", "a", 1), ("b.toml", "a", 2)])
+    fn a_directory_with_two_servers_is_refused() {
+        let error = directory(&[("a.toml", "a", 1), ("b.toml", "a", 2)])
             .server()
             .unwrap_err();
         assert!(

@@ -1,4 +1,5 @@
-//! The open dead-letter stream, and where an operation reports to.
+//! The context of an operation on dead letters: the connection, the dead-letter stream, the
+//! configured pipelines, and the receiver of its reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -8,18 +9,18 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use super::DlqError;
-use super::pipelines::Pipelines;
+use super::pipelines::KnownPipelines;
 use crate::nats::{
     Answer, Connection, NatsError, Refused, Requests, StreamPages, StreamState, Ticket,
     find_capturing_stream,
 };
-use crate::operations::progress::Progress;
+use crate::operations::progress::ProgressReporter;
 use crate::stages::encryption::Decryptor;
 
 const DEFAULT_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Receives what an operation on dead letters reports besides its progress.
-pub(crate) trait Reporter: Progress {
+pub(crate) trait Reporter: ProgressReporter {
     fn note_letter(&self, note: &LetterNote) {
         self.note(&note.to_string());
     }
@@ -28,12 +29,13 @@ pub(crate) trait Reporter: Progress {
     fn audit_lines(&self, lines: &str);
 }
 
-/// What has become of one dead letter. The text can contain whatever a publisher has sent.
+/// A remark about the result for one dead letter. The text can contain whatever a publisher has
+/// sent.
 #[derive(Clone, Debug)]
 pub(crate) struct LetterNote {
     pub(crate) sequence: u64,
     pub(crate) text: String,
-    /// The new dead letter of a message that was rejected again.
+    /// The sequence of the new dead letter, if the message was rejected again.
     pub(crate) successor: Option<u64>,
 }
 
@@ -47,12 +49,14 @@ impl fmt::Display for LetterNote {
     }
 }
 
-/// The open connection, what is known about the stream, and where to report.
-pub(crate) struct Session {
+/// An open dead-letter stream, with everything that an operation on it needs.
+pub(crate) struct DlqSession {
     pub(crate) connection: Connection,
+    /// Reads the messages of the stream.
     pub(crate) pages: StreamPages,
+    /// The state of the stream when it was last read, usually at the start.
     pub(crate) state: StreamState,
-    pub(crate) pipelines: Pipelines,
+    pub(crate) pipelines: KnownPipelines,
     pub(crate) request_timeout: Duration,
     pub(crate) reporter: Arc<dyn Reporter>,
     /// The keys that open encrypted bodies.
@@ -64,7 +68,7 @@ pub(crate) struct Session {
 /// The streams that capture the dead letters of the pipelines. There is at least one.
 pub(crate) async fn find_streams(
     connection: &Connection,
-    pipelines: &Pipelines,
+    pipelines: &KnownPipelines,
 ) -> Result<Vec<String>, DlqError> {
     let mut streams = BTreeSet::new();
     let mut uncaptured = None;
@@ -99,7 +103,7 @@ pub(crate) async fn find_streams(
 /// The one stream that captures the dead letters of the pipelines.
 pub(crate) async fn find_stream(
     connection: &Connection,
-    pipelines: &Pipelines,
+    pipelines: &KnownPipelines,
 ) -> Result<String, DlqError> {
     match find_streams(connection, pipelines).await?.as_slice() {
         [only] => Ok(only.clone()),
@@ -110,7 +114,7 @@ pub(crate) async fn find_stream(
     }
 }
 
-impl Session {
+impl DlqSession {
     /// Reads the state of the stream.
     pub(crate) async fn open(
         connection: Connection,
@@ -123,7 +127,7 @@ impl Session {
             connection,
             pages,
             state,
-            pipelines: Pipelines::default(),
+            pipelines: KnownPipelines::default(),
             request_timeout: DEFAULT_REQUEST_TIMEOUT,
             reporter,
             decryptor: Arc::default(),
@@ -143,7 +147,8 @@ impl Session {
         Ok(())
     }
 
-    /// All responses to the requests that were sent. The second result is the error that ended the wait.
+    /// Awaits the responses to all sent requests. Returns those that arrived, by their tickets, and
+    /// an error if the wait failed or a permission was denied.
     pub(super) async fn responses(
         &self,
         requests: &mut Requests,
@@ -152,7 +157,8 @@ impl Session {
         let mut refused = None;
         let ended = loop {
             match requests.next(self.request_timeout).await {
-                // All later requests of this kind would be denied too. But others may have been done.
+                // A denial ends the operation. Collect the other responses first, since those
+                // requests may have succeeded.
                 Ok(Some((
                     _,
                     Answer::Published(Err(denied @ Refused::Denied))

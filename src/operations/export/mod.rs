@@ -31,16 +31,16 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use self::encoder::Encoder;
-pub(crate) use self::layout::{Compression, Format, Layout};
-pub(crate) use self::range::Range;
+use self::encoder::ExportEncoder;
+pub(crate) use self::layout::{ExportCompression, ExportFormat, ExportLayout};
+pub(crate) use self::range::ExportRange;
 use self::reader::ExportReader;
-pub(crate) use self::report::Report;
+pub(crate) use self::report::ExportReport;
 use self::stages::MessageStages;
-use self::subjects::Subjects;
-pub(crate) use self::target::Target;
-use self::writer::Writer;
-use super::progress::Progress;
+use self::subjects::ExportSubjects;
+pub(crate) use self::target::ExportTarget;
+use self::writer::ExportWriter;
+use super::progress::ProgressReporter;
 use crate::base::subject::SubjectPattern;
 use crate::config::Settings;
 use crate::nats::{Connection, NatsError, Removed, StreamScanner};
@@ -52,14 +52,14 @@ use crate::stages::GateError;
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What to export, and in which form.
-pub(crate) struct Request<'a> {
+pub(crate) struct ExportRequest<'a> {
     pub(crate) stream: &'a str,
     /// The pipeline whose filters and stages apply. Its sink is not opened.
     pub(crate) pipeline: Option<&'a Settings>,
     /// Empty for all subjects.
     pub(crate) subjects: &'a [SubjectPattern],
-    pub(crate) range: Range,
-    pub(crate) layout: Layout,
+    pub(crate) range: ExportRange,
+    pub(crate) layout: ExportLayout,
 }
 
 /// Why an export has not reached its end. No file is left behind.
@@ -72,7 +72,7 @@ pub(crate) enum ExportError {
     #[error("{} exists and is left as it is; name another file, or add --force", .0.display())]
     Exists(PathBuf),
     #[error("{} is a directory; name a file, such as orders.ndjson", .0.display())]
-    Folder(PathBuf),
+    Directory(PathBuf),
     #[error("cannot create {}", .0.display())]
     Create(PathBuf, #[source] io::Error),
     #[error("cannot write the export")]
@@ -94,7 +94,7 @@ pub(crate) enum ExportError {
         "--last-per-subject can hold {0} subjects, and the stream has more; choose some with --subject"
     )]
     TooManySubjects(usize),
-    /// Ends the read. The result of the writer replaces this error.
+    /// The writer thread has ended, so reading stops. Users see the writer's own result instead.
     #[error("the output takes no more records")]
     OutputClosed,
 }
@@ -111,15 +111,15 @@ impl From<ParquetFileError> for ExportError {
     }
 }
 
-/// Exports the range, and names each rejected message in a note. Nothing is acknowledged, and no
-/// consumer remains.
+/// Exports the requested messages to `target`, and reports each rejected message to `progress`.
+/// Nothing is acknowledged, and no consumer remains on the server.
 pub(crate) async fn export(
     connection: &Connection,
-    request: Request<'_>,
-    target: Target,
-    progress: Arc<dyn Progress>,
+    request: ExportRequest<'_>,
+    target: ExportTarget,
+    progress: Arc<dyn ProgressReporter>,
     stop: &CancellationToken,
-) -> Result<Report, ExportError> {
+) -> Result<ExportReport, ExportError> {
     let opening = async {
         let say = |text: &str| progress.say(text);
         let scanner = StreamScanner::open(connection, request.stream, say).await?;
@@ -131,12 +131,12 @@ pub(crate) async fn export(
     };
     let opened = stop.run_until_cancelled(Box::pin(opening)).await;
     let (scanner, mut sequences) = opened.ok_or(ExportError::Interrupted)??;
-    let subjects = Subjects::new(request.pipeline, request.subjects);
+    let subjects = ExportSubjects::new(request.pipeline, request.subjects);
     let range = &request.range;
     let reader = ExportReader {
         scanner: &scanner,
         filter: subjects.server_filter(),
-        // `--follow` shows the newer message anyway.
+        // With `--follow`, the message that replaced another arrives later anyway.
         wants_current_values: !range.has_end() && !range.follows,
         progress: &*progress,
         stop,
@@ -144,14 +144,15 @@ pub(crate) async fn export(
     let open_stages =
         || MessageStages::open(&scanner.stream().config, request.pipeline, subjects.clone());
     let stages = open_stages()?;
-    // The search has its own stages, so that the report counts no message twice.
+    // The search for `--last` has its own stages, so that the report counts no message twice.
     let search_stages = range.last.map(|_| open_stages()).transpose()?;
     let (file, partial) = target.create()?;
     let table = request
         .pipeline
         .and_then(|settings| settings.sink.chosen().table_outline());
-    let encoder = Encoder::new(request.layout, table, file)?;
-    let mut writer = Writer::start(stages, encoder, partial.is_some(), Arc::clone(&progress))?;
+    let encoder = ExportEncoder::new(request.layout, table, file)?;
+    let mut writer =
+        ExportWriter::start(stages, encoder, partial.is_some(), Arc::clone(&progress))?;
 
     let copying = copy(&reader, range, &mut sequences, search_stages, &mut writer);
     let copied = Box::pin(copying).await;
@@ -161,7 +162,7 @@ pub(crate) async fn export(
     if let Some(partial) = partial {
         partial.persist()?;
     }
-    Ok(Report {
+    Ok(ExportReport {
         written,
         sequences,
         removed,
@@ -169,14 +170,14 @@ pub(crate) async fn export(
     })
 }
 
-/// Narrows `sequences` to the selected messages, and gives those to the writer. Returns what the
-/// stream has removed meanwhile.
+/// Narrows `sequences` for `--last` and `--last-per-subject`, and sends the messages to the writer.
+/// Returns whether the stream removed selected messages before they were read.
 async fn copy(
     reader: &ExportReader<'_>,
-    range: &Range,
+    range: &ExportRange,
     sequences: &mut RangeInclusive<u64>,
     search_stages: Option<MessageStages>,
-    writer: &mut Writer,
+    writer: &mut ExportWriter,
 ) -> Result<Removed, ExportError> {
     let mut latest = None;
     let mut removed = Removed::NoneSeen;
@@ -209,11 +210,11 @@ async fn copy(
 
 /// Completes the output, unless the read has failed. A signal is the normal end of `--follow`.
 async fn finish(
-    writer: Writer,
+    writer: ExportWriter,
     copied: Result<Removed, ExportError>,
     follows: bool,
     stop: &CancellationToken,
-) -> Result<(report::Written, Removed), ExportError> {
+) -> Result<(report::ExportCounts, Removed), ExportError> {
     let (written, removed) = match copied {
         Ok(removed) => (stop.run_until_cancelled(writer.finish()).await, removed),
         Err(ExportError::OutputClosed) => (Some(writer.finish().await), Removed::NoneSeen),

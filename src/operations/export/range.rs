@@ -1,4 +1,4 @@
-//! Turns times and sequences into the sequences to read.
+//! The part of a stream that an export selects, and its conversion to a range of sequences.
 
 use std::ops::RangeInclusive;
 
@@ -8,7 +8,7 @@ use crate::nats::{NatsError, StreamPages};
 
 /// A part of a stream. A message must meet all conditions.
 #[derive(Clone, Debug)]
-pub(crate) struct Range {
+pub(crate) struct ExportRange {
     pub(crate) sequences: RangeInclusive<u64>,
     /// Stored at this time or later.
     pub(crate) since: Option<Timestamp>,
@@ -18,20 +18,21 @@ pub(crate) struct Range {
     pub(crate) last_per_subject: bool,
     /// Only this many messages from the end, counting those that pass the stages.
     pub(crate) last: Option<u64>,
-    /// Afterwards, every new message.
+    /// Whether the export continues with new messages as they arrive (`--follow`).
     pub(crate) follows: bool,
 }
 
-impl Range {
+impl ExportRange {
     /// Whether a sequence or a time ends the range.
     pub(crate) const fn has_end(&self) -> bool {
         self.until.is_some() || *self.sequences.end() < u64::MAX
     }
 
-    /// The sequences of the range that the stream spans in this state.
+    /// Returns the sequences to read, limited to those that the stream has in `state`.
     ///
-    /// Each time becomes one boundary, and messages are not compared with it later. So adjacent
-    /// ranges leave no message out, even if the server's clock was set back.
+    /// `since` and `until` are each converted to a sequence once, instead of being compared with
+    /// every message. So two adjacent exports leave no message out, even if the server's clock was
+    /// set back.
     pub(super) async fn resolve(
         &self,
         pages: &StreamPages,

@@ -9,22 +9,23 @@ use crate::nats::Removed;
 
 /// The result of an export that has reached its end.
 #[derive(Debug)]
-pub(crate) struct Report {
+pub(crate) struct ExportReport {
     /// The stream as it was at the start.
     pub(crate) stream: StreamInfo,
     /// The sequences that the request stands for. The range can be empty.
     pub(crate) sequences: RangeInclusive<u64>,
-    pub(crate) written: Written,
+    pub(crate) written: ExportCounts,
+    /// Whether the stream removed selected messages before they could be read.
     pub(crate) removed: Removed,
 }
 
 /// What has become of the selected messages.
 #[derive(Debug, Default)]
-pub(crate) struct Written {
+pub(crate) struct ExportCounts {
     pub(crate) exported: u64,
     /// Messages that the transform skipped, and deletion markers.
     pub(crate) skipped: u64,
-    /// Skipped messages that lack a field of `where`.
+    /// The messages that were skipped because they lack a field that the `where` filter reads.
     pub(crate) lacking_field: u64,
     pub(crate) rejected: BTreeMap<ReasonCode, u64>,
     /// Exported messages that violate a policy in mode `warn`.
@@ -39,7 +40,7 @@ pub(crate) struct Written {
     pub(crate) is_pipe_closed: bool,
 }
 
-impl Report {
+impl ExportReport {
     /// Whether every selected message is exported or skipped, as far as the export has come.
     pub(crate) fn is_clean(&self) -> bool {
         self.written.rejected.is_empty() && self.removed == Removed::NoneSeen

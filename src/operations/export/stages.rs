@@ -1,10 +1,12 @@
-//! Makes a record of a stored message, as a pipeline would on the way to its sink.
+//! Turns a stored message into the record to export. If the export has a configuration, the message
+//! passes that pipeline's stages (checks, transform and encryption), as it would on its way to the
+//! sink.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::subjects::Subjects;
+use super::subjects::ExportSubjects;
 use crate::base::reason::ReasonCode;
 use crate::config::Settings;
 use crate::disposition::Refusal;
@@ -12,29 +14,34 @@ use crate::jetstream::api::StreamConfig;
 use crate::message::envelope::{Body, Envelope, SourceNames};
 use crate::message::record::Record;
 use crate::nats::{HeadersOnly, StreamMessage};
-use crate::operations::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
+use crate::operations::preview::{
+    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
+};
 use crate::stages::GateError;
-use crate::stages::watch::Role;
+use crate::stages::watch::MatchKind;
 
 /// The filters, and the stages of the configuration if there is one.
 pub(super) struct MessageStages {
-    subjects: Subjects,
+    subjects: ExportSubjects,
     source: Arc<SourceNames>,
     previewer: Option<Previewer>,
+    /// Whether the transform has a `where` filter.
     has_where: bool,
+    /// Whether the server writes deletion markers to this stream. They are not exported.
     skips_markers: bool,
+    /// Whether the pipeline's durable delivers only headers.
     omits_bodies: bool,
 }
 
 /// A message that is to be written.
-pub(super) struct Passed {
+pub(super) struct ExportableRecord {
     pub(super) record: Record,
     /// A policy in mode `warn` has let it pass.
     pub(super) violates_policy: bool,
 }
 
 /// Why a message is not written.
-pub(super) enum Stopped {
+pub(super) enum NotExported {
     OtherSubject,
     Skipped,
     Rejected(Refusal),
@@ -45,11 +52,12 @@ impl MessageStages {
     pub(super) fn open(
         stream: &StreamConfig,
         pipeline: Option<&Settings>,
-        subjects: Subjects,
+        subjects: ExportSubjects,
     ) -> Result<Self, GateError> {
         let consumer = pipeline.map(|settings| &settings.consumer);
         let durable = consumer.map_or("", |consumer| consumer.durable.as_str());
-        let previewer = pipeline.map(|settings| Previewer::open(settings, Stages::All, Keys::All));
+        let previewer = pipeline
+            .map(|settings| Previewer::open(settings, PreviewStages::All, PreviewKeys::All));
         Ok(Self {
             subjects,
             source: SourceNames::shared(&stream.name, durable),
@@ -62,7 +70,8 @@ impl MessageStages {
         })
     }
 
-    /// See [`Previewer::take_lacking_field_count`].
+    /// Returns and resets the number of messages that were skipped because they lack a field that
+    /// `where` reads.
     pub(super) fn take_lacking_field_count(&self) -> u64 {
         self.previewer
             .as_ref()
@@ -73,28 +82,31 @@ impl MessageStages {
     pub(super) fn unmatched_masks(&self) -> Vec<String> {
         let readings = self.previewer.iter().flat_map(Previewer::readings);
         readings
-            .filter(|reading| reading.role == Role::Hide)
+            .filter(|reading| reading.role == MatchKind::Hide)
             .filter(|reading| reading.counts.examined > 0 && reading.counts.matched == 0)
             .map(|reading| reading.without_match("the messages"))
             .collect()
     }
 
-    /// Whether the message counts for `--last`. A delete passes `where` without matching it.
+    /// Whether the message counts towards `--last N`. Deletes always pass a `where` filter, so they
+    /// do not count if there is one.
     pub(super) fn is_match(&self, message: StreamMessage, is_subject_exact: bool) -> bool {
         self.run(message, is_subject_exact)
-            .is_ok_and(|Passed { record, .. }| {
+            .is_ok_and(|ExportableRecord { record, .. }| {
                 let is_delete = record.is_delete() || record.ends_key();
                 !(is_delete && self.has_where)
             })
     }
 
+    /// Returns the record for a message, or the reason why it is not exported. `is_subject_exact`
+    /// is false if the stored subject is not valid UTF-8.
     pub(super) fn run(
         &self,
         mut message: StreamMessage,
         is_subject_exact: bool,
-    ) -> Result<Passed, Stopped> {
+    ) -> Result<ExportableRecord, NotExported> {
         let subject = self.subjects.select(std::mem::take(&mut message.subject));
-        message.subject = subject.ok_or(Stopped::OtherSubject)?;
+        message.subject = subject.ok_or(NotExported::OtherSubject)?;
         if !is_subject_exact {
             return Err(undeliverable("the subject is not UTF-8".into()));
         }
@@ -104,27 +116,27 @@ impl MessageStages {
         }
         let mut envelope = message.into_envelope(&self.source, 1);
         if self.skips_markers && envelope.looks_like_a_marker() {
-            return Err(Stopped::Skipped);
+            return Err(NotExported::Skipped);
         }
         if self.omits_bodies {
             omit_body(&mut envelope);
         }
-        // A delivery has its headers in this order, so both ways to read give the same record.
+        // A durable's deliveries have sorted headers, and the export should give the same record.
         envelope.headers.sort_by_name();
         let Some(previewer) = &self.previewer else {
-            return Ok(Passed {
+            return Ok(ExportableRecord {
                 record: Record::new(envelope),
                 violates_policy: false,
             });
         };
         match previewer.preview(envelope, SinkCheck::Nothing).outcome {
-            Outcome::Stored(stored) => Ok(Passed {
+            PreviewOutcome::Stored(stored) => Ok(ExportableRecord {
                 violates_policy: stored.warning.is_some(),
                 record: stored.record,
             }),
-            Outcome::Skipped => Err(Stopped::Skipped),
-            Outcome::Rejected(rejection) | Outcome::Refused(rejection) => {
-                Err(Stopped::Rejected(Refusal {
+            PreviewOutcome::Skipped => Err(NotExported::Skipped),
+            PreviewOutcome::Rejected(rejection) | PreviewOutcome::Refused(rejection) => {
+                Err(NotExported::Rejected(Refusal {
                     reason: rejection.reason,
                     detail: rejection.detail,
                 }))
@@ -133,8 +145,8 @@ impl MessageStages {
     }
 }
 
-const fn undeliverable(detail: String) -> Stopped {
-    Stopped::Rejected(Refusal {
+const fn undeliverable(detail: String) -> NotExported {
+    NotExported::Rejected(Refusal {
         reason: ReasonCode::UndeliverableMessage,
         detail,
     })

@@ -6,14 +6,14 @@ use crate::config::Settings;
 /// The filters of the pipeline and of the request. A subject must pass both lists, and an empty
 /// list passes every subject.
 #[derive(Clone, Debug)]
-pub(super) struct Subjects {
+pub(super) struct ExportSubjects {
     of_pipeline: Vec<SubjectPattern>,
     requested: Vec<SubjectPattern>,
     /// Stored subjects begin with the token of a partition, which the filters do not have.
     is_partitioned: bool,
 }
 
-impl Subjects {
+impl ExportSubjects {
     pub(super) fn new(pipeline: Option<&Settings>, requested: &[SubjectPattern]) -> Self {
         let filters = pipeline
             .into_iter()
@@ -28,8 +28,9 @@ impl Subjects {
         }
     }
 
-    /// One filter that matches at least the selected messages; `None` if only `>` does. A request
-    /// for a stored message takes only one filter, and so does a consumer of nats-server 2.9.
+    /// Returns one filter that covers all selected subjects, or `None` if that would be `>`. The
+    /// server takes only one filter in a request for a stored message, and in a consumer of version
+    /// 2.9. [`select`](Self::select) then drops the surplus.
     pub(super) fn server_filter(&self) -> Option<String> {
         let patterns = if self.requested.is_empty() {
             &self.of_pipeline
@@ -45,7 +46,7 @@ impl Subjects {
         Some(format!("{partition}{filter}"))
     }
 
-    /// The subject as the stages see it, if it is selected.
+    /// Returns the subject without its partition token, or `None` if the filters exclude it.
     pub(super) fn select(&self, stored: String) -> Option<String> {
         let partition = self.is_partitioned.then(|| partition_of(&stored));
         let subject = without_partition(stored, partition.flatten());
@@ -99,7 +100,7 @@ mod tests {
 
     #[test]
     fn a_subject_must_pass_both_lists_without_its_partition() {
-        let subjects = Subjects {
+        let subjects = ExportSubjects {
             of_pipeline: patterns(&["orders.*.new"]),
             requested: patterns(&["orders.eu.*", "orders.us.*"]),
             is_partitioned: true,

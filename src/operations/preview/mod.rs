@@ -1,5 +1,8 @@
-//! What a configuration would do with a message: the real stages run, and the settings of the sink
-//! are asked. The sink stays closed, and nothing is written.
+//! A dry run of a pipeline for one message, as `jetsink explain`, `test`, `audit` and `export` need
+//! it.
+//!
+//! The real stages run: the checks, the transform and the encryption, which together form the
+//! *gate*. The sink's settings then predict a refusal or the rows. The sink is never opened.
 
 #[cfg(test)]
 mod tests;
@@ -16,12 +19,12 @@ use crate::stages::authenticity::Authenticity;
 use crate::stages::encryption::EncryptionSettings;
 use crate::stages::explain::for_subject;
 use crate::stages::policy::Policy;
-use crate::stages::watch::Reading;
+use crate::stages::watch::MatchReport;
 use crate::stages::{Gate, GateError, GateSettings};
 
 /// The stages that a preview runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Stages {
+pub(crate) enum PreviewStages {
     All,
     /// Every signature is assumed to be valid, so no key for signatures is read.
     WithoutAuthenticity,
@@ -29,23 +32,26 @@ pub(crate) enum Stages {
     TransformOnly,
 }
 
-/// The keys that a preview may read for its stages.
+/// The cryptographic keys that a preview may read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Keys {
+pub(crate) enum PreviewKeys {
     All,
-    /// Bodies are encrypted for keys that nobody has.
+    /// Bodies are encrypted with dummy keys.
     ExceptEncryption,
-    /// As `ExceptEncryption`, and `hash` acts as `mask`.
+    /// Bodies are encrypted with dummy keys, and the transform masks values instead of hashing
+    /// them.
     SignaturesOnly,
 }
 
-/// What a preview asks the settings of the sink.
+/// How much of the sink's behaviour a preview predicts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SinkCheck {
     Nothing,
-    /// What the sink refuses whatever its destination is like.
+    /// Predicts the refusals that follow from the settings alone, whatever the destination
+    /// contains.
     Refusals,
-    /// Also the rows in a table with the declared column types. An existing table can have others.
+    /// Also builds the rows, using the configured column types. An existing table can have other
+    /// types.
     DeclaredTypes,
 }
 
@@ -53,7 +59,7 @@ pub(crate) enum SinkCheck {
 pub(crate) struct Previewer {
     /// All stages but encryption.
     gate: Gate,
-    /// Runs apart, so that a preview has the body before encryption too.
+    /// Encryption runs separately, so that a preview also has the unencrypted body.
     encryption: Gate,
     sink: Box<SinkTable>,
 }
@@ -61,7 +67,7 @@ pub(crate) struct Previewer {
 /// What would happen to one message.
 #[derive(Debug)]
 pub(crate) struct Preview {
-    pub(crate) outcome: Outcome,
+    pub(crate) outcome: PreviewOutcome,
     /// The metadata, as far as it could be read.
     pub(crate) metadata: SharedMetadata,
     /// The body after the transform and before encryption; `None` if a stage stops the message.
@@ -70,8 +76,8 @@ pub(crate) struct Preview {
 
 /// Where the message would end.
 #[derive(Debug)]
-pub(crate) enum Outcome {
-    Stored(Box<Stored>),
+pub(crate) enum PreviewOutcome {
+    Stored(Box<PreviewedRecord>),
     /// The `keep` or `where` of a transform is false.
     Skipped,
     /// A stage rejects the message.
@@ -82,7 +88,7 @@ pub(crate) enum Outcome {
 
 /// A message as the sink would get it.
 #[derive(Debug)]
-pub(crate) struct Stored {
+pub(crate) struct PreviewedRecord {
     pub(crate) record: Record,
     /// Only with [`SinkCheck::DeclaredTypes`], and if the sink has a table.
     pub(crate) rows: Option<TableRows>,
@@ -92,39 +98,44 @@ pub(crate) struct Stored {
 
 impl Previewer {
     /// Reads the keys and schemas of all rules.
-    pub(crate) fn open(settings: &Settings, stages: Stages, keys: Keys) -> Result<Self, GateError> {
+    pub(crate) fn open(
+        settings: &Settings,
+        stages: PreviewStages,
+        keys: PreviewKeys,
+    ) -> Result<Self, GateError> {
         Self::with_gate(settings, settings.gate.clone(), stages, keys)
     }
 
-    /// For the messages of one subject. Reads only the keys and schemas of the rules for that
-    /// subject, and never a key for encryption.
+    /// Opens a previewer for one subject. It reads only the keys and schemas of the rules for that
+    /// subject, and never an encryption key.
     pub(crate) fn for_subject(
         settings: &Settings,
         subject: &str,
-        stages: Stages,
-        keys: Keys,
+        stages: PreviewStages,
+        keys: PreviewKeys,
     ) -> Result<Self, GateError> {
         Self::with_gate(settings, for_subject(&settings.gate, subject), stages, keys)
     }
 
+    /// Turns off the parts of `gate` that `stages` and `keys` exclude, and opens the rest.
     fn with_gate(
         settings: &Settings,
         mut gate: GateSettings,
-        stages: Stages,
-        keys: Keys,
+        stages: PreviewStages,
+        keys: PreviewKeys,
     ) -> Result<Self, GateError> {
         let mut encryption = std::mem::take(&mut gate.encryption);
-        if stages != Stages::All {
+        if stages != PreviewStages::All {
             gate.authenticity = Authenticity::NotRequired;
         }
-        if stages == Stages::TransformOnly {
+        if stages == PreviewStages::TransformOnly {
             gate.policy = Policy::NotRequired;
             encryption = EncryptionSettings::default();
         }
-        if keys != Keys::All {
+        if keys != PreviewKeys::All {
             encryption.use_dummy_keys();
         }
-        if keys == Keys::SignaturesOnly {
+        if keys == PreviewKeys::SignaturesOnly {
             gate.transform.forget_hash_key();
         }
         Ok(Self {
@@ -139,7 +150,7 @@ impl Previewer {
         })
     }
 
-    /// What the pipeline would do with this delivery.
+    /// Runs the stages on a message, and returns what the pipeline would do with it.
     pub(crate) fn preview(&self, envelope: Envelope, sink_check: SinkCheck) -> Preview {
         let mut record = Record::new(envelope);
         let judgement = self.gate.check_record(&record);
@@ -153,26 +164,26 @@ impl Previewer {
         let warning = match judgement.verdict {
             Verdict::Permitted => None,
             Verdict::PermittedWithWarning(warning) => Some(warning),
-            Verdict::Rejected(rejection) => return stopped(Outcome::Rejected(rejection)),
+            Verdict::Rejected(rejection) => return stopped(PreviewOutcome::Rejected(rejection)),
         };
         match judgement.effect {
             Effect::Unchanged => {}
             Effect::Changed(mut content) => record.transform(&mut content),
-            Effect::Skipped => return stopped(Outcome::Skipped),
+            Effect::Skipped => return stopped(PreviewOutcome::Skipped),
         }
         let plain_body = record.payload.clone();
         match self.encryption.encrypt(&record) {
             Ok(None) => {}
             Ok(Some(mut content)) => record.transform(&mut content),
-            Err(rejection) => return stopped(Outcome::Rejected(*rejection)),
+            Err(rejection) => return stopped(PreviewOutcome::Rejected(*rejection)),
         }
         let outcome = match self.ask_sink(&record, sink_check) {
-            Ok(rows) => Outcome::Stored(Box::new(Stored {
+            Ok(rows) => PreviewOutcome::Stored(Box::new(PreviewedRecord {
                 record,
                 rows,
                 warning,
             })),
-            Err(refusal) => Outcome::Refused(refusal.into()),
+            Err(refusal) => PreviewOutcome::Refused(refusal.into()),
         };
         Preview {
             outcome,
@@ -181,17 +192,18 @@ impl Previewer {
         }
     }
 
-    /// How often each path has matched in the previews so far.
-    pub(crate) fn readings(&self) -> Vec<Reading> {
+    /// Returns how often each configured field path has matched in the previews so far.
+    pub(crate) fn readings(&self) -> Vec<MatchReport> {
         self.gate.readings()
     }
 
-    /// See [`Gate::take_lacking_field_count`].
+    /// Returns and resets the number of messages that were skipped because they lack a field that
+    /// `where` reads.
     pub(crate) fn take_lacking_field_count(&self) -> u64 {
         self.gate.take_lacking_field_count()
     }
 
-    /// See [`Gate::missing_columns`].
+    /// Returns a suggested line of `columns` for each field that was found to have no column.
     pub(crate) fn missing_columns(&self) -> Vec<String> {
         self.gate.missing_columns()
     }

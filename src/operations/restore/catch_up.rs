@@ -1,28 +1,33 @@
-//! Compares an archive with a destination that already has records. The sink recognizes most
-//! messages that it has, but not the original of a redriven copy, nor what a folder has forgotten.
+//! Keeps a restore from storing messages twice in a destination that already has records.
+//!
+//! A sink normally recognizes the messages that it has stored, with two exceptions. If a dead
+//! letter was redriven, the sink has the message under the sequence of the republished copy, and
+//! would store the original too. And a sink that writes to a directory forgets records that are
+//! older than its `dedup_horizon`.
 
 use roaring::RoaringTreemap;
 
-use super::contents::Contents;
-use super::{Obstacle, RestoreError};
+use super::contents::SelectedMessages;
+use super::{RestoreError, RestoreObstacle};
 use crate::base::text::counted;
 use crate::delivery::Sink;
 use crate::jetstream::preflight::DestinationHistory;
 use crate::sinks::{ReadBackError, SinkSettings, stored_sequences};
 
-/// What a destination has of the selected messages.
+/// The sequences in the restored range that the destination already has.
 #[derive(Debug, Default)]
-pub(super) struct CatchUp {
+pub(super) struct AlreadyStoredMessages {
     stored: RoaringTreemap,
     /// The destination is a directory, whose memory of its records is limited.
     is_directory: bool,
 }
 
-impl CatchUp {
-    /// Refuses a restore that is known to double records, and warns of one that may.
+impl AlreadyStoredMessages {
+    /// Reads which messages the destination has. Fails if it has a redriven copy in place of its
+    /// original. Adds a warning if it cannot be read, or has gaps that the restore would fill.
     pub(super) async fn compare(
         sink: &dyn SinkSettings,
-        contents: &Contents,
+        contents: &SelectedMessages,
         warnings: &mut Vec<String>,
     ) -> Result<Self, RestoreError> {
         let past = sink.check_destination(&contents.names).await.past;
@@ -60,7 +65,7 @@ impl CatchUp {
             |(original, copy): &&(u64, u64)| stored.contains(*copy) && !stored.contains(*original);
         if let Some((original, copy)) = contents.redriven.iter().find(is_doubled) {
             let cause = format!("it has message {copy}, a redriven copy of message {original}");
-            return Err(Obstacle::WouldDouble { cause, newest }.into());
+            return Err(RestoreObstacle::WouldDouble { cause, newest }.into());
         }
         let mut older = &summary.selected - &stored;
         older.remove_range(newest..);
@@ -78,13 +83,17 @@ impl CatchUp {
         })
     }
 
-    /// Refuses a directory that has records which its open `sink` no longer recognizes.
+    /// Fails if the directory has more records in the restored range than the open `sink`
+    /// remembers, since the forgotten messages would be stored again.
     pub(super) async fn check_deduplication(
         &self,
         sink: &dyn Sink,
-        contents: &Contents,
-    ) -> Result<(), Obstacle> {
-        let Some(newest) = self.stored.max().filter(|_| self.is_directory) else {
+        contents: &SelectedMessages,
+    ) -> Result<(), RestoreObstacle> {
+        if !self.is_directory {
+            return Ok(());
+        }
+        let Some(newest) = self.stored.max() else {
             return Ok(());
         };
         let summary = &contents.summary;
@@ -97,7 +106,7 @@ impl CatchUp {
             .saturating_sub(remembered.unwrap_or(u64::MAX))
         {
             0 => Ok(()),
-            forgotten => Err(Obstacle::WouldDouble {
+            forgotten => Err(RestoreObstacle::WouldDouble {
                 cause: format!(
                     "it no longer recognizes {} (dedup_horizon)",
                     counted(forgotten, "record")

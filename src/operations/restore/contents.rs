@@ -1,16 +1,20 @@
-//! The selected messages in their order, and what the operator should know about them.
+//! The result of scanning an archive: the messages to restore in sequence order, their statistics,
+//! and the warnings for the operator.
+//!
+//! A stream that is recreated, or loses writes, reuses its sequences and so begins a new *history*.
+//! An archive can hold several histories. Sorting by sequence would interleave them, so such a
+//! selection is refused.
 
 use std::io;
-use std::sync::Arc;
-
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use roaring::RoaringTreemap;
 use rustc_hash::FxHashSet;
 
-use super::sorter::{Head, Sorted, SortedReader};
+use super::sorter::{EntryHead, SortedEntries, SortedReader};
 use super::spooled::{self, IS_ENCRYPTED, IS_TRANSFORMED, LOOKS_FLATTENED, MAY_BE_TRANSFORMED};
-use super::{Obstacle, RestoreError, as_u64};
+use super::{RestoreError, RestoreObstacle, as_u64};
 use crate::base::clock::Timestamp;
 use crate::base::text::counted;
 use crate::message::envelope::{Envelope, Identity, SourceNames};
@@ -20,49 +24,55 @@ use crate::stages::encryption::Decryptor;
 const CLOCK_SKEW: i64 = 2_000_000_000;
 
 /// The messages to restore. They are from one history of one stream.
-pub(super) struct Contents {
-    pub(super) summary: Summary,
+pub(super) struct SelectedMessages {
+    pub(super) summary: RestoreSummary,
     pub(super) names: Arc<SourceNames>,
     /// The subjects in the target stream; `None` if they are too many.
     pub(super) subjects: Option<FxHashSet<String>>,
-    pub(super) sorted: Sorted,
-    /// The sequence of a kept envelope that the destination would put into a second envelope.
+    pub(super) sorted: SortedEntries,
+    /// The first message that is restored still encrypted, and that the pipeline would encrypt
+    /// again.
     pub(super) encrypted_twice: Option<u64>,
     /// Whether the archiving pipeline has a transform today, if that is known.
     pub(super) has_transform: Option<bool>,
     pub(super) decryptor: Decryptor,
-    /// The sequences of originals, each with that of a redriven copy.
+    /// For each message that was republished from a dead letter, its original sequence and its own.
     pub(super) redriven: Vec<(u64, u64)>,
     /// Messages that had a time to live.
     pub(super) with_ttl: u64,
-    /// Files and folders of the archive that were not read, since their names are not those of records.
+    /// The number of files and directories that were skipped because they are not named like
+    /// archive files.
     pub(super) unread: u64,
 }
 
 /// The selected messages in numbers.
 #[derive(Clone, Debug)]
-pub(crate) struct Summary {
+pub(crate) struct RestoreSummary {
     pub(crate) stream: String,
     pub(crate) messages: u64,
     /// The size of their subjects, headers and bodies.
     pub(crate) bytes: u64,
     pub(crate) first: Identity,
     pub(crate) last: Identity,
+    /// The sequences of all selected messages.
     pub(super) selected: RoaringTreemap,
-    /// Further records of the same messages.
+    /// The number of records that were dropped because they repeat a message.
     pub(crate) duplicates: u64,
     pub(crate) encrypted: u64,
+    /// The number of JSON bodies whose line breaks seem to have become spaces in the archive.
     pub(crate) flattened: u64,
     pub(crate) transformed: u64,
+    /// The number of messages whose archive format does not say whether they were transformed.
     pub(crate) maybe_transformed: u64,
-    /// What is left out, in words.
+    /// A description of the damaged records and files that are left out.
     pub(crate) problems: Option<String>,
 }
 
-impl Summary {
-    /// `None` without a message.
+impl RestoreSummary {
+    /// Counts the sorted messages. Returns `None` if there are none, and fails if they mix
+    /// histories.
     pub(super) fn of(
-        sorted: &Sorted,
+        sorted: &SortedEntries,
         stream: &str,
         problems: Option<String>,
     ) -> Result<Option<Self>, RestoreError> {
@@ -95,7 +105,7 @@ impl Summary {
         Ok(Some(summary))
     }
 
-    fn count(&mut self, head: Head) {
+    fn count(&mut self, head: EntryHead) {
         let has = |flag: u8| u64::from(head.flags & flag != 0);
         self.messages += 1;
         self.bytes += as_u64(head.length);
@@ -107,8 +117,9 @@ impl Summary {
         self.maybe_transformed += has(MAY_BE_TRANSFORMED);
     }
 
-    /// If the time goes back, the later history has the lower sequences, and so the first message.
-    fn mixed_with(&self, next: Identity) -> Obstacle {
+    /// Builds the error for `next`, which belongs to another history. The error names one message
+    /// of each history, in the order of their timestamps.
+    fn mixed_with(&self, next: Identity) -> RestoreObstacle {
         let (earlier, later) = if next.stored_at < self.first.stored_at {
             (next, self.first)
         } else if next.stored_at < self.last.stored_at {
@@ -116,7 +127,7 @@ impl Summary {
         } else {
             (self.last, next)
         };
-        Obstacle::MixedHistories {
+        RestoreObstacle::MixedHistories {
             stream: self.stream.clone(),
             earlier: (earlier.sequence, earlier.stored_at),
             later: (later.sequence, later.stored_at),
@@ -127,12 +138,12 @@ impl Summary {
         self.first.sequence..=self.last.sequence
     }
 
-    /// When the messages were stored, with room for the clocks of a cluster.
+    /// Returns the period in which the messages were stored, with a margin for clock skew.
     pub(super) const fn times(&self) -> RangeInclusive<Timestamp> {
         Timestamp(self.first.stored_at.0.saturating_sub(CLOCK_SKEW))..=self.last.stored_at
     }
 
-    /// The sequences between the first and the last message that are not restored.
+    /// Returns how many sequences between the first and the last message are not restored.
     pub(crate) const fn absent_sequences(&self) -> u64 {
         self.last.sequence - self.first.sequence - (self.messages - 1)
     }
@@ -140,8 +151,9 @@ impl Summary {
 
 /// Whether `next` cannot follow `previous` in the history that begins with `first`.
 ///
-/// Within one history the time goes back when a clock is set or another server leads. So that alone
-/// proves nothing, and two of three further signs are needed.
+/// A repeated sequence proves that. An earlier timestamp alone does not, because clocks are
+/// adjusted and leaders change. It needs two of three further signs: a gap in the sequences, a step
+/// back beyond the clock skew, and a time before the first message.
 fn is_other_history(first: Identity, previous: Identity, next: Identity) -> bool {
     if next.sequence == previous.sequence {
         return true;
@@ -157,12 +169,12 @@ fn is_other_history(first: Identity, previous: Identity, next: Identity) -> bool
     signs.into_iter().filter(|sign| *sign).count() >= 2
 }
 
-impl Contents {
-    /// The message whose head the reader has just returned, with its body decrypted.
+impl SelectedMessages {
+    /// Reads and decrypts the message whose `head` the reader has just returned.
     pub(super) fn message(
         &self,
         reader: &mut SortedReader<'_>,
-        head: Head,
+        head: EntryHead,
     ) -> io::Result<Envelope> {
         let mut message = spooled::read(reader.content()?, head.identity, &self.names)?;
         if head.flags & IS_ENCRYPTED != 0 {
@@ -171,7 +183,8 @@ impl Contents {
         Ok(message)
     }
 
-    /// Says what is left out, and which bodies may differ from the published ones.
+    /// Returns warnings about what is left out, and about bodies that may differ from the published
+    /// bodies.
     pub(super) fn warnings(&self) -> Vec<String> {
         let summary = &self.summary;
         let mut warnings = Vec::new();
@@ -180,8 +193,9 @@ impl Contents {
         }
         if self.unread > 0 {
             warnings.push(format!(
-"the restore leaves out {} of the archive; to restore such a file, name it with --from",
- counted(self.unread, "unread file")
+                "the restore leaves out {} of the archive; to restore such a file, name it with \
+                 --from",
+                counted(self.unread, "unread file")
             ));
         }
         let repeats = self
@@ -194,7 +208,8 @@ impl Contents {
                 counted(count, "redriven message")
             ));
         }
-        // An envelope that a producer has made may be meant to get a second envelope.
+        // This is only a warning: a body that its producer encrypted may be meant to be encrypted
+        // again.
         if let Some(sequence) = self.encrypted_twice {
             warnings.push(format!(
                 "message {sequence} is already encrypted, and the pipeline encrypts such payloads a \
@@ -219,7 +234,8 @@ impl Contents {
         warnings
     }
 
-    /// Says that the format hides whether a transform has changed the messages.
+    /// Returns a warning if the messages may have been transformed and their format does not record
+    /// it.
     pub(super) fn transform_warning(&self) -> Option<&'static str> {
         match self.has_transform {
             _ if self.summary.maybe_transformed == 0 => None,
@@ -239,11 +255,11 @@ impl Contents {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::operations::restore::sorter::Sorter;
+    use crate::operations::restore::sorter::ExternalSorter;
 
     /// Each message is its sequence and its time in milliseconds.
-    fn summary(messages: &[(u64, i64)]) -> Result<Option<Summary>, RestoreError> {
-        let mut sorter = Sorter::new(1 << 20);
+    fn summary(messages: &[(u64, i64)]) -> Result<Option<RestoreSummary>, RestoreError> {
+        let mut sorter = ExternalSorter::new(1 << 20);
         for &(sequence, time) in messages {
             let identity = Identity {
                 sequence,
@@ -251,7 +267,7 @@ mod tests {
             };
             sorter.push(identity, 0, &[]).unwrap();
         }
-        Summary::of(&sorter.finish().unwrap(), "ORDERS", None)
+        RestoreSummary::of(&sorter.finish().unwrap(), "ORDERS", None)
     }
 
     #[test]
@@ -284,7 +300,7 @@ mod tests {
             &[(3, 10), (1, 60_000), (2, 60_001)],
         ];
         for messages in mixed {
-            let Err(RestoreError::Refused(Obstacle::MixedHistories { later, .. })) =
+            let Err(RestoreError::Refused(RestoreObstacle::MixedHistories { later, .. })) =
                 summary(messages)
             else {
                 panic!("{messages:?}");

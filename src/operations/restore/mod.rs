@@ -6,10 +6,18 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `scan`, `contents` | read the selected records; count them, and notice mixed histories |
-//! | `sorter`, `spooled` | order them by identity, on disk if they are many; their form there |
-//! | `to_stream`, `target`, `earlier_copies`, `publisher` | plan a restore into a stream; check that stream; read what it has already; publish |
-//! | `to_pipeline`, `gate`, `keyed`, `catch_up` | plan and run a restore into a sink; choose the stages for each record; check a table with a key; check a destination with records |
+//! | `scan` | reads the selected records |
+//! | `sorter` | orders the messages, on disk if they are many |
+//! | `spooled` | encodes a message for the sorter |
+//! | `contents` | counts the messages, and detects that the stream has reused sequences |
+//! | `to_stream` | plans and runs a restore into a stream |
+//! | `target` | checks that stream |
+//! | `earlier_copies` | finds the messages that an earlier run has published |
+//! | `publisher` | publishes the remaining messages |
+//! | `to_pipeline` | plans and runs a restore into a sink |
+//! | `gate` | chooses the stages for each message |
+//! | `keyed` | checks a table that keeps one row per key |
+//! | `catch_up` | checks a destination that already has records |
 
 mod catch_up;
 mod contents;
@@ -27,8 +35,8 @@ mod to_stream;
 use std::io;
 use std::ops::RangeInclusive;
 
-pub(crate) use self::contents::Summary;
-pub(crate) use self::to_pipeline::{PipelinePlan, PipelineRequest, Written};
+pub(crate) use self::contents::RestoreSummary;
+pub(crate) use self::to_pipeline::{PipelinePlan, PipelineRequest, RestoreCounts};
 pub(crate) use self::to_stream::{Continuation, StreamPlan, StreamRequest};
 use super::replay::ReplayError;
 use crate::base::clock::Timestamp;
@@ -41,10 +49,10 @@ use crate::sinks::archive::Archive;
 use crate::stages::GateError;
 use crate::stages::encryption::Decryptor;
 
-/// What to restore.
-pub(crate) struct Source {
+/// The archive to read, the messages to select from it, and how to treat them.
+pub(crate) struct RestoreSource {
     pub(crate) archives: Archives,
-    pub(crate) selection: Selection,
+    pub(crate) selection: RestoreSelection,
     pub(crate) decryptor: Decryptor,
     /// Encrypted bodies are restored as the archive has them.
     pub(crate) keeps_encrypted: bool,
@@ -52,7 +60,7 @@ pub(crate) struct Source {
     pub(crate) allows_partial: bool,
 }
 
-/// The places that are read together.
+/// The archives of one restore. A partitioned pipeline can have one for each partition.
 pub(crate) struct Archives {
     places: Vec<Archive>,
     /// Whether the pipeline that writes them has a transform today; `None` if it is not known.
@@ -60,7 +68,7 @@ pub(crate) struct Archives {
 }
 
 impl Archives {
-    /// A folder, a file or a bucket.
+    /// Opens the archive at this address: a directory, a file or a bucket.
     pub(crate) fn at(address: &str) -> Result<Self, RestoreError> {
         Ok(Self {
             places: vec![Archive::at(address)?],
@@ -68,7 +76,7 @@ impl Archives {
         })
     }
 
-    /// What a pipeline has written, with all its partitions.
+    /// Opens the archives that a pipeline and its partitions write to.
     pub(crate) fn of_pipeline(settings: &Settings) -> Result<Self, RestoreError> {
         let mut pipelines = settings.pipelines();
         pipelines.dedup_by(|next, previous| next.sink == previous.sink);
@@ -85,7 +93,7 @@ impl Archives {
 
 /// Which messages of an archive are restored.
 #[derive(Clone, Debug)]
-pub(crate) struct Selection {
+pub(crate) struct RestoreSelection {
     /// The stream that stored them. `None`: the one that the records name.
     pub(crate) stream: Option<String>,
     pub(crate) sequences: RangeInclusive<u64>,
@@ -97,7 +105,7 @@ pub(crate) struct Selection {
     pub(crate) subjects: Vec<SubjectPattern>,
 }
 
-impl Selection {
+impl RestoreSelection {
     /// Whether the operator has said where to begin.
     const fn has_start(&self) -> bool {
         *self.sequences.start() > 0 || self.since.is_some()
@@ -126,7 +134,7 @@ pub(crate) enum RestoreError {
     )]
     Incomplete { problems: String },
     #[error(transparent)]
-    Refused(#[from] Obstacle),
+    Refused(#[from] RestoreObstacle),
     #[error("stopped after {done} of {total} messages: {cause}; run the same command to continue")]
     Stopped {
         done: u64,
@@ -143,7 +151,7 @@ impl From<ApiError> for RestoreError {
 
 /// Why a restore could give a wrong result. Nothing has been changed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Obstacle {
+pub(crate) enum RestoreObstacle {
     #[error("Parquet objects do not name their stream; name it with --stream")]
     NoStreamName,
     #[error("the records name the stream {0:?}, and no stream can have this name")]
@@ -237,7 +245,7 @@ fn is_selected(filters: &[SubjectPattern], subject: &str) -> bool {
     filters.is_empty() || filters.iter().any(|filter| filter.matches(subject))
 }
 
-/// A size or a count, as reports and files have it.
+/// Converts a size or a count, saturating on overflow.
 fn as_u64(number: usize) -> u64 {
     u64::try_from(number).unwrap_or(u64::MAX)
 }

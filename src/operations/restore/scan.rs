@@ -1,4 +1,6 @@
-//! Reads the archive once, and keeps the selected records that can be restored.
+//! The first step of a restore: reads the archive once, checks that each selected record can be
+//! restored, and hands it to a sorter, which orders the messages by sequence. Nothing is published
+//! yet, so damage is found before anything has changed.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -6,24 +8,24 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashSet;
 
-use super::contents::{Contents, Summary};
-use super::sorter::Sorter;
+use super::contents::{RestoreSummary, SelectedMessages};
+use super::sorter::ExternalSorter;
 use super::spooled::{
     self, IS_ENCRYPTED, IS_JSON_VALUE, IS_TRANSFORMED, LOOKS_FLATTENED, MAY_BE_TRANSFORMED,
 };
-use super::{Obstacle, RestoreError, Source, is_selected, is_stream_name};
+use super::{RestoreError, RestoreObstacle, RestoreSource, is_selected, is_stream_name};
 use crate::base::subject::SubjectPattern;
 use crate::base::text::counted;
 use crate::message::envelope::SourceNames;
 use crate::message::envelope::{ORIGIN_HEADERS, Origin};
 use crate::message::record::Record;
 use crate::message::record::spelling::is_object_chunk;
-use crate::operations::progress::{PhaseGuard, Progress};
+use crate::operations::progress::{PhaseGuard, ProgressReporter};
 use crate::sinks::RestoreTarget;
 use crate::sinks::archive::{ArchiveScope, ArchiveVisitor, ArchivedBody, ArchivedRecord};
 use crate::stages::encryption::{DecryptError, EncryptionSettings};
 
-/// More messages than this are ordered on disk.
+/// The sorter spills to disk beyond this size.
 const MEMORY_BYTES: usize = 16 << 20;
 /// The most subjects that are remembered.
 const MAX_SUBJECTS: usize = 10_000;
@@ -33,20 +35,21 @@ const MAX_NAMED: usize = 10;
 const PROGRESS_STEP: u64 = 1024;
 
 const TTL_HEADER: &str = "Nats-TTL";
-/// The most redriven copies that are compared with the destination: 16 MiB.
+/// The most redriven copies that are remembered, which takes 16 MB.
 const MAX_REDRIVEN: usize = 1_000_000;
 /// The most unread files that are named.
 const MAX_NAMED_UNREAD: u64 = 1000;
 
-/// What the destination asks of the messages.
-pub(super) struct Requirements<'a> {
+/// The properties of the destination that the scan checks each message against.
+pub(super) struct DestinationRequirements<'a> {
     /// The name of the consumer in the restored messages.
     pub(super) durable: &'a str,
     /// The destination takes only these subjects; empty for all.
     pub(super) filters: &'a [SubjectPattern],
     /// The stream that must be able to store each message.
     pub(super) target: Option<&'a RestoreTarget>,
-    /// The subject in that stream depends only on the subject in the archive.
+    /// Whether the subject in the target depends only on the archived subject. Then one check per
+    /// subject is enough.
     pub(super) maps_subjects: bool,
     /// The rules by which the destination encrypts bodies.
     pub(super) encryption: Option<&'a EncryptionSettings>,
@@ -54,7 +57,7 @@ pub(super) struct Requirements<'a> {
 
 /// Why a record cannot be restored.
 #[derive(Debug, thiserror::Error)]
-enum Flaw {
+enum RecordFlaw {
     #[error("the archive has only its headers, and no payload")]
     NoBody,
     #[error("its payload is damaged")]
@@ -73,17 +76,18 @@ enum Flaw {
     Refused(String),
 }
 
-struct Scan<'a> {
-    source: &'a Source,
-    requirements: &'a Requirements<'a>,
-    progress: &'a dyn Progress,
-    /// `None` until the stream is known.
+/// Visits the records of the archive, and collects the messages and their problems.
+struct ArchiveScan<'a> {
+    source: &'a RestoreSource,
+    requirements: &'a DestinationRequirements<'a>,
+    progress: &'a dyn ProgressReporter,
+    /// The stream and durable names for the restored messages; `None` until the stream is known.
     names: Option<Arc<SourceNames>>,
     other_streams: BTreeSet<String>,
-    sorter: Sorter,
+    sorter: ExternalSorter,
     /// The subject and headers of the current record, encoded for the sorter.
     prefix: Vec<u8>,
-    /// Subjects in the archive whose copies the target captures.
+    /// The archived subjects that the target stream is already known to accept.
     captured: FxHashSet<String>,
     /// Subjects of the copies, up to one more than [`MAX_SUBJECTS`].
     subjects: FxHashSet<String>,
@@ -91,33 +95,36 @@ struct Scan<'a> {
     flawed_records: u64,
     damaged_files: u64,
     named_problems: usize,
+    /// The first message that the destination would encrypt a second time.
     encrypted_twice: Option<u64>,
+    /// For each message that was republished from a dead letter, its original sequence and its own.
     redriven: Vec<(u64, u64)>,
     with_ttl: u64,
     unread: u64,
-    /// Why the scan has ended the read.
+    /// The error that stopped the scan. It is kept here because a visitor can only return an I/O
+    /// error.
     failure: Option<RestoreError>,
 }
 
 /// Reads and orders the selected messages.
 pub(super) async fn scan(
-    source: Source,
-    requirements: &Requirements<'_>,
-    progress: &dyn Progress,
-) -> Result<Contents, RestoreError> {
+    source: RestoreSource,
+    requirements: &DestinationRequirements<'_>,
+    progress: &dyn ProgressReporter,
+) -> Result<SelectedMessages, RestoreError> {
     let selection = &source.selection;
     let scope = ArchiveScope {
         sequences: selection.sequences.clone(),
         since: selection.since,
     };
     let stream = selection.stream.as_ref();
-    let mut scan = Scan {
+    let mut scan = ArchiveScan {
         source: &source,
         requirements,
         progress,
         names: stream.map(|stream| SourceNames::shared(stream, requirements.durable)),
         other_streams: BTreeSet::new(),
-        sorter: Sorter::new(MEMORY_BYTES),
+        sorter: ExternalSorter::new(MEMORY_BYTES),
         prefix: Vec::new(),
         captured: FxHashSet::default(),
         subjects: FxHashSet::default(),
@@ -138,7 +145,9 @@ pub(super) async fn scan(
         }
     }
     let problems = scan.problems();
-    if let Some(problems) = problems.clone().filter(|_| !source.allows_partial) {
+    if let Some(problems) = problems.clone()
+        && !source.allows_partial
+    {
         return Err(RestoreError::Incomplete { problems });
     }
     let empty = RestoreError::Empty { hint: scan.hint() };
@@ -146,9 +155,9 @@ pub(super) async fn scan(
         return Err(empty);
     };
     let sorted = scan.sorter.finish()?;
-    let summary = Summary::of(&sorted, &names.stream, problems)?.ok_or(empty)?;
+    let summary = RestoreSummary::of(&sorted, &names.stream, problems)?.ok_or(empty)?;
     let subjects = Some(scan.subjects).filter(|subjects| subjects.len() <= MAX_SUBJECTS);
-    Ok(Contents {
+    Ok(SelectedMessages {
         summary,
         names,
         subjects,
@@ -162,7 +171,7 @@ pub(super) async fn scan(
     })
 }
 
-impl Scan<'_> {
+impl ArchiveScan<'_> {
     fn is_in_range(&self, record: &ArchivedRecord<'_>) -> bool {
         let selection = &self.source.selection;
         let stored_at = record.identity.stored_at;
@@ -173,15 +182,21 @@ impl Scan<'_> {
             && is_selected(self.requirements.filters, record.subject)
     }
 
-    /// The names for a record of this stream; `None` if it is not the selected stream.
-    fn names_for(&mut self, stream: Option<&str>) -> Result<Option<Arc<SourceNames>>, Obstacle> {
+    /// Returns the source names for a record of `stream`, or `None` if the operator chose another
+    /// stream. Without a choice, the first record decides, and a second stream is an error.
+    fn names_for(
+        &mut self,
+        stream: Option<&str>,
+    ) -> Result<Option<Arc<SourceNames>>, RestoreObstacle> {
         let is_chosen = self.source.selection.stream.is_some();
         let Some(stream) = stream else {
-            let names = self.names.clone().filter(|_| is_chosen);
-            return names.map(Some).ok_or(Obstacle::NoStreamName);
+            return match &self.names {
+                Some(names) if is_chosen => Ok(Some(Arc::clone(names))),
+                Some(_) | None => Err(RestoreObstacle::NoStreamName),
+            };
         };
         if self.names.is_none() && !is_stream_name(stream) {
-            return Err(Obstacle::InvalidStreamName(stream.to_owned()));
+            return Err(RestoreObstacle::InvalidStreamName(stream.to_owned()));
         }
         let durable = self.requirements.durable;
         let names = self
@@ -192,7 +207,7 @@ impl Scan<'_> {
         }
         if !is_chosen {
             let first = names.stream.clone();
-            return Err(Obstacle::SeveralStreams(first, stream.to_owned()));
+            return Err(RestoreObstacle::SeveralStreams(first, stream.to_owned()));
         }
         if self.other_streams.len() < MAX_NAMED && !self.other_streams.contains(stream) {
             self.other_streams.insert(stream.to_owned());
@@ -200,7 +215,8 @@ impl Scan<'_> {
         Ok(None)
     }
 
-    /// Whether the destination would put a kept envelope into a second envelope.
+    /// Whether the body stays encrypted (`--keep-encrypted`) and the destination would encrypt it
+    /// again.
     fn would_encrypt_twice(&self, record: &ArchivedRecord<'_>) -> bool {
         let (ArchivedBody::Exact(body) | ArchivedBody::Json(body)) = record.body else {
             return false;
@@ -214,6 +230,7 @@ impl Scan<'_> {
             && spooled::is_encrypted(body)
     }
 
+    /// Hands a selected record to the sorter, or counts it as flawed.
     fn add(&mut self, record: &ArchivedRecord<'_>) -> Result<(), RestoreError> {
         if !self.is_in_range(record) {
             return Ok(());
@@ -239,7 +256,8 @@ impl Scan<'_> {
         Ok(())
     }
 
-    /// Notes the headers that the preview speaks of. The prefix is that of this record.
+    /// Notes whether the record has a time to live or is a redriven copy, for the warnings to the
+    /// operator. `self.prefix` must already hold this record's headers.
     fn note_headers(&mut self, record: &ArchivedRecord<'_>, names: &Arc<SourceNames>) {
         if !record.headers.contains(ORIGIN_HEADERS[0]) && !record.headers.contains(TTL_HEADER) {
             return;
@@ -256,29 +274,30 @@ impl Scan<'_> {
         }
     }
 
-    /// Writes the prefix of a record, and returns its flags and its body.
+    /// Checks that a record can be restored, and encodes its subject and headers into
+    /// `self.prefix`. Returns its flags, such as `IS_ENCRYPTED`, and its body.
     fn examine<'record>(
         &mut self,
         record: &ArchivedRecord<'record>,
         names: &Arc<SourceNames>,
-    ) -> Result<(u8, &'record [u8]), Flaw> {
+    ) -> Result<(u8, &'record [u8]), RecordFlaw> {
         let (mut flags, body) = match record.body {
             ArchivedBody::Exact(body) => (0, body),
             ArchivedBody::Json(_) if is_object_chunk(record.subject) => {
-                return Err(Flaw::ChangedChunk);
+                return Err(RecordFlaw::ChangedChunk);
             }
-            // Indented JSON has a line break after its first bracket.
+            // A space after the first bracket suggests indented JSON that has lost its line breaks.
             ArchivedBody::Json(body @ [b'{' | b'[', b' ', ..]) => {
                 (IS_JSON_VALUE | LOOKS_FLATTENED, body)
             }
             ArchivedBody::Json(body) => (IS_JSON_VALUE, body),
-            ArchivedBody::Omitted => return Err(Flaw::NoBody),
-            ArchivedBody::Damaged => return Err(Flaw::DamagedBody),
+            ArchivedBody::Omitted => return Err(RecordFlaw::NoBody),
+            ArchivedBody::Damaged => return Err(RecordFlaw::DamagedBody),
         };
         let is_encrypted = !self.source.keeps_encrypted && spooled::is_encrypted(body);
         if is_encrypted {
             if !self.source.decryptor.has_keys() {
-                return Err(Flaw::NoKey);
+                return Err(RecordFlaw::NoKey);
             }
             flags = IS_ENCRYPTED;
         }
@@ -288,7 +307,7 @@ impl Scan<'_> {
             None => MAY_BE_TRANSFORMED,
         };
         spooled::write_prefix(record.subject, record.headers, &mut self.prefix)
-            .ok_or(Flaw::MalformedHeaders)?;
+            .ok_or(RecordFlaw::MalformedHeaders)?;
         let surely_fits = self.requirements.target.is_none_or(|target| {
             target.surely_fits(self.prefix.len() + names.stream.len(), body.len())
                 && self.captured.contains(record.subject)
@@ -299,17 +318,18 @@ impl Scan<'_> {
         Ok((flags, body))
     }
 
-    /// Takes a record through all steps but the publish.
+    /// Decrypts the record and builds its copy for the target stream, to see whether either step
+    /// fails.
     fn dry_run(
         &mut self,
         record: &ArchivedRecord<'_>,
         body: &[u8],
         is_encrypted: bool,
         names: &Arc<SourceNames>,
-    ) -> Result<(), Flaw> {
+    ) -> Result<(), RecordFlaw> {
         let content = [self.prefix.as_slice(), body].concat();
         let message = spooled::read(content, record.identity, names);
-        let mut message = message.map_err(|_| Flaw::MalformedHeaders)?;
+        let mut message = message.map_err(|_| RecordFlaw::MalformedHeaders)?;
         if is_encrypted {
             spooled::decrypt(&mut message, &self.source.decryptor)?;
         }
@@ -317,7 +337,7 @@ impl Scan<'_> {
             return Ok(());
         };
         let copy = target.copy(&Record::new(message));
-        let copy = copy.map_err(|refusal| Flaw::Refused(refusal.detail))?;
+        let copy = copy.map_err(|refusal| RecordFlaw::Refused(refusal.detail))?;
         if self.subjects.len() <= MAX_SUBJECTS {
             self.subjects.insert(copy.subject);
         }
@@ -334,7 +354,7 @@ impl Scan<'_> {
         }
     }
 
-    /// What is left out, in words; `None` if nothing is.
+    /// Describes the records and files that cannot be restored, if there are any.
     fn problems(&self) -> Option<String> {
         let mut problems = Vec::new();
         if self.flawed_records > 0 {
@@ -348,7 +368,8 @@ impl Scan<'_> {
         (!problems.is_empty()).then(|| problems.join(", and "))
     }
 
-    /// What the archive has instead of the selected messages.
+    /// Returns the end of the error message for an empty selection, which says what the archive
+    /// has.
     fn hint(&self) -> String {
         let streams: Vec<_> = self.other_streams.iter().map(String::as_str).collect();
         match (&self.names, streams.is_empty()) {
@@ -366,7 +387,7 @@ impl Scan<'_> {
     }
 }
 
-impl ArchiveVisitor for Scan<'_> {
+impl ArchiveVisitor for ArchiveScan<'_> {
     fn record(&mut self, record: &ArchivedRecord<'_>) -> io::Result<()> {
         self.records += 1;
         if self.records.is_multiple_of(PROGRESS_STEP) {

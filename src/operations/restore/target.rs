@@ -1,12 +1,14 @@
-//! Checks the stream that a restore publishes to.
+//! Checks the *target*, the stream that a restore publishes to. It must have room, and must not
+//! lead back to the *source*, the stream that was archived, whose consumers would get the messages
+//! twice.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rustc_hash::FxHashSet;
 
-use super::contents::Contents;
-use super::{Obstacle, RestoreError, Summary};
+use super::contents::SelectedMessages;
+use super::{RestoreError, RestoreObstacle, RestoreSummary};
 use crate::base::clock::Timestamp;
 use crate::base::subject::SubjectPattern;
 use crate::base::text::counted;
@@ -26,10 +28,10 @@ pub(super) async fn read(connection: &Connection, name: &str) -> Result<StreamIn
     }
 }
 
-/// Whether the target is the stream that stored the messages. A stream of the same name is another
-/// one if it is younger than they are. Servers can move the creation time forward, so only a stream
-/// that still has its first message can prove its age.
-pub(super) fn is_source(target: &StreamInfo, summary: &Summary) -> bool {
+/// Whether the target is the stream that stored the archived messages. A stream of the same name is
+/// a different stream if it was created after them. Servers can move the creation time forward, so
+/// only a stream that still has its first message can prove that.
+pub(super) fn is_source(target: &StreamInfo, summary: &RestoreSummary) -> bool {
     let is_younger =
         target.state.first_seq <= 1 && target.exists_since() > summary.last.stored_at.0;
     target.config.name == summary.stream && !is_younger
@@ -45,7 +47,7 @@ pub(super) async fn refuse_feeding(
     if target == source {
         return Ok(None);
     }
-    let feeds = || Obstacle::TargetFeedsSource {
+    let feeds = || RestoreObstacle::TargetFeedsSource {
         target: target.to_owned(),
         origin: source.to_owned(),
     };
@@ -60,6 +62,7 @@ pub(super) async fn refuse_feeding(
     };
     let mut warning = None;
     let mut visited = BTreeSet::new();
+    // Walk from the source through all streams that feed it, looking for the target.
     let mut pending = vec![source.to_owned()];
     while let Some(name) = pending.pop() {
         if name == target {
@@ -101,13 +104,13 @@ fn republished_subjects(destination: &str) -> Option<SubjectPattern> {
     SubjectPattern::parse(&tokens.join(".")).ok()
 }
 
-/// Refuses a target that would reject some of these messages for its size. Returns a warning if it
-/// would remove messages instead.
+/// Fails if the target's limits would make it reject some of the messages. Returns a warning if it
+/// would remove older messages instead.
 pub(super) fn check_room(
     target: &StreamInfo,
     messages: u64,
     bytes: u64,
-) -> Result<Option<String>, Obstacle> {
+) -> Result<Option<String>, RestoreObstacle> {
     let config = &target.config;
     let mut fills = target.fills().into_iter().zip([messages, bytes]);
     let exceeded = fills.find_map(|((name, limit, stored), added)| {
@@ -126,7 +129,7 @@ pub(super) fn check_room(
             )
         }
         Some(limit) if config.discard == "new" => {
-            return Err(Obstacle::TargetTooSmall {
+            return Err(RestoreObstacle::TargetTooSmall {
                 target: config.name.clone(),
                 limit,
             });
@@ -144,31 +147,46 @@ pub(super) fn check_room(
     )))
 }
 
-/// Warns of the messages that return although the source had removed them. An archive records no removal.
+/// Returns warnings about deleted or expired messages that the restore brings back. An archive does
+/// not record that the stream removed a message.
 pub(super) fn revival_warnings(
     target: &StreamInfo,
-    contents: &Contents,
+    contents: &SelectedMessages,
     now: Timestamp,
 ) -> Vec<String> {
     let (config, summary) = (&target.config, &contents.summary);
     let mut warnings = Vec::new();
     if bucket_of(&config.name).is_some() {
-        warnings.push("keys that had expired return, and so does the history of purged keys; only deletes that the archive has apply again".to_owned());
+        warnings.push(
+            "expired keys and the history of purged keys are restored too; a key stays deleted \
+             only if the archive has its delete"
+                .to_owned(),
+        );
     } else if config.name == summary.stream {
         warnings.push("messages that were deleted, purged or consumed return too".to_owned());
     }
     if contents.with_ttl > 0 {
-        warnings.push(format!("the time to live of {} is not restored: they return even if they had expired, and no longer expire", counted(contents.with_ttl, "message")));
+        warnings.push(format!(
+            "the time to live of {} is not restored: they return even if they had \
+             expired, and no longer expire",
+            counted(contents.with_ttl, "message")
+        ));
     }
     let oldest_kept = Timestamp(now.0.saturating_sub_unsigned(config.max_age));
     if config.max_age > 0 && summary.first.stored_at < oldest_kept {
-        warnings.push(format!("messages older than the max_age of stream {} return, and stay for that time again; --since {} leaves them out", config.name, oldest_kept.rfc3339()));
+        warnings.push(format!(
+            "messages older than the max_age of stream {} are restored too, and their age starts \
+             again at zero; --since {} leaves them out",
+            config.name,
+            oldest_kept.rfc3339()
+        ));
     }
     warnings
 }
 
-/// The consumers that get messages with these subjects; `None` if they cannot be listed.
-pub(super) async fn audience(
+/// Returns the names of the target's consumers that would get restored messages, or `None` if they
+/// cannot be listed. If the `subjects` are unknown, every consumer counts.
+pub(super) async fn receiving_consumers(
     connection: &Connection,
     target: &StreamInfo,
     subjects: Option<&FxHashSet<String>>,
@@ -180,8 +198,12 @@ pub(super) async fn audience(
     let FetchResult::Found(consumers) = reader.consumers(&target.config.name).await else {
         return None;
     };
-    // Consumers filter on the subjects that the transform of the stream has made.
-    let subjects = subjects.filter(|_| target.config.subject_transform.is_none());
+    // A subject transform changes the subjects before consumers filter them, so they are unknown.
+    let subjects = if target.config.subject_transform.is_none() {
+        subjects
+    } else {
+        None
+    };
     let gets_some = |consumer: &ConsumerInfo| {
         subjects.is_none_or(|all| all.iter().any(|subject| consumer.config.delivers(subject)))
     };

@@ -5,31 +5,32 @@
 
 use std::sync::Arc;
 
-use super::catch_up::CatchUp;
-use super::contents::Contents;
-use super::gate::{RestoreGate, Treatment};
-use super::keyed::{self, Lineage, Table};
-use super::scan::{Requirements, scan};
+use super::catch_up::AlreadyStoredMessages;
+use super::contents::SelectedMessages;
+use super::gate::{ArchiveTreatment, RestoreGate};
+use super::keyed::{self, ArchivedStream, KeyedTableState};
+use super::scan::{DestinationRequirements, scan};
 use super::spooled::{IS_ENCRYPTED, IS_TRANSFORMED, MAY_BE_TRANSFORMED};
-use super::{Obstacle, RestoreError, Source, Summary, as_u64};
+use super::{RestoreError, RestoreObstacle, RestoreSource, RestoreSummary, as_u64};
 use crate::base::subject::SubjectPattern;
 use crate::base::text::counted;
 use crate::config::Settings;
 use crate::delivery::{Rejected, StreamAge};
 use crate::nats::{Connection, replayed};
 use crate::operations::pacer::Pacer;
-use crate::operations::progress::{PhaseGuard, Progress};
-use crate::operations::replay::{OpenReplay, Purpose};
+use crate::operations::progress::{PhaseGuard, ProgressReporter};
+use crate::operations::replay::{OpenReplay, ReplayPurpose};
 use crate::runner::{Added, Replay};
 use crate::stages::authenticity::Authenticity;
 
 /// The most rejected messages that are named.
 const MAX_NAMED_REJECTIONS: u64 = 100;
 
-/// How to write.
+/// The operator's options for a restore into a sink.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PipelineRequest {
-    /// What the operator says about records whose format does not tell.
+    /// The value of `--transformed`, for formats that do not record whether a message was
+    /// transformed.
     pub(crate) is_transformed: Option<bool>,
     /// Messages per second, instead of `delivery.rate_limit`.
     pub(crate) rate: Option<u32>,
@@ -38,11 +39,12 @@ pub(crate) struct PipelineRequest {
 /// What a restore would write. Nothing is written before [`run`](Self::run).
 pub(crate) struct PipelinePlan {
     settings: Settings,
-    contents: Contents,
+    contents: SelectedMessages,
     gate: Arc<RestoreGate>,
-    /// What the sink is told about the stream, if the server no longer has it.
+    /// The creation time that the sink should assume for the stream, if the server no longer has
+    /// it.
     age: Option<StreamAge>,
-    catch_up: CatchUp,
+    catch_up: AlreadyStoredMessages,
     rate: Option<u32>,
     is_transformed: bool,
     pub(crate) warnings: Vec<String>,
@@ -50,7 +52,7 @@ pub(crate) struct PipelinePlan {
 
 /// What has become of the messages.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Written {
+pub(crate) struct RestoreCounts {
     /// In the sink now. It may have had some of them before.
     pub(crate) stored: u64,
     /// Skipped by the transform.
@@ -63,13 +65,14 @@ impl PipelinePlan {
     /// Reads the archive, and checks the destination.
     pub(crate) async fn new(
         connection: &Connection,
-        mut source: Source,
+        mut source: RestoreSource,
         whole: &Settings,
         request: PipelineRequest,
-        progress: &dyn Progress,
+        progress: &dyn ProgressReporter,
     ) -> Result<Self, RestoreError> {
         let mut settings = one_pipeline(whole)?;
-        // The pacer spaces the batches. This spaces the requests within one.
+        // The pacer only limits the rate of batches. This setting limits the requests within a
+        // batch.
         if let Some(rate) = request.rate {
             settings.delivery.rate_limit = Some(rate.into());
         }
@@ -79,7 +82,7 @@ impl PipelinePlan {
             .stream
             .get_or_insert_with(|| stream.clone());
         if *archived != *stream {
-            return Err(Obstacle::OtherStream {
+            return Err(RestoreObstacle::OtherStream {
                 archive: archived.clone(),
                 pipeline: stream.clone(),
             }
@@ -90,7 +93,7 @@ impl PipelinePlan {
         let filters: Vec<_> = filters
             .filter_map(|filter| SubjectPattern::parse(filter).ok())
             .collect();
-        let requirements = Requirements {
+        let requirements = DestinationRequirements {
             durable: &settings.consumer.durable,
             filters: &filters,
             target: None,
@@ -105,7 +108,7 @@ impl PipelinePlan {
         let mut warnings = contents.warnings();
         if request.is_transformed.is_none() && summary.maybe_transformed > 0 {
             if checks_signatures || transforms {
-                return Err(Obstacle::TransformUnknown.into());
+                return Err(RestoreObstacle::TransformUnknown.into());
             }
             warnings.extend(contents.transform_warning().map(str::to_owned));
         }
@@ -126,21 +129,23 @@ impl PipelinePlan {
                     .to_owned(),
             );
         }
-        let lineage = Lineage::of(connection, summary).await?;
+        let archived_stream = ArchivedStream::of(connection, summary).await?;
         let sink = settings.sink.chosen();
-        let mut table = Table::New;
-        let mut catch_up = CatchUp::default();
+        let mut table = KeyedTableState::New;
+        let mut catch_up = AlreadyStoredMessages::default();
+        // A keyed table must be able to tell which message is newer. Any other destination is
+        // checked for duplicates, unless the operator has chosen where to start.
         if sink.record_key().is_some() {
-            table = keyed::check_table(sink, &contents.names, summary, lineage).await?;
+            table = keyed::check_table(sink, &contents.names, summary, archived_stream).await?;
             warnings.push(
                 "the table gets rows for expired keys, and for deleted keys whose delete is not \
                  among the restored messages"
                     .to_owned(),
             );
         } else if !has_start {
-            catch_up = CatchUp::compare(sink, &contents, &mut warnings).await?;
+            catch_up = AlreadyStoredMessages::compare(sink, &contents, &mut warnings).await?;
         }
-        let age = lineage.age(summary, table);
+        let age = archived_stream.age(summary, table);
         Ok(Self {
             settings,
             contents,
@@ -153,7 +158,7 @@ impl PipelinePlan {
         })
     }
 
-    pub(crate) const fn summary(&self) -> &Summary {
+    pub(crate) const fn summary(&self) -> &RestoreSummary {
         &self.contents.summary
     }
 
@@ -166,20 +171,20 @@ impl PipelinePlan {
     pub(crate) async fn run(
         &self,
         connection: &Connection,
-        progress: &dyn Progress,
-    ) -> Result<Written, RestoreError> {
-        let purpose = Purpose::Restore(self.age);
+        progress: &dyn ProgressReporter,
+    ) -> Result<RestoreCounts, RestoreError> {
+        let purpose = ReplayPurpose::Restore(self.age);
         let gate = Arc::clone(&self.gate);
         let mut sink = OpenReplay::open(connection, &self.settings, gate, purpose).await?;
         let recognizes = self
             .catch_up
             .check_deduplication(sink.sink(), &self.contents)
             .await;
-        let mut run = Run {
+        let mut run = SinkRestoreRun {
             replay: &mut sink.replay,
             progress,
             total: self.summary().messages,
-            written: Written::default(),
+            written: RestoreCounts::default(),
             batched: 0,
             pacer: Pacer::new(self.rate),
         };
@@ -193,7 +198,8 @@ impl PipelinePlan {
         written
     }
 
-    async fn write(&self, run: &mut Run<'_>) -> Result<(), RestoreError> {
+    /// Passes each message through the stages, and writes full batches to the sink.
+    async fn write(&self, run: &mut SinkRestoreRun<'_>) -> Result<(), RestoreError> {
         let phase = PhaseGuard::begin(run.progress, "writing", Some(run.total));
         let mut reader = self.contents.sorted.reader()?;
         while let Some(head) = reader.next_head()? {
@@ -216,21 +222,22 @@ impl PipelinePlan {
 }
 
 /// A restore that is writing.
-struct Run<'a> {
+struct SinkRestoreRun<'a> {
     replay: &'a mut Replay,
-    progress: &'a dyn Progress,
+    progress: &'a dyn ProgressReporter,
     total: u64,
-    written: Written,
+    written: RestoreCounts,
     /// How many messages the next flush writes.
     batched: u32,
     pacer: Pacer,
 }
 
-impl Run<'_> {
+impl SinkRestoreRun<'_> {
     const fn done(&self) -> u64 {
         self.written.stored + self.written.skipped + self.written.rejected
     }
 
+    /// Writes the current batch once the rate allows it, and counts the results.
     async fn flush(&mut self) -> Result<(), RestoreError> {
         if self.batched == 0 {
             return Ok(());
@@ -264,23 +271,25 @@ impl Run<'_> {
     }
 }
 
-/// The pipeline that stands for all partitions.
-fn one_pipeline(settings: &Settings) -> Result<Settings, Obstacle> {
+/// Returns the first partition's settings, through which all messages are written. Fails if the
+/// partitions have different sinks.
+fn one_pipeline(settings: &Settings) -> Result<Settings, RestoreObstacle> {
     let mut pipelines = settings.pipelines().into_iter();
-    let first = pipelines.next().ok_or(Obstacle::SinkPerPartition)?;
+    let first = pipelines.next().ok_or(RestoreObstacle::SinkPerPartition)?;
     if pipelines.any(|other| other.sink != first.sink) {
-        return Err(Obstacle::SinkPerPartition);
+        return Err(RestoreObstacle::SinkPerPartition);
     }
     Ok(first)
 }
 
-/// `is_transformed` is for records whose format does not tell.
-const fn treatment(flags: u8, is_transformed: bool) -> Treatment {
+/// Returns what the archiving pipeline did to a record, according to its flags. `is_transformed`
+/// decides if the archive's format does not record it.
+const fn treatment(flags: u8, is_transformed: bool) -> ArchiveTreatment {
     if flags & IS_TRANSFORMED != 0 || (flags & MAY_BE_TRANSFORMED != 0 && is_transformed) {
-        Treatment::Transformed
+        ArchiveTreatment::Transformed
     } else if flags & IS_ENCRYPTED != 0 {
-        Treatment::Encrypted
+        ArchiveTreatment::Encrypted
     } else {
-        Treatment::Untouched
+        ArchiveTreatment::Untouched
     }
 }

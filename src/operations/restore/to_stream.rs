@@ -1,10 +1,14 @@
 //! Plans and runs a restore into a stream.
+//!
+//! The *source* is the stream that was archived, and the *target* is the stream that gets the
+//! messages. The target may replace a lost source under the same name. Messages that an earlier run
+//! has published are skipped, so an interrupted restore can be repeated.
 
-use super::contents::Contents;
+use super::contents::SelectedMessages;
 use super::earlier_copies::{EarlierCopies, durable_name, refuse_removed};
-use super::publisher::{MAX_IN_FLIGHT, PublishError, Publisher};
-use super::scan::{Requirements, scan};
-use super::{Obstacle, RestoreError, Source, Summary, target};
+use super::publisher::{MAX_IN_FLIGHT, RestorePublishError, RestorePublisher};
+use super::scan::{DestinationRequirements, scan};
+use super::{RestoreError, RestoreObstacle, RestoreSource, RestoreSummary, target};
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::error::chain;
 use crate::base::text::counted;
@@ -12,11 +16,11 @@ use crate::jetstream::api::StreamInfo;
 use crate::message::envelope::Origin;
 use crate::message::record::{Record, Template};
 use crate::nats::{Connection, Requests, StreamReader};
-use crate::operations::progress::{PhaseGuard, Progress};
+use crate::operations::progress::{PhaseGuard, ProgressReporter};
 use crate::sinks::RestoreTarget;
 
-/// What a stream needs for a message at least, beside subject, headers and body: the origin
-/// headers, and its own record.
+/// The least overhead of a restored message in the stream: the headers that name its origin, and
+/// the server's own framing.
 const ADDED_BYTES: u64 = 200;
 /// Progress is reported after this many messages, unless the rate is limited.
 const PROGRESS_STEP: u64 = 256;
@@ -26,27 +30,28 @@ const PROGRESS_STEP: u64 = 256;
 pub(crate) struct StreamRequest {
     pub(crate) stream: String,
     pub(crate) subject: Template,
-    /// The operator knows that no message of the target up to this sequence is a selected one.
+    /// `--ignore-up-to`: the target is not searched for earlier copies up to this sequence.
     pub(crate) ignored_up_to: u64,
     /// Messages per second.
     pub(crate) rate: Option<u32>,
-    /// One message is in flight, so that no failure can change the order.
+    /// Whether only one message is in flight at a time, so that no failure can change the order.
     pub(crate) is_strict: bool,
 }
 
-/// How a pipeline that has stored the originals of the restored messages can continue.
+/// Where a pipeline that has already stored the originals should resume in the restored stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Continuation {
     /// At this sequence. The stream has only restored messages before it.
     At(u64),
-    /// The stream has so many other messages too, which a start after the restored ones could skip.
+    /// There is no safe sequence. The stream also has `others` messages that were not restored, and
+    /// a start after the restored messages could skip them.
     Mixed { others: u64 },
 }
 
 /// What a restore would publish. Nothing is published before [`run`](Self::run).
 pub(crate) struct StreamPlan {
     request: StreamRequest,
-    contents: Contents,
+    contents: SelectedMessages,
     target: StreamInfo,
     earlier: EarlierCopies,
     /// The consumers that get the messages; `None` if they cannot be listed.
@@ -55,12 +60,13 @@ pub(crate) struct StreamPlan {
 }
 
 impl StreamPlan {
-    /// Reads the archive and the target.
+    /// Reads the archive and the target, and collects warnings. Fails if the restore would be
+    /// unsafe.
     pub(crate) async fn new(
         connection: &Connection,
-        source: Source,
+        source: RestoreSource,
         request: StreamRequest,
-        progress: &dyn Progress,
+        progress: &dyn ProgressReporter,
     ) -> Result<Self, RestoreError> {
         let name = &request.stream;
         let target = target::read(connection, name).await?;
@@ -73,7 +79,7 @@ impl StreamPlan {
         }
         let rules = rules_for(connection, &target, &request)?;
         let durable = durable_name(request.ignored_up_to);
-        let requirements = Requirements {
+        let requirements = DestinationRequirements {
             durable: &durable,
             filters: &[],
             target: Some(&rules),
@@ -86,25 +92,27 @@ impl StreamPlan {
         };
         let has_source_name = source.selection.stream.as_ref() == Some(name);
         if has_source_name && target.state.first_seq > 1 {
-            // An interrupted restore leaves such a stream too, if it replaces the values of keys.
+            // The target has the source's name and has removed messages, so it may be the source.
+            // If an interrupted restore filled it instead, the error about removed messages fits
+            // better.
             let first = StreamReader::new(connection, name)
                 .get(target.state.first_seq)
                 .await;
             if first.is_ok_and(|first| Origin::of_restored(&first.headers, name).is_some()) {
                 refuse_removed(&target, 0)?;
             }
-            return Err(Obstacle::TargetIsSource(name.clone()).into());
+            return Err(RestoreObstacle::TargetIsSource(name.clone()).into());
         }
         let contents = scan(source, &requirements, progress).await?;
         let summary = &contents.summary;
         let target = target::read(connection, name).await?;
         if target::is_source(&target, summary) {
-            return Err(Obstacle::TargetIsSource(name.clone()).into());
+            return Err(RestoreObstacle::TargetIsSource(name.clone()).into());
         }
         let is_replacement = *name == summary.stream;
         let transform = target.config.own_transform();
         if is_replacement && transform.is_some_and(|transform| !transform.only_adds_partition()) {
-            return Err(Obstacle::TransformsTwice(name.clone()).into());
+            return Err(RestoreObstacle::TransformsTwice(name.clone()).into());
         }
         let mut warnings = contents.warnings();
         warnings.extend(target::revival_warnings(
@@ -114,7 +122,8 @@ impl StreamPlan {
         ));
         warnings.extend(contents.transform_warning().map(str::to_owned));
         warnings.extend(target::refuse_feeding(connection, name, &summary.stream).await?);
-        let consumers = target::audience(connection, &target, contents.subjects.as_ref()).await;
+        let consumers =
+            target::receiving_consumers(connection, &target, contents.subjects.as_ref()).await;
         let mut earlier = EarlierCopies::after(request.ignored_up_to);
         earlier
             .update(connection, &target, &contents, progress)
@@ -139,7 +148,7 @@ impl StreamPlan {
         })
     }
 
-    pub(crate) const fn summary(&self) -> &Summary {
+    pub(crate) const fn summary(&self) -> &RestoreSummary {
         &self.contents.summary
     }
 
@@ -153,8 +162,8 @@ impl StreamPlan {
         self.contents.summary.messages - self.present()
     }
 
-    /// Where the pipelines of a replaced stream continue, once all messages are published. `None`:
-    /// the target is another stream, or cannot be read.
+    /// Returns where the source's pipelines should resume after the restore. Returns `None` if the
+    /// target does not replace the source, or cannot be read.
     pub(crate) async fn continuation(
         &self,
         connection: &Connection,
@@ -179,7 +188,7 @@ impl StreamPlan {
     pub(crate) async fn run(
         &mut self,
         connection: &Connection,
-        progress: &dyn Progress,
+        progress: &dyn ProgressReporter,
     ) -> Result<u64, RestoreError> {
         // The target may have changed while the operator was asked.
         let target = target::read(connection, &self.request.stream).await?;
@@ -195,7 +204,7 @@ impl StreamPlan {
         } else {
             MAX_IN_FLIGHT
         };
-        let mut publisher = Publisher::new(
+        let mut publisher = RestorePublisher::new(
             Requests::open(connection).await?,
             &rules,
             self.earlier.read_up_to,
@@ -216,10 +225,10 @@ impl StreamPlan {
 
     async fn publish(
         &self,
-        publisher: &mut Publisher<'_>,
+        publisher: &mut RestorePublisher<'_>,
         rules: &RestoreTarget,
         phase: &PhaseGuard<'_>,
-    ) -> Result<(), Interruption> {
+    ) -> Result<(), PublishInterruption> {
         let step = self.request.rate.map_or(PROGRESS_STEP, |_| 1);
         let mut reported = 0;
         let mut reader = self.contents.sorted.reader()?;
@@ -230,7 +239,8 @@ impl StreamPlan {
             }
             let record = Record::new(self.contents.message(&mut reader, head)?);
             let copy = rules.copy(&record);
-            let copy = copy.map_err(|refusal| Interruption::Changed(sequence, refusal.detail))?;
+            let copy =
+                copy.map_err(|refusal| PublishInterruption::Changed(sequence, refusal.detail))?;
             publisher.publish(sequence, copy).await?;
             if publisher.confirmed >= reported + step {
                 reported = publisher.confirmed;
@@ -243,9 +253,9 @@ impl StreamPlan {
 
 /// Why publishing ends early.
 #[derive(Debug, thiserror::Error)]
-enum Interruption {
+enum PublishInterruption {
     #[error(transparent)]
-    Publish(#[from] PublishError),
+    Publish(#[from] RestorePublishError),
     #[error("cannot read the temporary file: {0}")]
     TemporaryFile(#[from] std::io::Error),
     /// The target has changed since the plan was made.
@@ -253,13 +263,15 @@ enum Interruption {
     Changed(u64, String),
 }
 
+/// Returns the rules for building copies that the target accepts. Fails if nothing can be published
+/// to the target.
 fn rules_for(
     connection: &Connection,
     target: &StreamInfo,
     request: &StreamRequest,
-) -> Result<RestoreTarget, Obstacle> {
+) -> Result<RestoreTarget, RestoreObstacle> {
     if let Some(obstacle) = RestoreTarget::obstacle(target) {
-        return Err(Obstacle::TargetClosed(obstacle));
+        return Err(RestoreObstacle::TargetClosed(obstacle));
     }
     let max_payload = connection.max_payload();
     Ok(RestoreTarget::new(target, &request.subject, max_payload))

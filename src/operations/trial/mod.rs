@@ -3,8 +3,8 @@
 //! This is the dry run of `jetsink check --connect`. The runner's *trial* is something else: a real
 //! write after a failure.
 //!
-//! A sample proves no mistake, so its findings are for information, unless a table warns of a
-//! value. They have counts and paths, and no value of a message.
+//! A sample cannot prove a mistake, so the findings are informational, except for the warnings of
+//! the table check. They contain counts and field paths, but never a value from a message.
 
 mod fields;
 #[cfg(test)]
@@ -16,9 +16,9 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use self::fields::Fields;
-use super::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
-use super::sample::{self, Selection};
+use self::fields::SampledPaths;
+use super::preview::{PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck};
+use super::sample::{self, SampleRequest};
 use crate::base::error::chain;
 use crate::base::text::counted;
 use crate::config::Settings;
@@ -29,14 +29,16 @@ use crate::message::record::Record;
 use crate::nats::Connection;
 use crate::sinks::{RowCheck, TableOutline};
 use crate::stages::GateError;
-use crate::stages::watch::{Reading, Role, SubjectRule, subject_rules};
+use crate::stages::watch::{MatchKind, MatchReport, SubjectRule, subject_rules};
 
-/// Fewer than the stages examine one by one, so that the counts are exact.
+/// The stages count path matches exactly only for their first messages. The sample stays below that
+/// limit.
 const SAMPLE_MESSAGES: u64 = 500;
 /// With a slow link or large messages, the sample has what was read within this time.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Samples the messages that match `filters`.
+/// Previews recent messages that match `filters`, and returns the findings. `tables` checks their
+/// rows against the tables in the database.
 pub(crate) async fn run(
     connection: &Connection,
     settings: &Settings,
@@ -44,13 +46,13 @@ pub(crate) async fn run(
     tables: RowCheck,
 ) -> Vec<Finding> {
     // The caller reports keys and schemas that cannot be read.
-    let Ok(mut trial) = Trial::open(settings) else {
+    let Ok(mut trial) = SampleTrial::open(settings) else {
         return Vec::new();
     };
     trial.tables = tables;
     let consumer = &settings.consumer;
     let source = SourceNames::shared(&consumer.stream, &consumer.durable);
-    let selection = Selection {
+    let selection = SampleRequest {
         stream: &consumer.stream,
         filters,
         is_partitioned: consumer.partitions.count.is_some(),
@@ -77,68 +79,70 @@ pub(crate) async fn run(
     trial.findings()
 }
 
-/// The counts so far.
-struct Trial {
+/// Previews sampled messages and accumulates their statistics.
+struct SampleTrial {
     previewer: Previewer,
     tables: RowCheck,
     table_warnings: Vec<Finding>,
-    /// The subjects of each table. `None` if the sink keeps the subject.
+    /// The subjects that go to each table, if no column stores the subject; otherwise `None`.
     dropped_subjects: Option<BTreeMap<String, BTreeSet<String>>>,
-    all: Outcomes,
-    rules: Vec<(SubjectRule, Outcomes)>,
+    all: SampleCounts,
+    rules: Vec<(SubjectRule, SampleCounts)>,
     /// For each reason code, the number of its messages and the detail of the first.
     rejections: BTreeMap<&'static str, (u64, String)>,
     rows: u64,
     /// The number of NULLs in each column, in the order of the table.
     nulls: Vec<(String, u64)>,
     /// The fields before and after the transform.
-    fields: Fields,
-    /// Only those after it.
-    stored_fields: Fields,
+    fields: SampledPaths,
+    /// The fields after the transform.
+    stored_fields: SampledPaths,
 }
 
 #[derive(Clone, Copy, Default)]
-struct Outcomes {
+struct SampleCounts {
     kept: u64,
     skipped: u64,
     rejected: u64,
 }
 
-impl Trial {
+impl SampleTrial {
     fn open(settings: &Settings) -> Result<Self, GateError> {
         let rules = subject_rules(&settings.gate).into_iter();
         let table = settings.sink.chosen().table_outline();
         Ok(Self {
-            previewer: Previewer::open(settings, Stages::All, Keys::SignaturesOnly)?,
+            previewer: Previewer::open(settings, PreviewStages::All, PreviewKeys::SignaturesOnly)?,
             tables: RowCheck::default(),
             table_warnings: Vec::new(),
             dropped_subjects: table
                 .filter(TableOutline::drops_subject)
                 .map(|_| BTreeMap::new()),
-            all: Outcomes::default(),
-            rules: rules.map(|rule| (rule, Outcomes::default())).collect(),
+            all: SampleCounts::default(),
+            rules: rules.map(|rule| (rule, SampleCounts::default())).collect(),
             rejections: BTreeMap::new(),
             rows: 0,
             nulls: Vec::new(),
-            fields: Fields::default(),
-            stored_fields: Fields::default(),
+            fields: SampledPaths::default(),
+            stored_fields: SampledPaths::default(),
         })
     }
 
+    /// Whether the configuration has any rule or field path to try.
     fn has_work(&self) -> bool {
         !self.rules.is_empty() || !self.previewer.readings().is_empty()
     }
 
+    /// Previews one message, and counts its outcome, its matching rules and its NULLs.
     fn add(&mut self, envelope: Envelope) {
         self.fields.add_headers(&envelope.headers);
         self.fields.add_body(&envelope.payload);
         let subject = envelope.subject.clone();
         let mut preview = self.previewer.preview(envelope, SinkCheck::DeclaredTypes);
-        if let Outcome::Stored(stored) = &preview.outcome
+        if let PreviewOutcome::Stored(stored) = &preview.outcome
             && let Some(table) = stored.rows.as_ref().and_then(|rows| rows.table.as_ref())
             && let Err(refusal) = self.try_in_table(table, &stored.record)
         {
-            preview.outcome = Outcome::Refused(refusal.into());
+            preview.outcome = PreviewOutcome::Refused(refusal.into());
         }
         if let Some(body) = &preview.plain_body {
             self.fields.add_body(body);
@@ -154,7 +158,7 @@ impl Trial {
             }
         }
         match preview.outcome {
-            Outcome::Stored(stored) => {
+            PreviewOutcome::Stored(stored) => {
                 for row in stored.rows.unwrap_or_default().rows {
                     self.rows += 1;
                     if self.nulls.is_empty() {
@@ -165,14 +169,15 @@ impl Trial {
                     }
                 }
             }
-            Outcome::Skipped => {}
-            Outcome::Rejected(rejection) | Outcome::Refused(rejection) => {
+            PreviewOutcome::Skipped => {}
+            PreviewOutcome::Rejected(rejection) | PreviewOutcome::Refused(rejection) => {
                 let entry = self.rejections.entry(rejection.reason.as_str());
                 entry.or_insert((0, rejection.detail)).0 += 1;
             }
         }
     }
 
+    /// Checks the record against the table's real columns, and notes the warnings and the subject.
     fn try_in_table(&mut self, table: &str, record: &Record) -> Result<(), Refusal> {
         for warning in self.tables.try_record(table, record)? {
             if !self.table_warnings.contains(&warning) {
@@ -186,7 +191,7 @@ impl Trial {
         Ok(())
     }
 
-    /// The counts, and then the possible mistakes.
+    /// Returns the statistics, followed by the possible mistakes in the configuration.
     fn findings(&self) -> Vec<Finding> {
         let sampled = counted(self.all.messages(), "sampled message");
         let mut counts = vec![format!("{sampled}: {}", self.all)];
@@ -204,12 +209,13 @@ impl Trial {
             }
         }
         let mut readings = self.previewer.readings();
-        readings.retain(|reading| reading.role != Role::Subject && reading.counts.examined > 0);
+        readings
+            .retain(|reading| reading.role != MatchKind::Subject && reading.counts.examined > 0);
         for reading in &readings {
             if reading.counts.matched == 0 {
                 mismatches.push(self.without_match(reading));
             } else {
-                counts.extend(with_matches(reading));
+                counts.extend(describe_matches(reading));
             }
             mismatches.extend(self.left_in_other_case(reading, &readings));
         }
@@ -244,23 +250,28 @@ impl Trial {
             .collect()
     }
 
-    fn without_match(&self, reading: &Reading) -> String {
+    /// Describes a path or condition that matched no message, and suggests a similar field for a
+    /// path.
+    fn without_match(&self, reading: &MatchReport) -> String {
         let text = reading.without_match(&counted(reading.counts.examined, "sampled message"));
-        let nearest = self.fields.nearest(&reading.target);
-        match nearest.filter(|_| !matches!(reading.role, Role::Keep | Role::Condition)) {
+        if matches!(reading.role, MatchKind::Keep | MatchKind::Condition) {
+            return text;
+        }
+        match self.fields.nearest(&reading.target) {
             Some(field) => format!("{text}; a similar field is {field}"),
             None => text,
         }
     }
 
-    /// Says so if a stored field differs from a hidden one only in the case of letters.
-    fn left_in_other_case(&self, reading: &Reading, all: &[Reading]) -> Option<String> {
-        if reading.role != Role::Hide || reading.counts.matched == 0 {
+    /// Returns a warning if a rule hides a field such as `email`, while `Email` is stored
+    /// unchanged.
+    fn left_in_other_case(&self, reading: &MatchReport, all: &[MatchReport]) -> Option<String> {
+        if reading.role != MatchKind::Hide || reading.counts.matched == 0 {
             return None;
         }
         let is_hidden = |field: &String| {
             all.iter()
-                .any(|other| other.role == Role::Hide && other.target == *field)
+                .any(|other| other.role == MatchKind::Hide && other.target == *field)
         };
         let mut fields = self.stored_fields.in_other_case(&reading.target);
         let field = fields.find(|field| !is_hidden(field))?;
@@ -271,8 +282,9 @@ impl Trial {
     }
 }
 
-fn with_matches(reading: &Reading) -> Option<String> {
-    let Reading {
+/// Describes how often a path or condition matched.
+fn describe_matches(reading: &MatchReport) -> Option<String> {
+    let MatchReport {
         key,
         target,
         counts,
@@ -285,22 +297,24 @@ fn with_matches(reading: &Reading) -> Option<String> {
     );
     match reading.role {
         // The line of the rule has these counts.
-        Role::Subject | Role::Keep => None,
-        Role::Condition => Some(format!("{key}: {target} is true for {messages}")),
-        Role::Read | Role::ReadInBranch => Some(format!("{key}: {target} is in {messages}")),
-        Role::Hide => {
+        MatchKind::Subject | MatchKind::Keep => None,
+        MatchKind::Condition => Some(format!("{key}: {target} is true for {messages}")),
+        MatchKind::Read | MatchKind::ReadInBranch => {
+            Some(format!("{key}: {target} is in {messages}"))
+        }
+        MatchKind::Hide => {
             let values = counted(counts.values, "value");
             Some(format!("{key}: {target} hides {values} in {messages}"))
         }
     }
 }
 
-impl Outcomes {
-    const fn add(&mut self, outcome: &Outcome) {
+impl SampleCounts {
+    const fn add(&mut self, outcome: &PreviewOutcome) {
         match outcome {
-            Outcome::Stored(_) => self.kept += 1,
-            Outcome::Skipped => self.skipped += 1,
-            Outcome::Rejected(_) | Outcome::Refused(_) => self.rejected += 1,
+            PreviewOutcome::Stored(_) => self.kept += 1,
+            PreviewOutcome::Skipped => self.skipped += 1,
+            PreviewOutcome::Rejected(_) | PreviewOutcome::Refused(_) => self.rejected += 1,
         }
     }
 
@@ -309,7 +323,7 @@ impl Outcomes {
     }
 }
 
-impl fmt::Display for Outcomes {
+impl fmt::Display for SampleCounts {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             kept,

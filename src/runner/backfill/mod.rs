@@ -17,8 +17,8 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::info;
 
-use self::remaining::Remaining;
-use super::binding::{Bound, Durable};
+use self::remaining::RemainingMessages;
+use super::binding::{ActiveBinding, Durable};
 use super::outcome::RunError;
 use crate::delivery::{Confirm, ConsumerFacts, Lease, Presence, Received, Settlement};
 use crate::message::envelope::Identity;
@@ -39,18 +39,19 @@ const LEASES_PER_ACK_WAIT: u32 = 3;
 pub(super) struct Backfill {
     /// The last message of the range.
     last: Identity,
-    remaining: Remaining,
+    remaining: RemainingMessages,
     /// The messages after the range that have arrived.
     later: BTreeMap<Identity, LaterMessage>,
     /// The later messages get several in-progress replies within this time.
     ack_wait: Duration,
     leases_extended: Instant,
     /// The request for the state of the durable, if a request is in flight.
-    checks: JoinSet<Option<Check>>,
+    checks: JoinSet<Option<BackfillCheck>>,
     last_check: Option<Instant>,
-    /// No pull was open when the current check began, and nothing has arrived since.
-    is_quiet: bool,
-    /// When a message of the range last arrived. `None` once the log has said why none does.
+    /// Whether no delivery can be in transit: no pull was open when the current check began, and
+    /// nothing has arrived since.
+    has_stable_counts: bool,
+    /// When a message of the range last arrived. It becomes `None` once the wait has been logged.
     last_progress: Option<Instant>,
     /// Since when the sink refuses every message, while there is no dead-letter stream.
     refusing_since: Option<Instant>,
@@ -76,6 +77,7 @@ pub(super) struct MessagesInMemory {
     pub(super) is_idle: bool,
 }
 
+/// A message after the range. Only the means to extend its ack wait and to give it back are kept.
 #[derive(Debug)]
 struct LaterMessage {
     lease: Lease,
@@ -84,9 +86,9 @@ struct LaterMessage {
 
 /// The result of one request for the state of the durable.
 #[derive(Debug)]
-struct Check {
+struct BackfillCheck {
     facts: ConsumerFacts,
-    /// Messages of the range that were in memory when it began.
+    /// The messages of the range that were in memory when the request began.
     in_memory: MessagesInMemory,
     end: Option<BackfillEnd>,
 }
@@ -96,22 +98,22 @@ impl Backfill {
         let now = Instant::now();
         Self {
             last,
-            remaining: Remaining::unknown(last.sequence),
+            remaining: RemainingMessages::unknown(last.sequence),
             later: BTreeMap::new(),
             ack_wait: BUSY_CHECK_INTERVAL * LEASES_PER_ACK_WAIT,
             leases_extended: now,
             checks: JoinSet::new(),
             last_check: None,
-            is_quiet: false,
+            has_stable_counts: false,
             last_progress: Some(now),
             refusing_since: None,
             end: None,
         }
     }
 
-    /// Forgets what was read through the last binding.
+    /// Continues with a newly bound durable, and forgets the estimates from the previous binding.
     pub(super) fn bind(&mut self, durable: &Durable) {
-        self.remaining = Remaining::unknown(self.last.sequence);
+        self.remaining = RemainingMessages::unknown(self.last.sequence);
         self.ack_wait = durable.ack_wait;
         self.checks = JoinSet::new();
         self.last_check = None;
@@ -122,7 +124,7 @@ impl Backfill {
         }
     }
 
-    /// `None` while the backfill has work to do.
+    /// Returns why the backfill has ended, or `None` while it has work to do.
     pub(super) const fn end(&self) -> Option<BackfillEnd> {
         self.end
     }
@@ -146,7 +148,7 @@ impl Backfill {
         }
     }
 
-    /// How many messages the open pulls can ask for together.
+    /// Returns how many messages the open pulls can ask for together.
     pub(super) fn wanted(&self) -> usize {
         self.remaining.wanted(Instant::now())
     }
@@ -156,7 +158,7 @@ impl Backfill {
         for received in &deliveries {
             self.remaining
                 .note_arrival(received.identity().sequence, now);
-            self.is_quiet = false;
+            self.has_stable_counts = false;
         }
         // A malformed message would end the connection again, so it gets its dead letter now.
         let last = self.last.sequence;
@@ -174,7 +176,7 @@ impl Backfill {
         deliveries
     }
 
-    /// How many messages after the range have arrived.
+    /// Returns how many messages after the range have arrived.
     pub(super) fn messages_beyond_range(&self) -> usize {
         self.later.len()
     }
@@ -185,7 +187,7 @@ impl Backfill {
         later.into_values().map(|later| later.nak).collect()
     }
 
-    /// When the next check is due. `None` while one is in flight.
+    /// Returns the time at which the next check is due. Returns `None` while one is in flight.
     pub(super) fn next_check(&self, in_memory: MessagesInMemory, now: Instant) -> Option<Instant> {
         let period = if in_memory.is_idle {
             IDLE_CHECK_INTERVAL
@@ -199,7 +201,7 @@ impl Backfill {
     /// Asks the server whether the range is settled, and extends the leases of later messages.
     pub(super) fn check_if_due(
         &mut self,
-        bound: Arc<Bound>,
+        bound: Arc<ActiveBinding>,
         in_memory: MessagesInMemory,
         open_pulls: usize,
     ) {
@@ -207,7 +209,7 @@ impl Backfill {
         if self.next_check(in_memory, now).is_none_or(|due| due > now) {
             return;
         }
-        self.is_quiet = open_pulls == 0;
+        self.has_stable_counts = open_pulls == 0;
         let leases = self.due_leases(now);
         let (last, later): (_, Vec<_>) = (self.last, self.later.keys().copied().collect());
         self.checks.spawn(async move {
@@ -225,7 +227,7 @@ impl Backfill {
             } else {
                 None
             };
-            Some(Check {
+            Some(BackfillCheck {
                 facts,
                 in_memory,
                 end,
@@ -233,6 +235,7 @@ impl Backfill {
         });
     }
 
+    /// Returns the leases of the later messages if their next in-progress reply is due.
     fn due_leases(&mut self, now: Instant) -> Vec<Lease> {
         if now < self.leases_extended + self.ack_wait / LEASES_PER_ACK_WAIT {
             return Vec::new();
@@ -255,21 +258,22 @@ impl Backfill {
         Ok(())
     }
 
-    fn accept(&mut self, check: &Check, now: Instant) {
+    /// Applies the result of a check: ends the backfill, or corrects the estimate of what remains.
+    fn accept(&mut self, check: &BackfillCheck, now: Instant) {
         self.end = self.end.or(check.end);
         if self.end.is_some() {
             return;
         }
         let held = check.in_memory.count + self.later.len();
         // While pulls are open, the server's counts include deliveries that are still in transit.
-        if self.is_quiet {
+        if self.has_stable_counts {
             self.remaining.correct(&check.facts, held);
         }
         if !check.in_memory.is_idle {
             self.last_progress = self.last_progress.map(|_| now);
             return;
         }
-        if self.is_quiet {
+        if self.has_stable_counts {
             self.remaining.expect_more();
         }
         let unsettled = check.facts.ack_pending.saturating_sub(held);
@@ -284,8 +288,8 @@ impl Backfill {
     }
 }
 
-/// Ends the backfill if the server will deliver nothing more of the range. This process holds
-/// `held` messages that it will not settle.
+/// Returns why the backfill must end, or `None` if the server can still deliver a part of the
+/// range. This process has `held` messages that it will not settle.
 fn end_with_rejected(
     durable: &Durable,
     facts: &ConsumerFacts,
@@ -306,9 +310,10 @@ fn end_with_rejected(
     }
 }
 
-/// Whether the durable has settled all its messages up to `last`, while this process holds `later`.
+/// Returns whether the durable has settled all its messages up to `last`, while this process holds
+/// `later`.
 async fn is_settled(
-    bound: &Bound,
+    bound: &ActiveBinding,
     facts: &ConsumerFacts,
     last: Identity,
     later: Vec<Identity>,

@@ -17,13 +17,14 @@ use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep_until};
 use tracing::{debug, error, info, warn};
 
-use super::parking::{Backlog, Incoming, Parking};
+use super::parking::{LetterBacklog, NewRejection, Parking};
 use super::schedule::{PublishSchedule, TryKind};
 use super::waiting_letter::{LetterState, WaitingLetter};
 use crate::base::log_throttle::LogThrottle;
 use crate::delivery::{DeadLetterError, DeadLettered, Gate, Rejected};
 use crate::diagnostics::NotReady;
-use crate::runner::context::Context;
+use crate::runner::batch_log;
+use crate::runner::context::RunnerContext;
 use crate::runner::settlement::Settler;
 use crate::telemetry::PublishFailure;
 
@@ -72,14 +73,14 @@ pub(in crate::runner) struct PublishQueue {
     letter_problem_log: LogThrottle<1>,
     gate: Arc<dyn Gate>,
     parking: Arc<Parking>,
-    context: Arc<Context>,
+    context: Arc<RunnerContext>,
 }
 
 impl PublishQueue {
     pub(in crate::runner) fn new(
         gate: &Arc<dyn Gate>,
         parking: &Arc<Parking>,
-        context: &Arc<Context>,
+        context: &Arc<RunnerContext>,
     ) -> Self {
         Self {
             publishing: FuturesUnordered::new(),
@@ -129,7 +130,7 @@ impl PublishQueue {
             return;
         }
         let now = Instant::now();
-        for Incoming {
+        for NewRejection {
             rejected,
             withheld,
             is_overtaken,
@@ -208,7 +209,8 @@ impl PublishQueue {
         }
     }
 
-    /// When the queue has work, if nothing else happens before.
+    /// Returns the time at which the next publish or readmission is due, or `None` if only an event
+    /// can bring work.
     fn next_wake(&self) -> Option<Instant> {
         if self.publishing.len() >= MAX_IN_FLIGHT {
             return None;
@@ -220,7 +222,7 @@ impl PublishQueue {
             .min()
     }
 
-    /// Handles one result, and all others that are ready.
+    /// Handles the result of a publish, and the results of all other publishes that have ended.
     fn handle_results(&mut self, first: PublishResult) {
         let before = self.confirmed.len();
         let mut has_confirmed_oldest = false;
@@ -248,6 +250,7 @@ impl PublishQueue {
         if confirmed.is_empty() {
             return;
         }
+        batch_log::dead_lettered(confirmed);
         self.context
             .metrics
             .dead_letters_published
@@ -267,6 +270,7 @@ impl PublishQueue {
         self.parking.wake_loop();
     }
 
+    /// Reports a failed publish, and schedules the next try of its letter.
     fn note_failure(
         &mut self,
         mut rejected: Box<Rejected>,
@@ -338,8 +342,7 @@ impl PublishQueue {
         self.report_backlog();
     }
 
-    /// There is room among the parked messages again: waiting messages give their batch permits
-    /// back.
+    /// Parks the waiting messages that did not fit earlier, after settlements have made room.
     fn park_again(&mut self) {
         let is_stream_failing = self.schedule.is_stream_failing();
         let scheduled = self.schedule.letters_mut().map(|letter| {
@@ -372,13 +375,13 @@ impl PublishQueue {
             .filter(|letter| !letter.state.is_parked)
             .count();
         let stalled = waiting.count() + self.withheld.len();
-        self.parking.set_backlog(Backlog { stalled, unparked });
+        self.parking
+            .set_backlog(LetterBacklog { stalled, unparked });
         self.update_parking_full(unparked > 0);
         self.parking.wake_loop();
     }
 
-    /// Too many rejected messages wait for the dead-letter stream: jetsink stops pulling. Logs this
-    /// once, and once when jetsink pulls again.
+    /// Tells the log and readiness when the parking limit begins or ceases to stop the pulls.
     fn update_parking_full(&mut self, is_full: bool) {
         if is_full == self.is_parking_full {
             return;
@@ -404,8 +407,8 @@ impl PublishQueue {
     }
 }
 
-/// How a failure is counted and reported, and the delay until the next try if only this dead letter
-/// has the problem.
+/// Returns the metric label and the readiness reason of a failure. If the failure concerns only
+/// this dead letter, it also returns the fixed delay until the next try.
 const fn classify_failure(error: &DeadLetterError) -> (PublishFailure, NotReady, Option<Duration>) {
     use NotReady::{DeadLetterNotConfigured, DeadLetterUnavailable as Unavailable};
     match error {

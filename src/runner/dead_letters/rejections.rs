@@ -13,16 +13,16 @@ use parking_lot::{Mutex, MutexGuard};
 use crate::base::reason::Stage;
 use crate::runner::settings::BreakerSettings;
 
-/// Counts the results of the last messages. The rounds report to it, and the loop asks it.
+/// Counts the rejections among the last messages, and trips the breaker when there are too many.
 #[derive(Debug)]
 pub(in crate::runner) struct RejectionWindow {
     settings: Option<BreakerSettings>,
     tripped: AtomicBool,
-    results: Mutex<Results>,
+    results: Mutex<RecentChecks>,
 }
 
 #[derive(Debug, Default)]
-struct Results {
+struct RecentChecks {
     /// The results of the last messages, the newest at the end: `true` = rejected.
     window: VecDeque<bool>,
     /// How many messages in `window` were rejected.
@@ -30,12 +30,12 @@ struct Results {
     /// A full window had few enough rejections since the breaker last opened.
     has_recovered: bool,
     /// The results of the running trial, which do not enter the window.
-    trial: Option<Counts>,
+    trial: Option<RejectionCounts>,
 }
 
 /// Results of a trial, or of the window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::runner) struct Counts {
+pub(in crate::runner) struct RejectionCounts {
     pub(in crate::runner) checked: usize,
     pub(in crate::runner) rejected: usize,
 }
@@ -49,7 +49,7 @@ impl RejectionWindow {
         }
     }
 
-    /// Whether rejections are withheld.
+    /// Returns whether the breaker is open, so that dead letters are withheld.
     pub(in crate::runner) fn is_tripped(&self) -> bool {
         self.tripped.load(Ordering::Acquire)
     }
@@ -97,28 +97,28 @@ impl RejectionWindow {
         true
     }
 
-    /// How many of the last messages were rejected.
-    pub(in crate::runner) fn counts(&self) -> Counts {
+    /// Returns how many of the last messages were rejected.
+    pub(in crate::runner) fn counts(&self) -> RejectionCounts {
         let results = self.lock();
-        Counts {
+        RejectionCounts {
             checked: results.window.len(),
             rejected: results.rejected,
         }
     }
 
-    /// Whether a full window had few enough rejections since the last call.
+    /// Returns whether a full window had few enough rejections since the last call.
     pub(in crate::runner) fn take_recovery(&self) -> bool {
         std::mem::take(&mut self.lock().has_recovered)
     }
 
     /// Begins a trial: the next results belong to it.
     pub(in crate::runner) fn begin_trial(&self) {
-        self.lock().trial = Some(Counts::default());
+        self.lock().trial = Some(RejectionCounts::default());
     }
 
     /// Ends the trial. Returns its results and whether it passed; `None` while nothing was checked.
     /// A passed trial closes the breaker.
-    pub(in crate::runner) fn end_trial(&self) -> Option<(Counts, bool)> {
+    pub(in crate::runner) fn end_trial(&self) -> Option<(RejectionCounts, bool)> {
         let settings = self.settings?;
         let mut results = self.lock();
         let trial = results.trial.filter(|trial| trial.checked > 0)?;
@@ -134,12 +134,12 @@ impl RejectionWindow {
         Some((trial, passed))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Results> {
+    fn lock(&self) -> MutexGuard<'_, RecentChecks> {
         self.results.lock()
     }
 }
 
-impl Results {
+impl RecentChecks {
     fn push(&mut self, rejected: bool, settings: BreakerSettings) {
         if self.window.len() >= settings.of {
             let oldest_was_rejected = self.window.pop_front() == Some(true);
@@ -152,8 +152,8 @@ impl Results {
         }
     }
 
-    /// The sink refused a message that had passed the checks, so its earlier result is removed. Any
-    /// passed message of the window will do, since only the number counts.
+    /// Removes a passed message from the window, because the sink has refused a message that was
+    /// counted as passed. Any entry will do, since only the number counts.
     fn remove_one_pass(&mut self) {
         if let Some(index) = self.window.iter().rposition(|rejected| !rejected) {
             self.window.remove(index);

@@ -33,21 +33,22 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::backfill::{Backfill, BackfillEnd};
-use super::context::{Context, Unstored};
+use super::batch_log;
+use super::context::{RunnerContext, Unstored};
 use super::dead_letters::{DeadLetters, PublishQueue};
-use super::flow_control::{FlowControl, View};
-use super::freeze::Recovery;
+use super::flow_control::{FlowControl, FlowInputs};
+use super::freeze::FreezeRecovery;
 use super::intake::{Intake, IntakeEvent, PullConditions};
 use super::monitor::Monitor;
 use super::outcome::{Ended, RunError};
 use super::output::{Output, OutputEvent, RoundLimits};
-use super::parts::Parts;
+use super::parts::RunnerParts;
 use super::ports::Ports;
 use super::retry::{Breaker, TrialResult};
 use super::settings::DeliverySettings;
 use super::settlement::Settler;
-use super::turns::{ProbationTurn, Step, Turns};
-use super::unacked::Load;
+use super::turns::{ProbationStep, ProbationTurn, Turns};
+use super::unacked::MemoryLoad;
 use crate::delivery::{Budget, Received, Sink, SourceError};
 use crate::message::envelope::Identity;
 use crate::telemetry::{Health, Metrics};
@@ -74,11 +75,11 @@ pub struct Runner {
     probation_turn: ProbationTurn,
     /// The range of messages after which the run ends. `None`: the run continues until a stop.
     backfill: Option<Box<Backfill>>,
-    /// What the background tasks need; `None` once they run.
+    /// The inputs of the background tasks, until the first binding starts them.
     unstarted: Option<Box<(PublishQueue, Arc<dyn Sink>)>>,
     /// Tasks that never end.
     background: JoinSet<()>,
-    context: Arc<Context>,
+    context: Arc<RunnerContext>,
 }
 
 impl Runner {
@@ -93,7 +94,7 @@ impl Runner {
         let (metrics, health) = telemetry;
         let activity = health.activity().clone();
         let flow_control = FlowControl::new(settings.batch_bytes, &metrics, health);
-        let parts = Parts::new(&ports, settings, &metrics, activity, seed);
+        let parts = RunnerParts::new(&ports, settings, &metrics, activity, seed);
         Self {
             intake: parts.intake,
             output: parts.output,
@@ -131,12 +132,13 @@ impl Runner {
         self.backfill = Some(Box::new(Backfill::new(last)));
     }
 
-    /// Why the backfill of [`end_after`](Self::end_after) has ended, if it has.
+    /// Returns why the backfill of [`end_after`](Self::end_after) has ended, if it has.
     pub(crate) fn backfill_end(&self) -> Option<BackfillEnd> {
         self.backfill.as_deref().and_then(Backfill::end)
     }
 
-    /// Whether jetsink has given up on a sink that refuses everything, and has stored nothing since.
+    /// Returns whether jetsink has given up on a sink that refuses everything, and has stored
+    /// nothing since.
     pub(crate) fn has_given_up(&self) -> bool {
         self.output.has_given_up()
     }
@@ -211,7 +213,7 @@ impl Runner {
         let now = Instant::now();
         let freeze = self.settler.freeze();
         match freeze.check(now) {
-            Some(Recovery::Draining { until }) if until <= now && !output.is_writing => {
+            Some(FreezeRecovery::Draining { until }) if until <= now && !output.is_writing => {
                 self.intake.release_after_freeze(&mut self.output);
                 let messages = self.output.drop_unsent();
                 if messages > 0 {
@@ -220,10 +222,10 @@ impl Runner {
                         "jetsink was frozen for longer than the ack wait, so another daemon may have stored newer messages: it drops the unsent messages that the stream still has, and catches up"
                     );
                 }
-                freeze.continue_with((messages > 0).then_some(Recovery::Dropping));
+                freeze.continue_with((messages > 0).then_some(FreezeRecovery::Dropping));
             }
-            Some(Recovery::Dropping) if !output.is_giving_back => freeze.continue_with(None),
-            Some(Recovery::Draining { .. } | Recovery::Dropping) | None => {}
+            Some(FreezeRecovery::Dropping) if !output.is_giving_back => freeze.continue_with(None),
+            Some(FreezeRecovery::Draining { .. } | FreezeRecovery::Dropping) | None => {}
         }
     }
 
@@ -240,19 +242,20 @@ impl Runner {
         }
     }
 
-    /// How many more messages the end of a backfill allows.
+    /// Returns how many more messages a backfill may pull, or `usize::MAX` without a backfill.
     fn backfill_limit(&self) -> usize {
         let backfill = self.backfill.as_deref();
         backfill.map_or(usize::MAX, Backfill::wanted)
     }
 
-    /// Whether records may be waiting behind a rejected message whose dead letter is stalled.
+    /// Returns whether records may be waiting behind a rejected message whose dead letter is
+    /// stalled.
     fn has_keys_behind_dead_letters(&self) -> bool {
         self.output.has_followers() && self.dead_letters.stalled() > 0
     }
 
     fn messages_in_memory(&self) -> usize {
-        let Load { batches, parked } = self.context.unacked.usage();
+        let MemoryLoad { batches, parked } = self.context.unacked.usage();
         batches.messages + parked.messages
     }
 
@@ -280,7 +283,8 @@ impl Runner {
         Ok(())
     }
 
-    /// Cancel-safe: its only await point is the select.
+    /// Pulls as much as is allowed, waits for the first event of any part, and handles it. It is
+    /// cancel-safe, because its only await point is the select.
     async fn handle_next_event(&mut self) -> Result<(), RunError> {
         let normal_budget = self.update_flow();
         let budget = self.advance_probation(normal_budget);
@@ -338,7 +342,7 @@ impl Runner {
             self.output.followers_in_waiting_room()
         };
         self.context.unacked.allow_untried_in_waiting_room(untried);
-        let budget = self.flow_control.update(&View {
+        let budget = self.flow_control.update(&FlowInputs {
             intake: &self.intake,
             output: &self.output,
             breaker: &self.breaker,
@@ -367,32 +371,33 @@ impl Runner {
         let workload = self.intake.workload(budget, is_urgent, &self.output);
         match self.probation_turn.next_step(workload, Instant::now()) {
             // A catch-up limits its own pulls by the delivery counts.
-            Step::Pull if self.intake.catch_up().is_waiting() => budget,
-            Step::Pull => Budget {
+            ProbationStep::Pull if self.intake.catch_up().is_waiting() => budget,
+            ProbationStep::Pull => Budget {
                 messages: 1,
                 ..budget
             },
-            Step::Write => {
+            ProbationStep::Write => {
                 self.intake.release_probation_batch(&mut self.output);
                 self.context.wake_loop.notify_one();
                 Budget::default()
             }
-            Step::Wait => Budget::default(),
+            ProbationStep::Wait => Budget::default(),
         }
     }
 
-    /// When the loop must wake without an event.
+    /// Returns the earliest time at which a timer of any part is due.
     fn next_wake(&self) -> Instant {
         let now = Instant::now();
         let output_wake =
             self.output
                 .next_wake(self.round_limits(), self.breaker.next_trial(), now);
         let monitor_wake = self.monitor.next_wake().filter(|wake| *wake > now);
-        let backfill_wake = self
-            .backfill
-            .as_ref()
-            .filter(|_| self.context.binding.get().is_some())
-            .and_then(|backfill| backfill.next_check(self.backfill_memory(), now));
+        let backfill_wake = match &self.backfill {
+            Some(backfill) if self.context.binding.get().is_some() => {
+                backfill.next_check(self.backfill_memory(), now)
+            }
+            Some(_) | None => None,
+        };
         let tick = if self.context.activity.is_quiet() {
             QUIET_TICK_INTERVAL
         } else {
@@ -408,11 +413,13 @@ impl Runner {
             .fold(now + tick, Instant::min)
     }
 
+    /// Takes the result of a pull, which can be empty, and passes the messages to the intake.
     fn accept_deliveries(&mut self, deliveries: Vec<Received>) {
         let now = Instant::now();
         if deliveries.is_empty() {
             self.probation_turn.note_empty_pull(now);
         } else {
+            batch_log::pulled(&deliveries, &*self.context.clock);
             self.context.activity.wake();
             self.monitor.note_progress(now);
         }
@@ -425,6 +432,8 @@ impl Runner {
         self.intake.accept(deliveries, &mut self.output, now);
     }
 
+    /// Counts the end of a round as progress, and ends the breaker's trial if the round was that
+    /// trial.
     fn note_round(&mut self) {
         let now = Instant::now();
         self.monitor.note_progress(now);
@@ -433,7 +442,7 @@ impl Runner {
         }
     }
 
-    /// What a catch-up must know to tell whether older messages are missing and can arrive.
+    /// Returns the facts that a catch-up needs to tell whether missing messages can arrive.
     fn pull_conditions(&self) -> PullConditions {
         PullConditions {
             may_pull: !self.flow_control.is_paused()

@@ -24,13 +24,13 @@ use self::probation_batch::ProbationBatch;
 use self::steady_flow::SteadyFlow;
 pub(super) use self::unread::UnreadSettler;
 use super::binding::{Durable, Unbound};
-use super::context::Context;
+use super::context::RunnerContext;
 use super::dead_letters::Parking;
 use super::delivery_count::suspect_from;
 use super::outcome::RunError;
 use super::output::Output;
 use super::settlement::{Redelivery, Settler};
-use super::turns::{Batch, PULL_EXPIRY, Workload};
+use super::turns::{GatheredBatch, PULL_EXPIRY, ProbationWorkload};
 use super::unacked::Arrival;
 use super::work::Work;
 use crate::base::reason::ReasonCode;
@@ -57,12 +57,12 @@ pub(super) struct Intake {
     /// not decide.
     tasks: JoinSet<Option<Box<Received>>>,
     unread_settler: Arc<UnreadSettler>,
-    context: Arc<Context>,
+    context: Arc<RunnerContext>,
     settler: Arc<Settler>,
     parking: Arc<Parking>,
 }
 
-/// What the intake has waited for.
+/// The event that has ended a call of [`Intake::next_event`].
 #[derive(Debug)]
 pub(super) enum IntakeEvent {
     /// A pull has returned these deliveries, perhaps none.
@@ -70,7 +70,7 @@ pub(super) enum IntakeEvent {
     /// The sink does not say whether it has a message.
     SinkUnresponsive,
     /// The state of the durable, for [`Intake::continue_catch_up`].
-    CatchUpResponse(catch_up::Response),
+    CatchUpResponse(catch_up::CatchUpPoll),
     /// Something that the intake has handled itself.
     Handled,
 }
@@ -78,7 +78,7 @@ pub(super) enum IntakeEvent {
 impl Intake {
     pub(super) fn new(
         unread_settler: UnreadSettler,
-        context: &Arc<Context>,
+        context: &Arc<RunnerContext>,
         settler: &Arc<Settler>,
         parking: &Arc<Parking>,
     ) -> Self {
@@ -143,7 +143,8 @@ impl Intake {
         self.ending.is_some()
     }
 
-    /// Why the binding ends now, if it has waited for its open pulls.
+    /// Returns the reason for [ending the binding](Self::end_after_open_pulls) once no pull is
+    /// open.
     pub(super) fn take_binding_end(&mut self) -> Option<SourceError> {
         self.ending.take_if(|_| self.source.open_pulls() == 0)
     }
@@ -276,8 +277,8 @@ impl Intake {
         }
     }
 
-    /// Decides where a delivery goes: to the sink, to the dead-letter stream, or first to the
-    /// question whether the sink has it already.
+    /// Passes a delivery on to the output, to the dead letters, or to a task that asks the sink
+    /// whether it has the message. A catch-up or a probation holds the delivery back first.
     fn route(&mut self, received: Received, output: &mut Output, now: Instant) {
         // A verdict is a rejection that the source has attached, as for a message past
         // `max_deliver`.
@@ -308,21 +309,26 @@ impl Intake {
 
     /// The state that decides on probation whether to pull or to write. `is_urgent`: the output
     /// cannot wait for a full batch.
-    pub(super) fn workload(&self, budget: Budget, is_urgent: bool, output: &Output) -> Workload {
+    pub(super) fn workload(
+        &self,
+        budget: Budget,
+        is_urgent: bool,
+        output: &Output,
+    ) -> ProbationWorkload {
         let mut batch = self.probation_batch.next_batch(Instant::now());
         // Messages cannot crash the process if they have survived a write, or are not read yet.
         let mut harmless = output.attempted_count() + self.probation_batch.len();
         if self.catch_up.has_suspect() {
-            batch = Batch::Suspect;
+            batch = GatheredBatch::Suspect;
         } else {
             harmless += self.catch_up.collected();
         }
-        if is_urgent && matches!(batch, Batch::Lingering | Batch::Due) {
-            batch = Batch::Full;
+        if is_urgent && matches!(batch, GatheredBatch::Lingering | GatheredBatch::Due) {
+            batch = GatheredBatch::Full;
         }
         let in_flight = self.context.unacked.usage().batches.messages;
         let unwritten = in_flight.saturating_sub(harmless);
-        Workload {
+        ProbationWorkload {
             wants_to_pull: budget.messages > 0,
             has_open_pulls: self.has_open_pulls(),
             batch,
@@ -388,7 +394,7 @@ impl Intake {
     /// Passes the collected messages to `output` if the response shows that the wait is over.
     pub(super) fn continue_catch_up(
         &mut self,
-        response: &catch_up::Response,
+        response: &catch_up::CatchUpPoll,
         pull_conditions: PullConditions,
         output: &mut Output,
     ) {
@@ -402,7 +408,7 @@ impl Intake {
         }
     }
 
-    /// Whether no pull is open, and no message is in the care of the intake.
+    /// Returns whether no pull is open, and no message is in the care of the intake.
     pub(super) fn is_idle(&self) -> bool {
         !self.has_open_pulls() && self.tasks.is_empty() && self.pending_lookups.is_empty()
     }
@@ -455,23 +461,24 @@ impl Intake {
         }
     }
 
-    /// Whether jetsink pulls one message at a time after crashes.
+    /// Returns whether jetsink pulls one message at a time after crashes.
     pub(super) const fn is_on_probation(&self) -> bool {
         self.crash_loop_guard.is_on_probation()
     }
 
-    /// How many messages the batches can have together.
+    /// Returns how many messages the batches can have together.
     pub(super) const fn permits(&self) -> usize {
         self.permits
     }
 
-    /// How many messages can be in memory now: fewer than the permits after a start or a crash.
+    /// Returns how many messages can be in memory now: fewer than the permits after a start or a
+    /// crash.
     pub(super) const fn cap(&self) -> usize {
         self.crash_loop_guard.cap()
     }
 
-    /// How many more messages the cap allows, if `attempted` of those in memory have been in a
-    /// write.
+    /// Returns how many more messages the cap allows, if `attempted` of those in memory have been
+    /// in a write.
     pub(super) fn room(&self, attempted: usize) -> usize {
         let in_flight = self.context.unacked.usage().batches.messages;
         let room = self

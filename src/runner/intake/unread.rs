@@ -1,4 +1,6 @@
-//! Messages that must be neither checked nor written.
+//! Settles the messages that must be neither checked nor written, because they may crash the
+//! process or the server has given up on them. Each gets a dead letter, unless the sink already has
+//! it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +10,8 @@ use tracing::warn;
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::delivery::{Recalled, Received, Rejection, Sink};
 use crate::message::envelope::Body;
-use crate::runner::dead_letters::{Event, Parking};
+use crate::runner::batch_log;
+use crate::runner::dead_letters::{Parking, RejectionEvent};
 use crate::runner::settlement::Settler;
 use crate::telemetry::Metrics;
 
@@ -53,6 +56,7 @@ impl UnreadSettler {
     pub(super) async fn settle(&self, received: Received) -> Result<(), Box<Received>> {
         let received = match received.recall(&*self.sink, self.timeout).await {
             Recalled::Stored(committed) => {
+                batch_log::found_in_sink(&committed);
                 self.settler.acknowledge(vec![committed]).await;
                 return Ok(());
             }
@@ -64,7 +68,8 @@ impl UnreadSettler {
                 self.metrics
                     .messages_lost
                     .add(usize::from(rejected.envelope().body == Body::Lost));
-                self.parking.log_and_reject(Event::GivenUp, rejected);
+                self.parking
+                    .log_and_reject(RejectionEvent::GivenUp, rejected);
             }
             Err(received) => {
                 let deliveries = received.envelope().delivery_count;

@@ -1,4 +1,6 @@
-//! The first part of a round: the checks of new messages.
+//! Checks the new messages of a batch before they are written. The *gate* runs the checks, the
+//! transform and the encryption, and admits, skips or rejects each message. This is the first step
+//! of a *round*, the task that checks, writes and settles one batch.
 //!
 //! Fast checks run in the task of the round. Slow ones (a public-key signature takes tens of
 //! microseconds) would delay all other tasks of the thread. So they run on the blocking pool, in
@@ -22,8 +24,9 @@ use tokio::time::Instant;
 use crate::delivery::{Admitted, Gate, Screened, Skipped};
 use crate::disposition::RetryHistory;
 use crate::message::envelope::Identity;
-use crate::runner::context::Context;
-use crate::runner::dead_letters::{Event, Parking};
+use crate::runner::batch_log::CheckLog;
+use crate::runner::context::RunnerContext;
+use crate::runner::dead_letters::{Parking, RejectionEvent};
 use crate::runner::queues::KeyOrder;
 use crate::runner::settlement::Settler;
 use crate::runner::work::{PendingRetry, Work};
@@ -31,37 +34,40 @@ use crate::runner::work::{PendingRetry, Work};
 /// How many messages one task of the blocking pool checks. This takes some milliseconds.
 const CHUNK_SIZE: usize = 64;
 
-/// What the checks have made of a batch, without the rejected messages.
+/// The messages of a batch after the checks, without the rejected messages.
 #[derive(Debug, Default)]
 pub(super) struct Admission {
     /// The messages that jetsink can write to the sink.
     pub(super) records: Vec<Admitted>,
+    /// The earlier failures of the `records`. New messages have no entry.
     pub(super) histories: HashMap<Identity, RetryHistory>,
     pub(super) skipped: Vec<Skipped>,
-    /// The messages that follow `records`, in their order.
+    /// The messages that must wait until `records` are written, in their order.
     pub(super) postponed: Vec<Work>,
     has_rejected: bool,
+    log: CheckLog,
 }
 
 /// How many threads of the pool a slow gate gets.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Threads {
+pub(super) enum CheckThreads {
     All,
     /// For postponed messages. Several threads would spend the output on messages far behind the
     /// first, which cannot be written yet.
     One,
 }
 
-/// The result of the checks for a new message; or a message that they have not run for.
+/// The result of the checks for one message.
 #[derive(Debug)]
-enum Checked {
+enum CheckedWork {
     New(Screened),
-    /// It passed them before, and is written again.
+    /// The record passed the checks in an earlier round, and is written again.
     Again(Box<PendingRetry>),
+    /// The message is unchecked, because the transform has reached its limit of bytes.
     Postponed(Work),
 }
 
-/// A gate, and how many bytes its transform may still make.
+/// A gate that stops checking new messages once its transform has produced `max_bytes`.
 struct LimitedGate {
     gate: Arc<dyn Gate>,
     added_bytes: AtomicUsize,
@@ -76,7 +82,7 @@ pub(in crate::runner) struct Checker {
     /// The size of a batch.
     max_bytes: usize,
     key_order: Option<Arc<KeyOrder>>,
-    context: Arc<Context>,
+    context: Arc<RunnerContext>,
     settler: Arc<Settler>,
     parking: Arc<Parking>,
 }
@@ -86,7 +92,7 @@ impl Checker {
         gate: &Arc<dyn Gate>,
         max_bytes: usize,
         key_order: Option<Arc<KeyOrder>>,
-        context: &Arc<Context>,
+        context: &Arc<RunnerContext>,
         settler: &Arc<Settler>,
         parking: &Arc<Parking>,
     ) -> Self {
@@ -102,10 +108,12 @@ impl Checker {
         }
     }
 
-    /// Checks the new messages. Rejected ones are parked.
-    pub(super) async fn admit(&self, work: Vec<Work>, threads: Threads) -> Admission {
+    /// Checks the new messages of a batch, and passes rejected messages to the dead-letter queue.
+    /// Returns all other messages.
+    pub(super) async fn admit(&self, work: Vec<Work>, threads: CheckThreads) -> Admission {
         let mut admission = Admission {
             records: Vec::with_capacity(work.len()),
+            log: CheckLog::begin(),
             ..Admission::default()
         };
         let began = Instant::now();
@@ -113,8 +121,8 @@ impl Checker {
         let has_new = work.iter().any(|message| matches!(message, Work::New(_)));
         if self.gate.is_heavy() && has_new {
             let chunk = match threads {
-                Threads::All => CHUNK_SIZE,
-                Threads::One => work.len(),
+                CheckThreads::All => CHUNK_SIZE,
+                CheckThreads::One => work.len(),
             };
             for checked in check_on_the_pool(gate, &self.gate_threads, work, chunk).await {
                 self.route(&mut admission, checked);
@@ -127,6 +135,7 @@ impl Checker {
         if has_new {
             self.context.metrics.check_seconds.observe(began.elapsed());
         }
+        std::mem::take(&mut admission.log).finish(began);
         if admission.has_rejected
             && let Some(key_order) = &self.key_order
         {
@@ -136,21 +145,25 @@ impl Checker {
     }
 
     /// Adds a checked message to the admission, or passes a rejected message to the dead letters.
-    fn route(&self, admission: &mut Admission, checked: Checked) {
+    fn route(&self, admission: &mut Admission, checked: CheckedWork) {
+        if let CheckedWork::New(screened) = &checked {
+            admission.log.add(screened);
+        }
         match checked {
-            Checked::Postponed(message) => admission.postponed.push(message),
-            Checked::Again(retry) => self.queue_again(admission, *retry),
-            Checked::New(Screened::Admitted(record)) => self.accept(admission, record),
-            Checked::New(Screened::Skipped(skipped)) => {
+            CheckedWork::Postponed(message) => admission.postponed.push(message),
+            CheckedWork::Again(retry) => self.queue_again(admission, *retry),
+            CheckedWork::New(Screened::Admitted(record)) => self.accept(admission, record),
+            CheckedWork::New(Screened::Skipped(skipped)) => {
                 self.parking.note_passed();
                 admission.skipped.push(skipped);
             }
-            Checked::New(Screened::Rejected(mut rejected)) => {
+            CheckedWork::New(Screened::Rejected(mut rejected)) => {
                 admission.has_rejected = true;
                 if let Some(key_order) = &self.key_order {
                     key_order.claim_rejected(&mut rejected);
                 }
-                self.parking.log_and_reject(Event::Rejected, rejected);
+                self.parking
+                    .log_and_reject(RejectionEvent::Rejected, rejected);
             }
         }
     }
@@ -169,11 +182,12 @@ impl Checker {
                 }
                 self.queue(admission, PendingRetry { record, ..retry });
             }
-            Err(rejected) => self.route(admission, Checked::New(Screened::Rejected(rejected))),
+            Err(rejected) => self.route(admission, CheckedWork::New(Screened::Rejected(rejected))),
         }
     }
 
-    /// Takes a record that has a history, or that must not overtake a postponed message.
+    /// Adds a record with its history to the admission. Behind a postponed message, the record is
+    /// postponed too, to keep the order.
     fn queue(&self, admission: &mut Admission, retry: PendingRetry) {
         if !admission.postponed.is_empty() {
             return admission.postponed.push(retry.into());
@@ -193,7 +207,8 @@ impl Checker {
         let metrics = &self.context.metrics;
         if let Some(warning) = record.warning() {
             metrics.policy_warnings.increment(warning.reason);
-            self.parking.log(Event::Warned, record.envelope(), warning);
+            self.parking
+                .log(RejectionEvent::Warned, record.envelope(), warning);
         }
         let added_bytes = record.added_bytes();
         if added_bytes > 0 {
@@ -228,11 +243,11 @@ impl LimitedGate {
         }
     }
 
-    fn check(&self, message: Work) -> Checked {
+    fn check(&self, message: Work) -> CheckedWork {
         match message {
-            Work::Again(retry) => Checked::Again(retry),
+            Work::Again(retry) => CheckedWork::Again(retry),
             Work::New(_) if self.added_bytes.load(Ordering::Relaxed) >= self.max_bytes => {
-                Checked::Postponed(message)
+                CheckedWork::Postponed(message)
             }
             Work::New(received) => {
                 // In tests a message with this payload crashes the process.
@@ -247,18 +262,19 @@ impl LimitedGate {
                     self.added_bytes
                         .fetch_add(record.added_bytes(), Ordering::Relaxed);
                 }
-                Checked::New(screened)
+                CheckedWork::New(screened)
             }
         }
     }
 }
 
+/// Checks chunks of messages in parallel on the blocking pool. Returns the results in order.
 async fn check_on_the_pool(
     gate: LimitedGate,
     gate_threads: &Semaphore,
     work: Vec<Work>,
     chunk_size: usize,
-) -> Vec<Checked> {
+) -> Vec<CheckedWork> {
     let gate = Arc::new(gate);
     let mut chunks = Vec::with_capacity(work.len().div_ceil(chunk_size));
     let mut work = work.into_iter();
@@ -276,7 +292,7 @@ async fn check_chunk(
     gate: &Arc<LimitedGate>,
     gate_threads: &Semaphore,
     chunk: Vec<Work>,
-) -> Vec<Checked> {
+) -> Vec<CheckedWork> {
     // The semaphore is never closed.
     let _permit = gate_threads.acquire().await;
     let gate = Arc::clone(gate);
@@ -354,9 +370,11 @@ mod tests {
         )
         .await;
         let sequences = checked.iter().map(|message| match message {
-            Checked::New(Screened::Admitted(admitted)) => (admitted.identity().sequence, true),
-            Checked::New(Screened::Rejected(rejected)) => (rejected.identity().sequence, false),
-            Checked::New(Screened::Skipped(_)) | Checked::Again(_) | Checked::Postponed(_) => {
+            CheckedWork::New(Screened::Admitted(admitted)) => (admitted.identity().sequence, true),
+            CheckedWork::New(Screened::Rejected(rejected)) => (rejected.identity().sequence, false),
+            CheckedWork::New(Screened::Skipped(_))
+            | CheckedWork::Again(_)
+            | CheckedWork::Postponed(_) => {
                 panic!("the gate admits or rejects each message: {message:?}")
             }
         });

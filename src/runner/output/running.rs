@@ -1,11 +1,14 @@
 //! Counts the tasks that the output has started and that have not ended yet.
+//!
+//! Most of them are *rounds*, each of which checks, writes and settles one batch. The counts decide
+//! how many more rounds may start.
 
-use super::round::Purpose;
+use super::round::RoundPurpose;
 
-/// What a task of the output does.
+/// The kinds of task that are counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Task {
-    Round(Purpose),
+pub(super) enum OutputTask {
+    Round(RoundPurpose),
     /// Waits for a request that is still in flight after its round.
     LateRequest,
     /// Gives messages back to the server.
@@ -20,28 +23,29 @@ pub(super) struct RunningRounds {
     other_rounds: usize,
     late_requests: usize,
     giving_back: usize,
-    /// Whether the running round has messages out of their order, so that newer messages wait.
+    /// Whether the running round must run alone, because newer messages must not overtake its
+    /// messages.
     is_exclusive: bool,
 }
 
 impl RunningRounds {
-    pub(super) const fn begin(&mut self, task: Task) {
+    pub(super) const fn begin(&mut self, task: OutputTask) {
         *self.counter(task) += 1;
     }
 
-    pub(super) const fn end(&mut self, task: Task) {
+    pub(super) const fn end(&mut self, task: OutputTask) {
         *self.counter(task) -= 1;
-        if matches!(task, Task::Round(_)) {
+        if matches!(task, OutputTask::Round(_)) {
             self.is_exclusive = false;
         }
     }
 
-    const fn counter(&mut self, task: Task) -> &mut usize {
+    const fn counter(&mut self, task: OutputTask) -> &mut usize {
         match task {
-            Task::Round(Purpose::Retry) => &mut self.retries,
-            Task::Round(_) => &mut self.other_rounds,
-            Task::LateRequest => &mut self.late_requests,
-            Task::GiveBack => &mut self.giving_back,
+            OutputTask::Round(RoundPurpose::Retry) => &mut self.retries,
+            OutputTask::Round(_) => &mut self.other_rounds,
+            OutputTask::LateRequest => &mut self.late_requests,
+            OutputTask::GiveBack => &mut self.giving_back,
         }
     }
 
@@ -50,13 +54,13 @@ impl RunningRounds {
         self.is_exclusive = true;
     }
 
-    /// How many more rounds can begin, if `limit` rounds can run at once.
+    /// Returns how many more rounds can begin, if `limit` rounds can run at once.
     pub(super) const fn free(&self, limit: usize) -> usize {
         let limit = if self.is_exclusive { 1 } else { limit };
         limit.saturating_sub(self.retries + self.other_rounds)
     }
 
-    /// How many of the free rounds can retry records. New messages keep half of the rounds,
+    /// Returns how many of the free rounds can retry records. New messages keep half of the rounds,
     /// because waiting records can be slow to fail.
     pub(super) fn free_for_retries(&self, limit: usize) -> usize {
         let share = limit.div_ceil(2).saturating_sub(self.retries);
@@ -84,20 +88,20 @@ mod tests {
     fn retries_leave_half_of_the_rounds_to_new_messages() {
         let mut running = RunningRounds::default();
         assert_eq!(running.free_for_retries(1), 1);
-        running.begin(Task::Round(Purpose::Retry));
-        running.begin(Task::Round(Purpose::Retry));
+        running.begin(OutputTask::Round(RoundPurpose::Retry));
+        running.begin(OutputTask::Round(RoundPurpose::Retry));
         assert_eq!((running.free_for_retries(4), running.free(4)), (0, 2));
     }
 
     #[test]
     fn only_the_end_of_an_exclusive_round_lets_other_rounds_begin() {
         let mut running = RunningRounds::default();
-        running.begin(Task::LateRequest);
-        running.begin(Task::Round(Purpose::Trial));
+        running.begin(OutputTask::LateRequest);
+        running.begin(OutputTask::Round(RoundPurpose::Trial));
         running.make_exclusive();
-        running.end(Task::LateRequest);
+        running.end(OutputTask::LateRequest);
         assert_eq!(running.free(4), 0);
-        running.end(Task::Round(Purpose::Trial));
+        running.end(OutputTask::Round(RoundPurpose::Trial));
         assert_eq!((running.free(4), running.is_writing()), (4, false));
     }
 }

@@ -14,25 +14,26 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
-use super::refusals::{self, Failed};
+use super::refusals::{self, FailedRecords};
 use super::verdicts::{Exhaustion, Verdicts};
-use super::write_stats::{Failure, WriteStats};
+use super::write_stats::{RecordFailure, WriteStats};
 use crate::base::log_throttle::LogThrottle;
 use crate::delivery::{Admitted, Committed, Origin};
 use crate::disposition::backpressure::DeferReason;
 use crate::disposition::{
-    Awaits, Cause, Destination, DestinationState, Exemption, FailureScope, Fault, FirstTries,
-    RetryHistory, RetryLimit, Rules, Step, Symptom, WaitLimits, next_step, step_after_hold_back,
+    Awaits, Destination, DestinationState, Exemption, FailureScope, Fault, FirstTries, RetryCause,
+    RetryDecision, RetryHistory, RetryLimit, RetryRules, Symptom, WaitLimits, next_step,
+    step_after_hold_back,
 };
 use crate::message::envelope::Identity;
-use crate::runner::context::Context;
+use crate::runner::context::RunnerContext;
 use crate::runner::dead_letters::Parking;
 use crate::runner::queues::KeyOrder;
 use crate::runner::settings::TemporaryFailureAction;
 use crate::runner::settlement::Settler;
-use crate::runner::waiting::Wait;
+use crate::runner::waiting::RetryWait;
 use crate::runner::work::PendingRetry;
-use crate::runner::writer::Writer;
+use crate::runner::writer::SinkWriter;
 
 /// Decides what follows from failed writes. All rounds share it.
 pub(in crate::runner) struct FailureAttribution {
@@ -43,22 +44,22 @@ pub(in crate::runner) struct FailureAttribution {
     pub(in crate::runner) key_order: Option<Arc<KeyOrder>>,
     /// Allows one line about a failed write every 10 seconds.
     log_throttle: LogThrottle<10>,
-    context: Arc<Context>,
-    writer: Arc<Writer>,
+    context: Arc<RunnerContext>,
+    writer: Arc<SinkWriter>,
     settler: Arc<Settler>,
     parking: Arc<Parking>,
 }
 
-/// The records of one write.
-pub(in crate::runner) struct Write<'a> {
+/// The facts about a write that are needed to assess its failures.
+pub(in crate::runner) struct AssessedWrite<'a> {
     pub(in crate::runner) histories: &'a HashMap<Identity, RetryHistory>,
     /// The write had only one record.
     pub(in crate::runner) is_single: bool,
 }
 
-/// What became of the records that are not stored, except those that are rejected.
+/// The decisions about the unstored records of a write, without the rejected records.
 #[derive(Debug, Default)]
-pub(in crate::runner) struct Assessment {
+pub(in crate::runner) struct FailureAssessment {
     pub(in crate::runner) waiting: Vec<PendingRetry>,
     pub(in crate::runner) given_back: Vec<PendingRetry>,
     /// Records that the sink has, although their writes failed.
@@ -66,14 +67,15 @@ pub(in crate::runner) struct Assessment {
     /// Why the sink cannot be reached, if it cannot.
     pub(in crate::runner) hold: Option<String>,
     pub(in crate::runner) has_failure: bool,
-    /// Whether a failure concerns more than one partition, or a destination that is known to fail.
+    /// Whether a failure may concern the whole sink, and not only one partition or a destination
+    /// that is known to fail.
     pub(in crate::runner) may_be_outage: bool,
 }
 
-/// What the failures of one write have in common.
+/// The values that all failures of one write share.
 struct WriteContext {
     now: Instant,
-    rules: Rules,
+    rules: RetryRules,
     /// The sink has stored something in this write, or its probe has not failed.
     is_reachable: bool,
     /// Whether all destinations throttle, so that none of them is at fault.
@@ -87,12 +89,12 @@ struct WriteContext {
     detail: Arc<str>,
 }
 
-impl Write<'_> {
+impl AssessedWrite<'_> {
     fn history(&self, identity: Identity) -> RetryHistory {
         self.histories.get(&identity).copied().unwrap_or_default()
     }
 
-    /// Whether the record's history has this property.
+    /// Returns whether the record's history has this property.
     fn history_matches(
         &self,
         identity: Identity,
@@ -101,12 +103,12 @@ impl Write<'_> {
         !self.histories.is_empty() && self.histories.get(&identity).is_some_and(property)
     }
 
-    /// Whether no other record had a part in this record's failure.
+    /// Returns whether no other record had a part in this record's failure.
     fn is_individual(&self, record: &Admitted) -> bool {
         self.is_single || record.failed_individually()
     }
 
-    /// `shared_failures`: how many records of the write failed together.
+    /// Returns whether the record failed by itself, or as one of `shared_failures` records.
     fn scope_of(&self, record: &Admitted, shared_failures: usize) -> FailureScope {
         match (self.is_single, record.failed_individually()) {
             (true, _) => FailureScope::OnlyRecord,
@@ -115,7 +117,8 @@ impl Write<'_> {
         }
     }
 
-    /// The first tries that the write has stored: those of records without `is_retry`.
+    /// Counts the stored records that were first tries: first deliveries whose history does not
+    /// match `is_retry`.
     fn stored_first_tries(
         &self,
         committed: &[Committed],
@@ -135,8 +138,8 @@ impl Write<'_> {
 
 impl FailureAttribution {
     pub(in crate::runner) fn new(
-        context: &Arc<Context>,
-        writer: &Arc<Writer>,
+        context: &Arc<RunnerContext>,
+        writer: &Arc<SinkWriter>,
         settler: &Arc<Settler>,
         parking: &Arc<Parking>,
     ) -> Self {
@@ -153,7 +156,7 @@ impl FailureAttribution {
     }
 
     /// The settings of the decision, with the limits that the bound stream allows.
-    pub(in crate::runner) fn rules(&self) -> Rules {
+    pub(in crate::runner) fn rules(&self) -> RetryRules {
         let settings = &self.context.settings;
         let preserves_messages = self.settler.dead_letters_preserve_messages();
         let exemption = if settings.strict {
@@ -169,7 +172,7 @@ impl FailureAttribution {
         if limits.waits_for_routes && !preserves_messages {
             limits.missing_parent = None;
         }
-        Rules {
+        RetryRules {
             max_attempts: settings.max_attempts,
             max_delay: settings.retry.max,
             strict: settings.strict,
@@ -177,10 +180,10 @@ impl FailureAttribution {
         }
     }
 
-    /// `delivery.retry.limit`, if that setting decides about this failure.
+    /// Returns `delivery.retry.limit` if that setting decides about this failure.
     fn retry_limit(
         &self,
-        write: &Write<'_>,
+        write: &AssessedWrite<'_>,
         record: &Admitted,
         fault: &Fault,
     ) -> Option<RetryLimit> {
@@ -197,13 +200,13 @@ impl FailureAttribution {
     /// Adds a write to the write statistics, and decides about each record that it has not stored.
     pub(in crate::runner) async fn assess(
         &self,
-        write: &Write<'_>,
+        write: &AssessedWrite<'_>,
         committed: &[Committed],
-        failed: Failed,
+        failed: FailedRecords,
         held_back: Vec<(Admitted, DeferReason)>,
-    ) -> Assessment {
+    ) -> FailureAssessment {
         self.observe(write, committed, &failed);
-        let mut assessment = Assessment::default();
+        let mut assessment = FailureAssessment::default();
         if failed.is_empty() && held_back.is_empty() {
             return assessment;
         }
@@ -215,7 +218,7 @@ impl FailureAttribution {
         if committed.is_empty() && !sink_wide.is_empty() {
             let says_down = sink_wide
                 .iter()
-                .any(|(_, fault)| Cause::of(fault) == Cause::SinkDown);
+                .any(|(_, fault)| RetryCause::of(fault) == RetryCause::SinkDown);
             is_reachable = !says_down || self.writer.probe().await.is_ok();
             if is_reachable {
                 self.note_outage(write, &sink_wide);
@@ -266,7 +269,7 @@ impl FailureAttribution {
         assessment
     }
 
-    /// Whether the record waits behind an older, unstored record of its key.
+    /// Returns whether the record waits behind an older, unstored record of its key.
     fn is_follower(&self, record: &Admitted) -> bool {
         let key_order = self.key_order.as_ref();
         key_order.is_some_and(|key_order| key_order.is_follower(record))
@@ -274,7 +277,7 @@ impl FailureAttribution {
 
     /// Adds the write's first tries to two statistics: `unclear_tries` counts only unclear errors
     /// as failures, and `all_tries` counts every error.
-    fn observe(&self, write: &Write<'_>, committed: &[Committed], failed: &Failed) {
+    fn observe(&self, write: &AssessedWrite<'_>, committed: &[Committed], failed: &FailedRecords) {
         let may_be_bad = |history: &RetryHistory| history.may_be_bad;
         let has_failed_alone = |history: &RetryHistory| history.has_failed_alone();
         let mut unclear_tries = write.stored_first_tries(committed, may_be_bad);
@@ -289,7 +292,7 @@ impl FailureAttribution {
             }
             let is_first = record.envelope().delivery_count <= 1
                 && !write.history_matches(identity, has_failed_alone);
-            if let Some(tries) = all_tries.as_mut().filter(|_| is_first) {
+            if is_first && let Some(tries) = &mut all_tries {
                 tries.add(record.destination(), false);
             }
         }
@@ -310,10 +313,10 @@ impl FailureAttribution {
     }
 
     /// The failures that can concern the whole sink.
-    fn sink_wide_failures<'a>(&self, failed: &'a Failed) -> Vec<&'a (Admitted, Fault)> {
+    fn sink_wide_failures<'a>(&self, failed: &'a FailedRecords) -> Vec<&'a (Admitted, Fault)> {
         let write_stats = self.write_stats.lock();
         let is_sink_wide = |(record, fault): &&(Admitted, Fault)| {
-            Cause::of(fault) != Cause::PartitionDown
+            RetryCause::of(fault) != RetryCause::PartitionDown
                 && !write_stats.destinations.is_failing(record.destination())
         };
         failed.iter().filter(is_sink_wide).collect()
@@ -322,7 +325,7 @@ impl FailureAttribution {
     /// Notes a write that stored nothing. Messages that have failed alone before say nothing about
     /// the sink. After a restart the server delivers those first, so a redelivered message says
     /// nothing either if the sink has other destinations, or has stored other messages.
-    fn note_outage(&self, write: &Write<'_>, failed: &[&(Admitted, Fault)]) {
+    fn note_outage(&self, write: &AssessedWrite<'_>, failed: &[&(Admitted, Fault)]) {
         let now = Instant::now();
         let mut write_stats = self.write_stats.lock();
         let explains_failure =
@@ -346,7 +349,7 @@ impl FailureAttribution {
         let weights = failed
             .iter()
             .filter(|(record, _)| !has_failed_before(record))
-            .map(|(_, fault)| write_stats.weight_of(Cause::of(fault), now));
+            .map(|(_, fault)| write_stats.weight_of(RetryCause::of(fault), now));
         let weight = weights.max().unwrap_or(0);
         write_stats.add_failed_write(weight, now);
         if let Some((_, fault)) = failed.first() {
@@ -356,7 +359,7 @@ impl FailureAttribution {
 
     /// If a failure lacks a witness, has the sink write a known good record and undo the write. A
     /// success serves as the witness.
-    async fn rehearse_if_needed(&self, write: &Write<'_>, failed: &[&(Admitted, Fault)]) {
+    async fn rehearse_if_needed(&self, write: &AssessedWrite<'_>, failed: &[&(Admitted, Fault)]) {
         let lacks_witness = |(record, fault): &&(Admitted, Fault)| {
             let history = write.history(record.identity());
             fault.is_unclear()
@@ -378,7 +381,8 @@ impl FailureAttribution {
         }
     }
 
-    fn log(&self, failed: &Failed) {
+    /// Logs the first failure of a write, unless a failure was logged recently.
+    fn log(&self, failed: &FailedRecords) {
         let Some((record, fault)) = failed.first() else {
             return;
         };
@@ -388,8 +392,8 @@ impl FailureAttribution {
         let stream_sequence = record.identity().sequence;
         let count = failed.len();
         let error = fault.detail();
-        match Cause::of(fault) {
-            Cause::Throttled => {
+        match RetryCause::of(fault) {
+            RetryCause::Throttled => {
                 let requests_per_second = self.writer.pacer().rate().map(f64::round);
                 warn!(
                     stream_sequence,
@@ -399,12 +403,12 @@ impl FailureAttribution {
                     "the destination is busy: jetsink slows down and tries again"
                 );
             }
-            Cause::Unclear => warn!(
+            RetryCause::Unclear => warn!(
                 stream_sequence,
                 count, error, "a write failed: jetsink tries again"
             ),
             // These failures are logged elsewhere.
-            Cause::SinkDown | Cause::PartitionDown => {}
+            RetryCause::SinkDown | RetryCause::PartitionDown => {}
         }
     }
 
@@ -413,22 +417,22 @@ impl FailureAttribution {
     fn count_attempt(
         &self,
         limit: RetryLimit,
-        write: &Write<'_>,
+        write: &AssessedWrite<'_>,
         record: &Admitted,
         fault: &Fault,
         write_context: &mut WriteContext,
-    ) -> Step {
+    ) -> RetryDecision {
         let now = write_context.now;
         let is_alone = write.is_individual(record);
         let successes = self.write_stats.lock().successes;
         let mut history = write.history(record.identity());
-        history.note_failure(Cause::Unclear, is_alone, successes, now);
+        history.note_failure(RetryCause::Unclear, is_alone, successes, now);
         let is_attempt = is_alone && limit.is_counting;
         self.context
             .metrics
             .attempts_counted
             .add(usize::from(is_attempt));
-        let wait = Wait::new(&history, write_context.intern(fault.detail()), now);
+        let wait = RetryWait::new(&history, write_context.intern(fault.detail()), now);
         self.context.unacked.note_waiting(record.identity(), wait);
         let scope = write.scope_of(record, write_context.shared_failures);
         limit.next_step(history, scope, now, |step| {
@@ -439,20 +443,20 @@ impl FailureAttribution {
     /// Notes a failure, and decides what follows from it.
     fn decide(
         &self,
-        write: &Write<'_>,
+        write: &AssessedWrite<'_>,
         record: &Admitted,
         fault: &Fault,
         write_context: &mut WriteContext,
-    ) -> Step {
+    ) -> RetryDecision {
         let metrics = &self.context.metrics;
         let identity = record.identity();
-        let cause = Cause::of(fault);
+        let cause = RetryCause::of(fault);
         let scope = write.scope_of(record, write_context.shared_failures);
-        let failure = Failure {
+        let failure = RecordFailure {
             cause,
             destination: record.destination(),
             scope,
-            is_reachable: write_context.is_reachable || cause != Cause::SinkDown,
+            is_reachable: write_context.is_reachable || cause != RetryCause::SinkDown,
             all_throttle: write_context.all_throttle,
         };
         let mut history = write.history(identity);
@@ -470,11 +474,11 @@ impl FailureAttribution {
                 .note_error(failure.destination, &error);
             observation
         };
-        let is_attempt = observation.is_counted && cause == Cause::Unclear;
+        let is_attempt = observation.is_counted && cause == RetryCause::Unclear;
         metrics.attempts_counted.add(usize::from(is_attempt));
         metrics
             .throttled
-            .add(usize::from(cause == Cause::Throttled));
+            .add(usize::from(cause == RetryCause::Throttled));
 
         if let Fault::PlaceDown { place, detail } = fault {
             self.context
@@ -483,7 +487,7 @@ impl FailureAttribution {
         }
         let is_destination_down = observation.destination != DestinationState::Unsuspected
             || fault.retry_after().is_some();
-        let wait = Wait::new(&history, error, write_context.now);
+        let wait = RetryWait::new(&history, error, write_context.now);
         self.context
             .unacked
             .note_waiting(identity, wait.for_destination(is_destination_down));
@@ -493,21 +497,27 @@ impl FailureAttribution {
             && history.failures == 1
             && self.has_queued_past_limit(record, cause, &write_context.rules)
         {
-            return Step::DestinationFailed;
+            return RetryDecision::DestinationFailed;
         }
         let rules = write_context.rules;
         let delay_of = |step| write_context.delay(step, &self.context);
         next_step(history, fault, &observation, &rules, delay_of)
     }
 
-    /// Whether jetsink has given up on the record's destination while the record was queued behind
-    /// older ones. Such a record gets a single try, so that the limit does not begin again for each.
-    fn has_queued_past_limit(&self, record: &Admitted, cause: Cause, rules: &Rules) -> bool {
-        let has_limit = cause == Cause::Unclear || rules.limits.busy.is_some();
-        let key_order = self
-            .key_order
-            .as_ref()
-            .filter(|_| has_limit && self.context.settings.has_destination_queues());
+    /// Returns whether jetsink has given up on the record's destination while the record was queued
+    /// behind older ones. Such a record gets a single try, so that the limit does not begin again
+    /// for each.
+    fn has_queued_past_limit(
+        &self,
+        record: &Admitted,
+        cause: RetryCause,
+        rules: &RetryRules,
+    ) -> bool {
+        let has_limit = cause == RetryCause::Unclear || rules.limits.busy.is_some();
+        if !has_limit || !self.context.settings.has_destination_queues() {
+            return false;
+        }
+        let key_order = self.key_order.as_ref();
         let queued_since = key_order.and_then(|key_order| key_order.claimed_since(record));
         queued_since.is_some_and(|since| {
             self.write_stats
@@ -517,12 +527,13 @@ impl FailureAttribution {
         })
     }
 
+    /// Carries out the decision about a record: rejects the record, or adds it to the assessment.
     async fn carry_out(
         &self,
         record: Admitted,
-        step: Step,
+        step: RetryDecision,
         fault: &Fault,
-        assessment: &mut Assessment,
+        assessment: &mut FailureAssessment,
     ) {
         let identity = record.identity();
         debug!(
@@ -531,8 +542,8 @@ impl FailureAttribution {
             "the record is not committed"
         );
         match step {
-            Step::Refuse(refusal) => refusals::reject(&self.parking, record, refusal),
-            Step::Exhausted(history) => {
+            RetryDecision::Refuse(refusal) => refusals::reject(&self.parking, record, refusal),
+            RetryDecision::Exhausted(history) => {
                 match self
                     .verdicts
                     .exhaust(record, &history, fault.detail())
@@ -547,8 +558,8 @@ impl FailureAttribution {
                     }),
                 }
             }
-            Step::DestinationFailed => self.destination_failed(record),
-            Step::Hold(history) => {
+            RetryDecision::DestinationFailed => self.destination_failed(record),
+            RetryDecision::Hold(history) => {
                 assessment
                     .hold
                     .get_or_insert_with(|| fault.detail().to_owned());
@@ -558,10 +569,10 @@ impl FailureAttribution {
                     due: Instant::now(),
                 });
             }
-            Step::Retry { history, due } => {
+            RetryDecision::Retry { history, due } => {
                 let stays = self.context.settings.temporary_failure_action
                     == TemporaryFailureAction::HoldBatch
-                    || Cause::of(fault) == Cause::SinkDown
+                    || RetryCause::of(fault) == RetryCause::SinkDown
                     || history.awaits == Awaits::Destination
                     || !self.settler.may_nak(&identity);
                 let list = if stays {
@@ -586,7 +597,7 @@ impl FailureAttribution {
         mut history: RetryHistory,
         defer_reason: DeferReason,
         write_context: &mut WriteContext,
-        assessment: &mut Assessment,
+        assessment: &mut FailureAssessment,
     ) {
         let destination = record.destination();
         let (symptom, detail) = match defer_reason {
@@ -619,7 +630,7 @@ impl FailureAttribution {
             }
         };
         let is_destination_down = symptom.is_some() || state != DestinationState::Unsuspected;
-        let wait = Wait::new(&history, write_context.intern(&detail), write_context.now);
+        let wait = RetryWait::new(&history, write_context.intern(&detail), write_context.now);
         self.context.unacked.with_waiting(|waiting| {
             waiting.insert_unsent(record.identity(), wait.for_destination(is_destination_down));
         });
@@ -643,9 +654,9 @@ impl FailureAttribution {
 /// they were failing before a restart.
 fn note_redeliveries(
     write_stats: &mut WriteStats,
-    write: &Write<'_>,
+    write: &AssessedWrite<'_>,
     committed: &[Committed],
-    failed: &Failed,
+    failed: &FailedRecords,
 ) {
     let first_redelivery = |(record, fault): &(Admitted, Fault)| {
         record.envelope().delivery_count > 1
@@ -662,16 +673,20 @@ fn note_redeliveries(
     }
 }
 
-/// A record behind an older one of its key gathers no failures. It can still be the cause of a
-/// shared failure, so it takes part in the halving of its batch.
+/// Returns the history of a failed record that waits behind an older record of its key. The failure
+/// does not count against the record. But the record may have caused a shared failure, so its next
+/// batch is halved.
 fn follower_history(
-    write: &Write<'_>,
+    write: &AssessedWrite<'_>,
     record: &Admitted,
     fault: &Fault,
     write_context: &WriteContext,
 ) -> RetryHistory {
     let mut history = write.history(record.identity());
-    let may_be_cause = matches!(Cause::of(fault), Cause::Unclear | Cause::SinkDown);
+    let may_be_cause = matches!(
+        RetryCause::of(fault),
+        RetryCause::Unclear | RetryCause::SinkDown
+    );
     if may_be_cause && write_context.is_reachable && !write.is_individual(record) {
         history.max_batch_size = history
             .max_batch_size
@@ -681,14 +696,14 @@ fn follower_history(
 }
 
 impl WriteContext {
-    fn delay(&mut self, step: u32, context: &Context) -> Duration {
+    fn delay(&mut self, step: u32, context: &RunnerContext) -> Duration {
         *self
             .delays
             .entry(step)
             .or_insert_with(|| context.delays.retry(step))
     }
 
-    /// The text of an error, without a copy for each record.
+    /// Returns the text of an error, without a copy for each record.
     fn intern(&mut self, detail: &str) -> Arc<str> {
         if *self.detail != *detail {
             self.detail = detail.into();

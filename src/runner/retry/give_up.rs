@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::scheduler::MAX_WRITES_PER_ROUND;
 use super::write_stats::{LimitReached, WriteStats};
-use crate::disposition::{Awaits, Cause, ParentWait, RetryHistory, Rules};
+use crate::disposition::{Awaits, ParentWait, RetryCause, RetryHistory, RetryRules};
 use crate::runner::delays::Delays;
 use crate::runner::queues::Queues;
 use crate::runner::work::{PendingRetry, Work};
@@ -24,20 +24,21 @@ const EVICTION_DIVISOR: usize = 8;
 /// redelivered messages can take the room of the witnesses.
 const WITNESS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Whether the waiting records, which have used up the memory, want another message pulled.
+/// How urgently the waiting records, which have filled the memory, need a new message as a witness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::runner) enum WitnessDemand {
     None,
-    /// A later witness will be worth more, so room must be left for it.
+    /// A witness would help, but some memory must stay free for later witnesses.
     Useful,
+    /// No decision is possible without a witness.
     Needed,
 }
 
-/// The waiting records, with what decides about them.
+/// The queues of the waiting records, with the statistics and the rules that end their waits.
 pub(in crate::runner) struct WaitingRecords<'a> {
     pub(in crate::runner) queues: &'a mut Queues,
     pub(in crate::runner) write_stats: &'a mut WriteStats,
-    pub(in crate::runner) rules: Rules,
+    pub(in crate::runner) rules: RetryRules,
     pub(in crate::runner) now: Instant,
 }
 
@@ -153,7 +154,7 @@ impl WaitingRecords<'_> {
         let write_stats = &*self.write_stats;
         let is_evictable = |retry: &PendingRetry| {
             let history = &retry.history;
-            if history.is_at_fault && history.cause() == Some(Cause::Unclear) {
+            if history.is_at_fault && history.cause() == Some(RetryCause::Unclear) {
                 return true;
             }
             let destination = retry.record.destination();
@@ -198,7 +199,7 @@ impl WaitingRecords<'_> {
     /// Takes the records that are at fault for unclear errors, if no other record waits.
     pub(in crate::runner) fn take_if_all_are_at_fault(&mut self) -> Vec<PendingRetry> {
         let is_at_fault = |retry: &PendingRetry| {
-            retry.history.is_at_fault && retry.history.cause() == Some(Cause::Unclear)
+            retry.history.is_at_fault && retry.history.cause() == Some(RetryCause::Unclear)
         };
         if self.queues.failed().all(is_at_fault) {
             self.queues.take_failed_if(is_at_fault)
@@ -208,11 +209,11 @@ impl WaitingRecords<'_> {
     }
 }
 
-/// The earliest time at which the limit ends the wait of a record. `None`: it ends no wait.
+/// Returns the earliest time at which `delivery.give_up_after` ends the wait of a record, if any.
 pub(in crate::runner) fn first_deadline(
     queues: &Queues,
     write_stats: &WriteStats,
-    rules: &Rules,
+    rules: &RetryRules,
 ) -> Option<Instant> {
     let destinations = &write_stats.destinations;
     let destination_deadlines = queues
@@ -222,7 +223,9 @@ pub(in crate::runner) fn first_deadline(
     let message_deadlines = queues
         .retries
         .iter()
-        .filter(|retry| retry.history.failures > 0 && retry.history.cause() != Some(Cause::Unclear))
+        .filter(|retry| {
+            retry.history.failures > 0 && retry.history.cause() != Some(RetryCause::Unclear)
+        })
         .filter_map(|retry| {
             retry
                 .history
@@ -231,8 +234,7 @@ pub(in crate::runner) fn first_deadline(
     destination_deadlines.chain(message_deadlines).min()
 }
 
-/// Whether another stored message would let a record, or its destination, fail in a way that
-/// counts.
+/// Returns whether a record or its destination needs a witness before its next failure can count.
 pub(in crate::runner) fn lacks_witness(queues: &Queues, write_stats: &WriteStats) -> bool {
     let WriteStats {
         destinations,

@@ -9,19 +9,19 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::error;
 
-use super::mass_refusal::{MassRefusal, Stored};
+use super::mass_refusal::{MassRefusal, SuccessfulWrite};
 use super::wait_report::{describe_no_limit, format_deadline};
 use crate::base::log_throttle::LogThrottle;
 use crate::delivery::{Admitted, Committed, Origin};
 use crate::diagnostics::PAST_LIMIT_TEXT;
 use crate::disposition::{Fault, Refusal, WaitLimits};
 use crate::message::envelope::REDRIVE_COUNT_HEADER;
-use crate::runner::context::Context;
-use crate::runner::dead_letters::{Event, Parking};
-use crate::runner::writer::Writer;
+use crate::runner::context::RunnerContext;
+use crate::runner::dead_letters::{Parking, RejectionEvent};
+use crate::runner::writer::SinkWriter;
 
 /// Records with their faults.
-pub(in crate::runner) type Failed = Vec<(Admitted, Fault)>;
+pub(in crate::runner) type FailedRecords = Vec<(Admitted, Fault)>;
 
 /// Rejects refused records, or lets them wait. All rounds share it.
 #[derive(Debug)]
@@ -32,24 +32,25 @@ pub(in crate::runner) struct Refusals {
     has_stored: AtomicBool,
     /// Allows one line every 600 seconds.
     past_limit_log: LogThrottle<600>,
-    context: Arc<Context>,
-    writer: Arc<Writer>,
+    context: Arc<RunnerContext>,
+    writer: Arc<SinkWriter>,
     parking: Arc<Parking>,
 }
 
-/// What a round knows about the refusals of its writes.
+/// The state that the writes of one batch, a *round*, share about their refusals.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::runner) struct RoundRefusals {
     /// When the round began.
     pub(in crate::runner) began: Instant,
-    /// Whether no refused message of this round waits, for example after a test row has passed.
+    /// Whether refused messages are rejected without a wait, for example because the sink has shown
+    /// that it still accepts a known good record.
     pub(in crate::runner) are_final: bool,
 }
 
 impl Refusals {
     pub(in crate::runner) fn new(
-        context: &Arc<Context>,
-        writer: &Arc<Writer>,
+        context: &Arc<RunnerContext>,
+        writer: &Arc<SinkWriter>,
         parking: &Arc<Parking>,
     ) -> Self {
         Self {
@@ -72,20 +73,22 @@ impl Refusals {
         move |sequence| state.must_wait(sequence, now)
     }
 
-    /// Whether the sink has stored nothing since a mass refusal.
+    /// Returns whether the sink has stored nothing since a mass refusal.
     pub(in crate::runner) fn is_open(&self) -> bool {
         self.state.lock().is_open()
     }
 
-    /// Whether the limit has passed, and the sink has stored nothing since the mass refusal.
+    /// Returns whether the limit has passed, and the sink has stored nothing since the mass
+    /// refusal.
     pub(in crate::runner) fn has_given_up(&self) -> bool {
         let state = self.state.lock();
         state.is_open() && state.is_past_limit(Instant::now())
     }
 
-    /// The text for readiness after the limit, until the sink stores a message or the refusals end.
+    /// Returns the text for readiness after the limit, until the sink stores a message or the
+    /// refusals end.
     pub(in crate::runner) fn past_limit(&self) -> Option<&'static str> {
-        (self.has_given_up() && !self.state.lock().is_quiet(Instant::now()))
+        (self.has_given_up() && !self.state.lock().have_refusals_ceased(Instant::now()))
             .then_some(PAST_LIMIT_TEXT)
     }
 
@@ -94,10 +97,10 @@ impl Refusals {
     pub(in crate::runner) async fn sort_out(
         &self,
         committed: &[Committed],
-        failed: Failed,
+        failed: FailedRecords,
         limits: &WaitLimits,
         round: &mut RoundRefusals,
-    ) -> Failed {
+    ) -> FailedRecords {
         self.state.lock().limit = limits.refused;
         self.note_stored(committed, &failed, round.began);
         if !round.are_final && self.would_wait(&failed) && self.writer.still_accepts().await {
@@ -138,7 +141,8 @@ impl Refusals {
         others
     }
 
-    fn note_stored(&self, committed: &[Committed], failed: &Failed, began: Instant) {
+    /// Notes the stored records of a write as evidence that the sink works.
+    fn note_stored(&self, committed: &[Committed], failed: &FailedRecords, began: Instant) {
         let sequences = committed.iter().map(|record| record.identity().sequence);
         let Some(newest) = sequences.max() else {
             return;
@@ -147,7 +151,7 @@ impl Refusals {
         let refused_after = refused(failed)
             .filter(|record| record.identity().sequence > newest && self.may_wait(record))
             .count();
-        let stored = Stored {
+        let stored = SuccessfulWrite {
             began,
             newest,
             refused_after,
@@ -155,13 +159,14 @@ impl Refusals {
         self.state.lock().note_stored(stored, Instant::now());
     }
 
-    /// Whether one of these records would wait. Tries that on a copy of the state.
-    fn would_wait(&self, failed: &Failed) -> bool {
+    /// Returns whether any refused record would have to wait, without changing the state.
+    fn would_wait(&self, failed: &FailedRecords) -> bool {
         let mut state = *self.state.lock();
         refused(failed).any(|record| self.note_refused(&mut state, record, Instant::now()))
     }
 
-    /// Returns whether the record waits.
+    /// Counts the refusal in `state` if a repair could help, and returns whether the record must
+    /// wait.
     fn note_refused(&self, state: &mut MassRefusal, record: &Admitted, now: Instant) -> bool {
         let headers = &record.envelope().headers;
         let is_redriven = headers.get(REDRIVE_COUNT_HEADER).is_some();
@@ -176,7 +181,8 @@ impl Refusals {
         self.context.settings.breaker.is_none() && !is_unencodable
     }
 
-    /// The fault under which a refused record waits.
+    /// Converts a refusal into an outage of the sink, so that its record waits and is tried again.
+    /// The text says when the wait ends.
     pub(in crate::runner) fn as_outage(&self, refusal: &Fault, limits: &WaitLimits) -> Fault {
         let deadline = self.state.lock().deadline();
         let end = match (deadline, limits.exemption) {
@@ -198,7 +204,7 @@ impl Refusals {
     }
 }
 
-fn refused(failed: &Failed) -> impl Iterator<Item = &Admitted> {
+fn refused(failed: &FailedRecords) -> impl Iterator<Item = &Admitted> {
     failed
         .iter()
         .filter_map(|(record, fault)| fault.is_refusal().then_some(record))
@@ -206,5 +212,5 @@ fn refused(failed: &Failed) -> impl Iterator<Item = &Admitted> {
 
 /// Rejects a record that the sink refuses.
 pub(super) fn reject(parking: &Parking, record: Admitted, refusal: Refusal) {
-    parking.log_and_reject(Event::Refused, record.refuse(refusal));
+    parking.log_and_reject(RejectionEvent::Refused, record.refuse(refusal));
 }

@@ -10,8 +10,8 @@ use tracing::warn;
 use crate::base::clock::Clock;
 use crate::disposition::Exemption;
 use crate::disposition::backpressure::Pacer;
-use crate::runner::context::Context;
-use crate::runner::waiting::LogEntry;
+use crate::runner::context::RunnerContext;
+use crate::runner::waiting::WaitLogEntry;
 
 /// How often the waiting messages are examined.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
@@ -22,7 +22,7 @@ pub(in crate::runner) struct WaitReport {
     refreshed: Instant,
     /// The last pause with its text, which would otherwise change with each reading of the clock.
     pause: Option<(PauseEnd, String)>,
-    context: Arc<Context>,
+    context: Arc<RunnerContext>,
 }
 
 /// What ends a pause of the flow, which waiting messages have caused by filling the memory.
@@ -36,7 +36,7 @@ pub(in crate::runner) enum PauseEnd {
 }
 
 impl WaitReport {
-    pub(in crate::runner) fn new(context: &Arc<Context>, now: Instant) -> Self {
+    pub(in crate::runner) fn new(context: &Arc<RunnerContext>, now: Instant) -> Self {
         Self {
             text: None,
             refreshed: now,
@@ -73,22 +73,25 @@ impl WaitReport {
             .map_or(0, |since| now.duration_since(since).as_secs());
         metrics.waiting_age.set(age);
         let has_cause = summary.text.is_some() || summary.has_partition_down;
-        let room = unacked.waiting_room_if_full().filter(|_| has_cause);
-        let pause = pause.filter(|_| has_cause);
-        let pause = pause.map(|end| self.describe(end));
-        let remedy = room.and_then(|room| room.needed_ack_pending).map(|needed| format!("the durable's max_ack_pending limits how many messages can wait: raise it to {needed}"));
-        let parts: Vec<_> = summary
-            .text
-            .into_iter()
-            .chain(pause)
-            .chain(remedy)
-            .collect();
+        let mut parts = Vec::from_iter(summary.text);
+        if has_cause {
+            let full_room = unacked.waiting_room_if_full();
+            if let Some(end) = pause {
+                parts.push(self.describe(end));
+            }
+            if let Some(needed) = full_room.and_then(|room| room.needed_ack_pending) {
+                parts.push(format!(
+                    "the durable's max_ack_pending limits how many messages can wait: raise it to {needed}"
+                ));
+            }
+        }
         // While the sink cannot be reached, every message waits for that one reason.
         self.text = (!parts.is_empty() && !is_sink_down).then(|| parts.join("; ").into());
         self.refreshed = now;
         summary.unlogged.iter().for_each(log);
     }
 
+    /// Returns the text about a pause of the flow, which stays the same until its end changes.
     fn describe(&mut self, end: PauseEnd) -> String {
         if let Some((_, text)) = self.pause.as_ref().filter(|(known, _)| *known == end) {
             return text.clone();
@@ -129,7 +132,7 @@ pub(super) const fn describe_no_limit(exemption: Option<Exemption>) -> &'static 
     }
 }
 
-fn log(message: &LogEntry) {
+fn log(message: &WaitLogEntry) {
     let stream_sequence = message.sequence;
     let error = &*message.error;
     if message.may_be_bad {

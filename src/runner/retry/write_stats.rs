@@ -1,6 +1,6 @@
-//! What the sink has stored and failed lately. These statistics tell an outage of the whole sink
-//! from a failing destination or a bad message. They are only evidence: the caller decides whether
-//! a record is retried or becomes a dead letter.
+//! Statistics of the sink's recent writes. They tell an outage of the whole sink from a failing
+//! destination or a bad message. They are only evidence: the caller decides whether a record is
+//! retried or becomes a dead letter.
 //!
 //! A failure's cause is *unclear* if the error does not say whether the record or the sink is to
 //! blame. Otherwise the sink is *busy*: it throttles, or says that it or one partition is down.
@@ -17,8 +17,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::disposition::{
-    Cause, Destination, DestinationState, Destinations, FailureScope, FirstTries, FirstTryStats,
-    Observation, RetryHistory, Rules, Symptom,
+    Destination, DestinationState, DestinationTracker, FailureScope, FirstTries, FirstTryStats,
+    Observation, RetryCause, RetryHistory, RetryRules, Symptom,
 };
 
 /// After this many failed writes of new messages in a row, jetsink suspects the sink.
@@ -45,7 +45,7 @@ pub(in crate::runner) struct WriteStats {
     /// The first tries with any result: the baseline for busy failures and for destinations.
     pub(in crate::runner) availability_stats: FirstTryStats,
     /// The destinations whose last try has failed.
-    pub(in crate::runner) destinations: Destinations,
+    pub(in crate::runner) destinations: DestinationTracker,
     pub(in crate::runner) limit_reached: LimitReached,
     /// Set when a redelivered message fails individually the first time that this process writes
     /// it. Cleared when a redelivered message is stored.
@@ -63,7 +63,8 @@ pub(in crate::runner) struct SinkHealth {
     pub(super) successes: u64,
     /// Whether so many new messages have failed in a row that jetsink suspects the sink.
     pub(in crate::runner) seems_down: bool,
-    /// Whether only trials are written. A strict lane waits for its first record instead.
+    /// Whether only single messages are written to test the sink. With `delivery.strict`, the first
+    /// failed record is retried instead.
     pub(in crate::runner) is_trials_only: bool,
 }
 
@@ -80,8 +81,8 @@ pub(in crate::runner) enum LimitReached {
 
 /// One failure of one record, as its write shows it.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::runner) struct Failure {
-    pub(in crate::runner) cause: Cause,
+pub(in crate::runner) struct RecordFailure {
+    pub(in crate::runner) cause: RetryCause,
     pub(in crate::runner) destination: Destination,
     /// `Shared` if several records failed together, without a separate result for each.
     pub(in crate::runner) scope: FailureScope,
@@ -100,7 +101,7 @@ impl WriteStats {
             last_error: None,
             unclear_stats: FirstTryStats::default(),
             availability_stats: FirstTryStats::default(),
-            destinations: Destinations::new(now),
+            destinations: DestinationTracker::new(now),
             limit_reached: LimitReached::No,
             redeliveries_fail: false,
             outage_began: None,
@@ -136,8 +137,9 @@ impl WriteStats {
         }
     }
 
-    /// Whether a redelivered message has probably been waiting before a restart: such messages
-    /// fail, and the sink has stored others. Thousands of them can come before the first new one.
+    /// Returns whether a redelivered message has probably been waiting before a restart: such
+    /// messages fail, and the sink has stored others. Thousands of them can come before the first
+    /// new one.
     pub(in crate::runner) const fn probably_failed_before_restart(&self, deliveries: u64) -> bool {
         deliveries > 1 && self.redeliveries_fail_despite_successes()
     }
@@ -146,15 +148,16 @@ impl WriteStats {
         self.redeliveries_fail && self.successes > 0
     }
 
-    /// How much a new message's failure in a write that stored nothing says against the whole sink.
-    pub(in crate::runner) fn weight_of(&self, cause: Cause, now: Instant) -> u32 {
+    /// Returns how much a new message's failure adds to `failures_in_a_row`, if its write stored
+    /// nothing.
+    pub(in crate::runner) fn weight_of(&self, cause: RetryCause, now: Instant) -> u32 {
         let is_partly_down = self
             .partly_down_at
             .is_some_and(|time| now.duration_since(time) < PARTLY_DOWN_LIFETIME);
         match cause {
-            Cause::PartitionDown => 0,
-            Cause::SinkDown if !is_partly_down => OUTAGE_THRESHOLD,
-            Cause::SinkDown | Cause::Unclear | Cause::Throttled => 1,
+            RetryCause::PartitionDown => 0,
+            RetryCause::SinkDown if !is_partly_down => OUTAGE_THRESHOLD,
+            RetryCause::SinkDown | RetryCause::Unclear | RetryCause::Throttled => 1,
         }
     }
 
@@ -171,7 +174,7 @@ impl WriteStats {
         self.outage_began.get_or_insert(now);
     }
 
-    /// Whether the whole sink has seemed down since it last stored a message.
+    /// Returns whether the whole sink has seemed down since it last stored a message.
     pub(in crate::runner) const fn has_outage(&self) -> bool {
         self.outage_began.is_some()
     }
@@ -182,19 +185,19 @@ impl WriteStats {
     pub(in crate::runner) fn note_failure(
         &mut self,
         history: &mut RetryHistory,
-        failure: Failure,
-        rules: &Rules,
+        failure: RecordFailure,
+        rules: &RetryRules,
         now: Instant,
     ) -> Observation {
-        let Failure {
+        let RecordFailure {
             cause, destination, ..
         } = failure;
         let others_pass = history.has_seen_success(self.successes);
         let is_shared = matches!(failure.scope, FailureScope::Shared(_));
         // A partition that is down fails each of its records, whatever else is in the batch.
-        let is_alone = failure.is_reachable && (!is_shared || cause == Cause::PartitionDown);
+        let is_alone = failure.is_reachable && (!is_shared || cause == RetryCause::PartitionDown);
         history.note_failure(cause, is_alone, self.successes, now);
-        if is_alone && others_pass && cause == Cause::SinkDown {
+        if is_alone && others_pass && cause == RetryCause::SinkDown {
             self.partly_down_at = Some(now);
         }
         let mut is_counted = false;
@@ -202,12 +205,12 @@ impl WriteStats {
         // In strict order no message overtakes the failed record, so there is no witness.
         if is_alone && !rules.strict {
             is_counted = self.count_against_record(history, failure, rules);
-            let symptom = if cause == Cause::Unclear {
+            let symptom = if cause == RetryCause::Unclear {
                 Symptom::Unclear
             } else {
                 Symptom::Busy
             };
-            let affects_all = failure.all_throttle && cause == Cause::Throttled;
+            let affects_all = failure.all_throttle && cause == RetryCause::Throttled;
             destination_state = self.note_symptom(destination, symptom, affects_all, rules, now);
         }
         Observation {
@@ -226,10 +229,10 @@ impl WriteStats {
     fn count_against_record(
         &mut self,
         history: &mut RetryHistory,
-        failure: Failure,
-        rules: &Rules,
+        failure: RecordFailure,
+        rules: &RetryRules,
     ) -> bool {
-        if failure.cause == Cause::Unclear {
+        if failure.cause == RetryCause::Unclear {
             self.unclear_stats
                 .assess(&mut history.evidence, failure.destination)
         } else {
@@ -247,7 +250,7 @@ impl WriteStats {
         destination: Destination,
         symptom: Symptom,
         affects_all: bool,
-        rules: &Rules,
+        rules: &RetryRules,
         now: Instant,
     ) -> DestinationState {
         if affects_all {

@@ -1,5 +1,6 @@
-//! Keeps the server from redelivering the messages in memory. One timer covers all of them: queued,
-//! writing, parked and publishing (adr/0008).
+//! Keeps the server from redelivering the messages in memory. A message's *lease* is its running
+//! ack wait, which an in-progress reply restarts. One timer covers all messages, whether they are
+//! queued, being written or waiting for a dead letter (adr/0008).
 
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::ownership::Ownership;
 use crate::delivery::Confirm;
-use crate::runner::context::Context;
+use crate::runner::context::RunnerContext;
 use crate::runner::delivery_count::may_let_lease_expire;
 
 /// How often to check for a binding while there is none.
@@ -20,7 +21,7 @@ const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// Sends in-progress for each message in memory every third of the ack wait. If the sink needs
 /// `ownership` (no other daemon may get a message during its write), the server must confirm these
 /// replies. Never ends.
-pub(super) async fn extend_leases(context: &Context, ownership: Option<&Ownership>) {
+pub(super) async fn extend_leases(context: &RunnerContext, ownership: Option<&Ownership>) {
     let cap = context.settings.in_progress_cap;
     let mut is_confirmed = true;
     loop {
@@ -54,7 +55,7 @@ pub(super) async fn extend_leases(context: &Context, ownership: Option<&Ownershi
             context.metrics.leases_extended.add(due.len());
             is_confirmed = bound.acker.extend(due, confirm).await || ownership.is_none();
         }
-        if let Some(ownership) = ownership.filter(|_| is_confirmed) {
+        if is_confirmed && let Some(ownership) = ownership {
             ownership.confirmed(now, bound.durable.ack_wait);
         }
         // A quiet pipeline has no messages, but ownership must stay current for the next one.
@@ -64,7 +65,7 @@ pub(super) async fn extend_leases(context: &Context, ownership: Option<&Ownershi
         let wake = Instant::now() + (lease_interval / CHECKS_PER_LEASE).max(MIN_CHECK_INTERVAL);
         sleep_until(wake).await;
         let was_frozen = wake.elapsed() > lease_interval;
-        if let Some(ownership) = ownership.filter(|_| was_frozen) {
+        if was_frozen && let Some(ownership) = ownership {
             ownership.note_freeze();
         }
     }

@@ -1,5 +1,5 @@
-//! Settlement: ends the stay of a message in memory with an ack, a term or a nak, and extends its
-//! lease until then.
+//! *Settles* messages: sends the server an ack, a term or a nak, and removes the message from
+//! memory. Until then, in-progress replies extend the message's *lease*, its ack wait.
 //!
 //! The server can redeliver a message that is still in memory. Such a *copy* is not written, but
 //! settled with the proof of the first delivery. Giving a message back raises its delivery count,
@@ -16,12 +16,13 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 pub(super) use self::ownership::Ownership;
-use self::sender::Sender;
-use super::attempts::ReturnedHistories;
-use super::context::Context;
+use self::sender::SettlementSender;
+use super::batch_log;
+use super::context::RunnerContext;
 use super::delivery_count::{count_allows_nak, stays_below_crash_limit};
-use super::freeze::Freeze;
+use super::freeze::FreezeDetector;
 use super::ports::Ports;
+use super::returned_histories::ReturnedHistories;
 use super::work::Work;
 use crate::base::clock::Timestamp;
 use crate::delivery::{
@@ -48,19 +49,19 @@ pub(super) enum Redelivery {
 
 /// Settles the messages of one runner. The loop and its tasks share it.
 pub(super) struct Settler {
-    sender: Sender,
+    sender: SettlementSender,
     /// Tracks until when no other daemon can get the messages in memory. Only for sinks that store
     /// duplicates if two daemons write a message at once.
     ownership: Option<Arc<Ownership>>,
     /// Detects that the process stood still for longer than the ack wait.
-    freeze: Arc<Freeze>,
+    freeze: Arc<FreezeDetector>,
     /// How often the records that were given back have failed.
     returned_histories: Mutex<ReturnedHistories>,
-    context: Arc<Context>,
+    context: Arc<RunnerContext>,
 }
 
 impl Settler {
-    pub(super) fn new(ports: &Ports, context: &Arc<Context>) -> Self {
+    pub(super) fn new(ports: &Ports, context: &Arc<RunnerContext>) -> Self {
         let settings = &context.settings;
         let confirm = if settings.ack_confirmation.enabled {
             Confirm::Every
@@ -68,7 +69,7 @@ impl Settler {
             Confirm::Last
         };
         Self {
-            sender: Sender::new(context, confirm),
+            sender: SettlementSender::new(context, confirm),
             ownership: Ownership::new(ports.sink.guarantee(), settings).map(Arc::new),
             freeze: Arc::default(),
             returned_histories: Mutex::default(),
@@ -173,41 +174,44 @@ impl Settler {
         self.sender.send(settlements.collect()).await;
     }
 
-    /// Whether the server leaves settlements unconfirmed. Pulling stops until it confirms them.
+    /// Returns whether the server leaves settlements unconfirmed. Pulling stops until it confirms
+    /// them.
     pub(super) fn has_unconfirmed(&self) -> bool {
         self.sender.has_unconfirmed()
     }
 
-    /// Whether the ack policy is `all`, so that one ack settles a message and all before it.
+    /// Returns whether the ack policy is `all`, so that one ack settles a message and all before
+    /// it.
     pub(super) fn is_ack_all(&self) -> bool {
         self.context.binding.is_ack_all()
     }
 
-    /// Whether a round ends before its messages are acknowledged, so that the next round need not
+    /// Returns whether a round ends before its messages are acknowledged, so that the next round need not
     /// wait for the server's confirmation.
     pub(super) fn acknowledges_after_round(&self) -> bool {
         self.is_ack_all() || self.context.settings.backlog_strategy == BacklogStrategy::EarlyPulls
     }
 
-    /// Whether every message can still be redriven after its dead letter.
+    /// Returns whether every message can still be redriven after its dead letter.
     pub(super) fn dead_letters_preserve_messages(&self) -> bool {
         self.context.binding.publisher().preserves_messages()
     }
 
-    /// Whether the message can be left to the bound durable for redelivery, whatever its delivery
-    /// count.
+    /// Returns whether the message can be left to the bound durable for redelivery, whatever its
+    /// delivery count.
     pub(super) fn can_be_redelivered(&self, identity: &Identity) -> bool {
         self.deliveries_if_redeliverable(identity).is_some()
     }
 
-    /// Whether a nak can give this message back without bringing it near the crash limit.
+    /// Returns whether a nak can give this message back without bringing it near the crash limit.
     pub(super) fn may_nak(&self, identity: &Identity) -> bool {
         let crash_limit = self.context.binding.crash_limit();
         self.deliveries_if_redeliverable(identity)
             .is_some_and(|deliveries| count_allows_nak(deliveries, crash_limit))
     }
 
-    /// Whether jetsink can drop this message, because its redelivery stays below the crash limit.
+    /// Returns whether jetsink can drop this message, because its redelivery stays below the crash
+    /// limit.
     pub(super) fn may_drop(&self, identity: &Identity) -> bool {
         let crash_limit = self.context.binding.crash_limit();
         self.deliveries_if_redeliverable(identity)
@@ -263,6 +267,7 @@ impl Settler {
             let copies = self.context.unacked.remove([identity]);
             naks.extend(copies.into_iter().map(|copy| copy.release(delay)));
         }
+        batch_log::given_back(&naks);
         if redelivery == Redelivery::Silently {
             self.context.metrics.deliveries_dropped.add(naks.len());
         } else {
@@ -273,6 +278,7 @@ impl Settler {
 
     /// Gives back deliveries that were never taken into memory.
     pub(super) async fn release(&self, naks: Vec<Settlement>) {
+        batch_log::given_back(&naks);
         self.sender.release(naks).await;
     }
 
@@ -286,8 +292,8 @@ impl Settler {
         self.ownership.clone()
     }
 
-    /// Notices when the process has extended no lease because it was frozen.
-    pub(super) const fn freeze(&self) -> &Arc<Freeze> {
+    /// Returns the detector that notices when the process stood still for longer than the ack wait.
+    pub(super) const fn freeze(&self) -> &Arc<FreezeDetector> {
         &self.freeze
     }
 

@@ -1,5 +1,9 @@
-//! Sends settlements to the server, and makes sure that they arrive
-//! (docs/internals/guarantees.md#acknowledgements).
+//! Sends *settlements* (acks, terms and naks) to the server, and repeats acks and terms until the
+//! server confirms them (docs/internals/guarantees.md#acknowledgements).
+//!
+//! A settlement can outlive its *binding*, the attachment to one durable over one connection. It is
+//! then sent through the next binding, unless the durable's *incarnation* has changed, which means
+//! that the durable was recreated or restored.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -8,22 +12,23 @@ use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use crate::delivery::{Confirm, ConsumerFacts, Settled, Settlement, SettlementKind};
-use crate::runner::binding::Bound;
-use crate::runner::context::Context;
+use crate::runner::batch_log::SettlementLog;
+use crate::runner::binding::ActiveBinding;
+use crate::runner::context::RunnerContext;
 
 /// After this many tries jetsink asks the server whether the durable was replaced or reset.
 const TRIES_BEFORE_CHECK: u32 = 3;
 
 /// Sends acks, terms and naks through the current binding.
-pub(super) struct Sender {
-    context: Arc<Context>,
+pub(super) struct SettlementSender {
+    context: Arc<RunnerContext>,
     confirm: Confirm,
     /// The number of batches whose settlements the server does not confirm.
     unconfirmed: AtomicUsize,
 }
 
-impl Sender {
-    pub(super) fn new(context: &Arc<Context>, confirm: Confirm) -> Self {
+impl SettlementSender {
+    pub(super) fn new(context: &Arc<RunnerContext>, confirm: Confirm) -> Self {
         Self {
             context: Arc::clone(context),
             confirm,
@@ -57,7 +62,10 @@ impl Sender {
             if remaining.is_empty() {
                 return;
             }
-            remaining = match bound.acker.settle(remaining, self.confirm).await {
+            let log = SettlementLog::begin(&remaining);
+            let result = bound.acker.settle(remaining, self.confirm).await;
+            log.finish(&result, began);
+            remaining = match result {
                 Settled::Done => return self.context.metrics.ack_seconds.observe(began.elapsed()),
                 Settled::Gone(remaining) => {
                     ended_binding = Some(bound);
@@ -90,7 +98,7 @@ impl Sender {
     fn drop_for_replaced_durable(
         &self,
         mut settlements: Vec<Settlement>,
-        bound: &Bound,
+        bound: &ActiveBinding,
     ) -> Vec<Settlement> {
         let before = settlements.len();
         settlements.retain(|settlement| settlement.incarnation() == bound.durable.incarnation);
@@ -112,7 +120,7 @@ impl Sender {
         &self,
         settlements: &mut Vec<Settlement>,
         facts: &ConsumerFacts,
-        bound: &Bound,
+        bound: &ActiveBinding,
     ) -> bool {
         // jetsink resets a durable with the ack policy `all` itself, and then waits for the
         // messages to come again.
@@ -186,7 +194,7 @@ impl Sender {
 /// Counts one batch whose acks the server does not confirm, from `announce` until the drop. So the
 /// count is also right when the task is dropped.
 struct UnconfirmedBatch<'a> {
-    sender: &'a Sender,
+    sender: &'a SettlementSender,
     is_counted: bool,
 }
 
@@ -213,7 +221,7 @@ impl Drop for UnconfirmedBatch<'_> {
 }
 
 #[cfg(test)]
-impl Sender {
+impl SettlementSender {
     pub(super) fn pretend_unconfirmed(&self) {
         self.unconfirmed.store(1, Ordering::Release);
     }

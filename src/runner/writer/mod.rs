@@ -1,6 +1,10 @@
-//! Every call of the output to the sink, each with its timeout and under the rate limit.
+//! Calls the sink to write, probe or look up messages, with timeouts and under the rate limit.
+//!
+//! Some sinks store duplicates if two daemons write a message at once. They need *ownership*: the
+//! certainty that the server gives the message to no other daemon. Their writes are aborted when
+//! that certainty ends.
 
-mod writes;
+mod write_timer;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,15 +12,16 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
-use self::writes::WriteTimer;
+use self::write_timer::WriteTimer;
 use crate::base::log_throttle::LogThrottle;
 use crate::delivery::{
     self, Admitted, BatchOrder, InFlight, LookupResult, Order, Sink, SinkLimits, Turn, WriteOutcome,
 };
 use crate::disposition::backpressure::{Isolation, Pacer, Pacing};
 use crate::disposition::{Fault, GiveUpAfter};
-use crate::runner::context::Context;
-use crate::runner::freeze::Freeze;
+use crate::runner::batch_log;
+use crate::runner::context::RunnerContext;
+use crate::runner::freeze::FreezeDetector;
 use crate::runner::settlement::{Ownership, Settler};
 
 /// A write begins no request after this time. What it has stored is acknowledged, and another write
@@ -29,7 +34,7 @@ const OWNERSHIP_LOST: &str = "the server does not confirm in-progress in time, s
     can get the messages and jetsink aborts their write; if this repeats, check the connection to \
     NATS and the CPU time of both sides, or raise the ack wait";
 
-/// How a write has ended.
+/// The result of a write.
 pub(super) enum WriteEnd {
     /// Each record has a result, except the records whose requests are still in flight.
     Reported(WriteOutcome, Vec<InFlight>),
@@ -40,7 +45,7 @@ pub(super) enum WriteEnd {
 
 /// Calls the sink. The loop and its rounds share it.
 #[derive(Debug)]
-pub(super) struct Writer {
+pub(super) struct SinkWriter {
     sink: Arc<dyn Sink>,
     order: BatchOrder,
     /// `delivery.write_timeout`.
@@ -51,15 +56,19 @@ pub(super) struct Writer {
     /// Allows one line about lost ownership every 10 seconds.
     log_throttle: LogThrottle<10>,
     /// Detects that the process stood still for longer than the ack wait.
-    freeze: Arc<Freeze>,
+    freeze: Arc<FreezeDetector>,
     pacer: Arc<Pacer>,
-    writes: WriteTimer,
+    timer: WriteTimer,
     probes_when_idle: bool,
-    context: Arc<Context>,
+    context: Arc<RunnerContext>,
 }
 
-impl Writer {
-    pub(super) fn new(sink: &Arc<dyn Sink>, context: &Arc<Context>, settler: &Settler) -> Self {
+impl SinkWriter {
+    pub(super) fn new(
+        sink: &Arc<dyn Sink>,
+        context: &Arc<RunnerContext>,
+        settler: &Settler,
+    ) -> Self {
         let settings = &context.settings;
         let order = match settings.order {
             _ if settings.strict => BatchOrder::Strict,
@@ -74,7 +83,7 @@ impl Writer {
             log_throttle: LogThrottle::default(),
             freeze: Arc::clone(settler.freeze()),
             pacer: Arc::new(Pacer::new(settings.rate_limit)),
-            writes: WriteTimer::new(Instant::now()),
+            timer: WriteTimer::new(Instant::now()),
             probes_when_idle: settings.idle_probe,
             context: Arc::clone(context),
         }
@@ -96,8 +105,8 @@ impl Writer {
         &self.pacer
     }
 
-    /// Writes the records as one batch. Its timeout includes those of the `batches_ahead` that it
-    /// waits for.
+    /// Writes the records as one batch, and returns the result of each. The sink first awaits
+    /// `turn`, the end of the `batches_ahead`, so the timeout grows with their number.
     pub(super) async fn write(
         &self,
         records: Vec<Admitted>,
@@ -142,6 +151,7 @@ impl Writer {
         )
         .await;
         self.context.metrics.write_seconds.observe(began.elapsed());
+        batch_log::written(&written, &in_flight, began);
         if has_lost_ownership {
             return self.end_without_ownership(written, began).await;
         }
@@ -153,6 +163,7 @@ impl Writer {
         WriteEnd::Reported(written, in_flight)
     }
 
+    /// Waits until the ownership ends. Never returns for a sink that needs no ownership.
     async fn ownership_ended(&self) {
         match &self.ownership {
             Some(ownership) => ownership.ended().await,
@@ -160,11 +171,12 @@ impl Writer {
         }
     }
 
+    /// Reports an aborted write, and returns its records after a retry delay.
     async fn end_without_ownership(&self, aborted: WriteOutcome, began: Instant) -> WriteEnd {
         if self.log_throttle.is_due() {
             warn!(count = aborted.failed.len(), "{OWNERSHIP_LOST}");
         }
-        self.writes.aborted(began, OWNERSHIP_LOST, Instant::now());
+        self.timer.aborted(began, OWNERSHIP_LOST, Instant::now());
         // The records have not failed, so nothing else delays their next write.
         sleep(self.context.delays.retry(1)).await;
         let records = aborted.failed.into_iter().map(|(record, _)| record);
@@ -173,7 +185,9 @@ impl Writer {
 
     /// Waits for the response to a request that has outlasted its write.
     pub(super) async fn finish(&self, request: InFlight) -> WriteOutcome {
+        let began = Instant::now();
         let written = request.finish().await;
+        batch_log::written(&written, &[], began);
         let may_hang = written.failed.iter().any(|(_, fault)| fault.is_unclear());
         self.end_call(may_hang && !self.is_progressing());
         written
@@ -192,10 +206,15 @@ impl Writer {
 
     /// Asks the sink whether it has a record whose writes failed.
     pub(super) async fn recall(&self, record: Admitted) -> LookupResult {
-        record.recall(&*self.sink, self.timeout).await
+        let result = record.recall(&*self.sink, self.timeout).await;
+        if let LookupResult::Stored(committed) = &result {
+            batch_log::found_in_sink(committed);
+        }
+        result
     }
 
-    /// Whether the sink certainly still stores what it has stored before.
+    /// Returns true if the sink confirms that it would still accept a record that it stored
+    /// earlier.
     pub(super) async fn still_accepts(&self) -> bool {
         let accepts = if self.context.settings.give_up_after == Some(GiveUpAfter::Never) {
             self.sink.certainly_accepts()
@@ -205,41 +224,43 @@ impl Writer {
         timeout(self.timeout, accepts).await == Ok(Some(true))
     }
 
-    /// Has the sink write a known good record and undo the write. `None`: the result is unknown.
+    /// Has the sink write a known good record and undo the write. Returns `None` if the result is
+    /// unknown.
     pub(super) async fn rehearse(&self) -> Option<bool> {
         timeout(self.timeout, self.sink.rehearse()).await.ok()?
     }
 
     /// Starts to time a write, or a probe that can hang like one.
     pub(super) fn begin_call(&self, now: Instant) {
-        self.writes.began(now);
+        self.timer.began(now);
     }
 
+    /// Stops timing a call. Wakes the event loop if readiness no longer reports slow writes.
     pub(super) fn end_call(&self, has_timed_out: bool) {
-        if self.writes.ended(has_timed_out, Instant::now()) {
+        if self.timer.ended(has_timed_out, Instant::now()) {
             self.context.wake_loop.notify_one();
         }
     }
 
-    /// Whether the sink has had no call for so long that it must be probed.
-    pub(super) fn needs_probe(&self, now: Instant) -> bool {
+    /// Returns whether the sink has had no call for so long that it must be probed.
+    pub(super) fn needs_idle_probe(&self, now: Instant) -> bool {
         let quiet = self.context.activity.quiet_pace();
-        self.probes_when_idle && self.writes.needs_probe(quiet, now)
+        self.probes_when_idle && self.timer.needs_idle_probe(quiet, now)
     }
 
-    /// Whether a long write is healthy: the destination has asked for a pause, or accepts requests.
+    /// Returns whether a long write is healthy: the destination has asked for a pause, or accepts
+    /// requests.
     pub(super) fn is_progressing(&self) -> bool {
         self.pacer.paused_until().is_some() || self.pacer.last_progress().elapsed() < self.timeout
     }
 
     /// Updates [`slow_writes`](Self::slow_writes).
     pub(super) fn check_speed(&self) {
-        self.writes
-            .check(self.pacer.last_progress(), Instant::now());
+        self.timer.check(self.pacer.last_progress(), Instant::now());
     }
 
-    /// The text for readiness while writes take too long.
+    /// Returns the text for readiness while writes take too long.
     pub(super) fn slow_writes(&self) -> Option<Arc<str>> {
-        self.writes.slow()
+        self.timer.slow()
     }
 }

@@ -25,7 +25,7 @@ use super::text_index;
 use crate::base::clock::Timestamp;
 use crate::disposition::Fault;
 use crate::message::envelope::Identity;
-use crate::sinks::kit::format::{Entry, FileFormat};
+use crate::sinks::kit::format::{FileFormat, ObjectEntry};
 
 /// The most objects whose messages are remembered.
 const MAX_CACHED_OBJECTS: usize = 1000;
@@ -72,7 +72,7 @@ pub(super) struct DedupIndex(Mutex<VecDeque<(Path, Arc<ObjectSummary>)>>);
 #[derive(Clone)]
 pub(super) struct SearchScope<'a> {
     pub(super) store: Arc<dyn ObjectStore>,
-    pub(super) folder: &'a Path,
+    pub(super) directory: &'a Path,
     /// The messages can also be in directories below this one.
     pub(super) is_recursive: bool,
     pub(super) stream: StreamTag,
@@ -122,11 +122,11 @@ impl DedupIndex {
             return Ok(Vec::new());
         };
         let mut listed = if scope.is_recursive {
-            scope.store.list(Some(scope.folder))
+            scope.store.list(Some(scope.directory))
         } else {
             scope.store.list_with_offset(
-                Some(scope.folder),
-                &scope.folder.clone().join(Name::before(first)),
+                Some(scope.directory),
+                &scope.directory.clone().join(Name::before(first)),
             )
         };
         let mut searches = Vec::new();
@@ -283,7 +283,7 @@ fn predates(object: &ObjectMeta, messages: &[WantedMessage<'_>]) -> bool {
     })
 }
 
-async fn download(store: &dyn ObjectStore, object: &Path) -> Result<Vec<Entry>, Fault> {
+async fn download(store: &dyn ObjectStore, object: &Path) -> Result<Vec<ObjectEntry>, Fault> {
     let unreadable = |cause: &str| {
         Fault::sink_down(format!(
             "object {object} cannot be read, so jetsink does not know which messages it has: \

@@ -15,7 +15,8 @@ use super::store::Store;
 use crate::base::clock::Timestamp;
 use crate::sinks::ReadBackError;
 use crate::sinks::kit::format::{
-    ArchiveScope, ArchiveVisitor, Data, FileFormat, TEXT_IS_NOT_READ, is_text, refuse_iceberg,
+    ArchiveScope, ArchiveVisitor, FileContent, FileFormat, TEXT_IS_NOT_READ, is_text,
+    refuse_iceberg,
 };
 
 /// A larger object is downloaded into a temporary file.
@@ -30,7 +31,7 @@ pub(in crate::sinks) struct BucketArchive {
 
 /// What a download gives.
 enum Content {
-    Records(FileFormat, Data),
+    Records(FileFormat, FileContent),
     /// The object was not read, for this reason.
     NotRead(&'static str),
     /// The name is not that of records.
@@ -61,7 +62,7 @@ impl BucketArchive {
                 Content::Records(format, data) => format.read_records(data, &location, visitor),
                 Content::Foreign => {
                     visitor.skipped(format!(
-                        "{location} is not read: its name is not that of records"
+                        "{location} is not read: it is not named like an archive file"
                     ));
                     Ok(())
                 }

@@ -9,8 +9,8 @@ use super::schema::{DIALECT, Schema};
 use super::session::set_lock_timeout;
 use crate::diagnostics::Finding;
 use crate::disposition::Fault;
-use crate::sinks::kit::table::lifecycle::Inspect;
-use crate::sinks::kit::table::{Dialect, Layout, Table, TableSettings, quoted};
+use crate::sinks::kit::table::lifecycle::TableInspector;
+use crate::sinks::kit::table::{Dialect, TableLayout, TableSchema, TableSettings, quoted};
 use crate::sinks::kit::url::UrlSettings as _;
 
 /// The table of the settings, as the server has it now.
@@ -43,7 +43,7 @@ impl<'a> Inspection<'a> {
     }
 }
 
-impl Inspect for Inspection<'_> {
+impl TableInspector for Inspection<'_> {
     fn settings(&self) -> &TableSettings {
         &self.settings.table
     }
@@ -56,17 +56,17 @@ impl Inspect for Inspection<'_> {
         self.settings.shown_url()
     }
 
-    fn table(&self) -> Option<&Table> {
+    fn table(&self) -> Option<&TableSchema> {
         self.schema.table.as_ref()
     }
 
-    fn table_mut(&mut self) -> Option<&mut Table> {
+    fn table_mut(&mut self) -> Option<&mut TableSchema> {
         self.schema.table.as_mut()
     }
 
     async fn read(&mut self) -> Result<(), Fault> {
         let table = &self.settings.table;
-        let layout = Layout::new(table);
+        let layout = TableLayout::new(table);
         let schema =
             Schema::read_after(self.client, &set_lock_timeout(true), &table.table, &layout).await;
         self.schema = schema.map_err(|error| self.fault(&error))?;

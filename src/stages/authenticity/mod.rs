@@ -1,8 +1,9 @@
 //! The first check: whether the message comes from whom it says (docs/guides/policy.md#signatures).
 //!
-//! The first rule that matches the subject decides. It requires a signature, or is an exemption. Messages without a rule are
-//! rejected, unless the settings allow them. The result depends only on the message and the keys, never on the time. So a
-//! redelivery and a redrive have the same result as the first delivery.
+//! The first rule that matches the subject decides. It requires a signature, or is an exemption.
+//! Messages without a rule are rejected, unless the settings allow them. The result depends only on
+//! the message and the keys, never on the time. So a redelivery and a redrive have the same result
+//! as the first delivery.
 
 mod canonical;
 mod keys;
@@ -19,14 +20,14 @@ pub use settings::{
 pub use signer::{Signature, SigningKey};
 pub(super) use verify::AuthenticityCheck;
 
-use super::metadata::Reading;
+use super::metadata::ParsedMetadata;
 use crate::message::envelope::Envelope;
 
 /// A message that passed the first check. Only [`AuthenticityCheck::check`] makes one.
 #[derive(Debug)]
 pub(super) struct Authentic<'a> {
     envelope: &'a Envelope,
-    reading: &'a Reading,
+    reading: &'a ParsedMetadata,
 }
 
 impl<'a> Authentic<'a> {
@@ -34,7 +35,7 @@ impl<'a> Authentic<'a> {
         self.envelope
     }
 
-    pub(super) const fn reading(&self) -> &'a Reading {
+    pub(super) const fn reading(&self) -> &'a ParsedMetadata {
         self.reading
     }
 }

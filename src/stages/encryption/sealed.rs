@@ -1,5 +1,9 @@
-//! jetsink's envelope: `{"_jetsink_sealed":{"v":1,"keys":{…},"of":…,"nonce":…,"data":…}}`.
-//! `of` names the message as `STREAM.SEQUENCE.STORED_AT`, and is the associated data of AES-GCM.
+//! Writes and reads jetsink's *envelope*, the JSON that replaces an encrypted payload:
+//! `{"_jetsink_sealed":{"v":1,"keys":{…},"of":…,"nonce":…,"data":…}}`.
+//!
+//! `data` is the payload, encrypted with AES-GCM under a random *data key*. `keys` has that key,
+//! wrapped (encrypted) for each recipient. `of` names the message as `STREAM.SEQUENCE.STORED_AT`.
+//! It is the cipher's associated data, so an envelope cannot be passed off as another message's.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -10,7 +14,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 
 use super::CipherFailure;
-use super::data_key::DataKeys;
+use super::data_key::RotatingDataKey;
 use super::open::DecryptError;
 use crate::base::json;
 use crate::message::envelope::Envelope;
@@ -33,9 +37,9 @@ pub(super) fn prefix(wrapped_keys: &[(&str, Vec<u8>)]) -> Vec<u8> {
     format!(r#"{{"{FIELD}":{{"v":{VERSION},"keys":{{{keys}}},"of":"#).into_bytes()
 }
 
-/// The envelope of `body`, bound to the identity of `message`.
+/// Encrypts `body`, and returns the JSON of an envelope that is bound to the identity of `message`.
 pub(super) fn seal(
-    keys: &DataKeys,
+    keys: &RotatingDataKey,
     message: &Envelope,
     body: &[u8],
 ) -> Result<Vec<u8>, CipherFailure> {
@@ -89,7 +93,7 @@ pub(super) fn append_base64(bytes: &[u8], out: &mut Vec<u8>) -> Result<(), Ciphe
 /// The fields of an envelope. Nothing of them is verified before [`open`](Self::open) succeeds.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Sealed {
+pub(super) struct SealedEnvelope {
     v: u64,
     /// The wrapped data key in base64, by the id of each recipient.
     pub(super) keys: BTreeMap<String, String>,
@@ -98,7 +102,7 @@ pub(super) struct Sealed {
     data: String,
 }
 
-impl Sealed {
+impl SealedEnvelope {
     /// Reads the object in [`FIELD`].
     pub(super) fn parse(fields: &str) -> Result<Self, DecryptError> {
         match serde_json::from_str::<Self>(fields) {
@@ -113,6 +117,7 @@ impl Sealed {
         }
     }
 
+    /// Decrypts and returns the payload. Fails if `data`, `nonce` or `of` was changed.
     pub(super) fn open(&self, data_key: &LessSafeKey) -> Result<Vec<u8>, DecryptError> {
         let nonce = <[u8; NONCE_LEN]>::try_from(decoded(&self.nonce)?)
             .map_err(|_| DecryptError::Malformed("its nonce does not have 12 bytes"))?;

@@ -1,9 +1,12 @@
-//! The metadata of a message (docs/reference/formats.md#metadata): from its headers, or from a rule for its subject, or from the defaults.
+//! Reads a message's metadata: its priority, classification, labels, mission metadata and security
+//! labels (docs/reference/formats.md#metadata). Each field comes from its header, else from a rule
+//! for the subject, else from the default.
 //!
-//! Upper and lower case of header names are the same. A blank header means that there is *no* value. A header that occurs again
-//! with another value is a fault, since another reader could use the value that was not checked.
+//! Header names are case-insensitive. A blank header means that there is *no* value. A header that
+//! occurs again with another value is malformed, since another reader could use the value that was
+//! not checked.
 //!
-//! Reading never fails. Whatever a header has, the result is metadata, and maybe a fault for which the message is rejected later.
+//! Reading never fails. A malformed field is left empty, and a later check rejects the message.
 
 mod labels;
 mod mission;
@@ -17,19 +20,20 @@ pub use settings::{
     MetadataSettings, MetadataValues, SecurityLabelRule, SecurityLabelSettings, SecurityLabelTable,
 };
 
-use self::security_labels::Profile;
+use self::security_labels::SecurityLabelFields;
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::delivery::Rejection;
 use crate::message::envelope::{Envelope, Headers, Metadata, SharedMetadata};
 
 const SECURITY_LABELS: &str = "security labels";
 
-/// What was read from one message.
+/// The metadata of one message, with the first problem in its headers.
 #[derive(Debug)]
-pub(super) struct Reading {
+pub(super) struct ParsedMetadata {
     /// The metadata, without malformed fields.
     pub(super) metadata: SharedMetadata,
-    /// The rejection for a malformed header. The checks raise it at the right moment (`mission_metadata_invalid`, …).
+    /// The rejection for the first malformed header. The size check returns it, or the authenticity
+    /// check if the field is signed.
     pub(super) malformed: Option<Box<Rejection>>,
     pub(super) has_labels_header: bool,
 }
@@ -55,16 +59,16 @@ impl MetadataReader {
         &self.settings.headers
     }
 
-    pub(super) fn read(&self, envelope: &Envelope) -> Reading {
+    pub(super) fn read(&self, envelope: &Envelope) -> ParsedMetadata {
         if self.needs_headers && envelope.headers.is_empty() {
-            return Reading {
+            return ParsedMetadata {
                 metadata: SharedMetadata::NONE,
                 malformed: None,
                 has_labels_header: false,
             };
         }
         let names = &self.settings.headers;
-        let mut fields = Fields {
+        let mut fields = MetadataFieldReader {
             settings: &self.settings,
             envelope,
             fault: None,
@@ -96,7 +100,7 @@ impl MetadataReader {
             let security_labels = security_labels(envelope, settings, &metadata);
             metadata.security_labels = fields.value_or_note_fault(security_labels);
         }
-        Reading {
+        ParsedMetadata {
             metadata: SharedMetadata::new(metadata),
             malformed: fields.fault.as_ref().map(rejection),
             has_labels_header: envelope
@@ -109,16 +113,17 @@ impl MetadataReader {
 }
 
 /// Reads the fields of one message.
-struct Fields<'a> {
+struct MetadataFieldReader<'a> {
     settings: &'a MetadataSettings,
     envelope: &'a Envelope,
     /// The first fault of the message.
     fault: Option<MetadataError>,
 }
 
-impl Fields<'_> {
-    /// What the message says in its header; else what the first rule for the subject says that sets the field; else the
-    /// default.
+impl MetadataFieldReader<'_> {
+    /// Returns one field. If the message has the field's header, `read` parses the header.
+    /// Otherwise `configured` takes the value from the first matching rule that sets it, or from
+    /// the defaults.
     fn read<T: Clone + Default>(
         &mut self,
         (header, field): (&str, &'static str),
@@ -146,7 +151,8 @@ impl Fields<'_> {
     }
 }
 
-/// The value of a header, if the message has it.
+/// Returns a header's value, `None` if the header is missing, or an error if it has different
+/// values.
 fn only_value<'a>(
     headers: &'a Headers,
     name: &str,
@@ -161,7 +167,8 @@ fn only_value<'a>(
     })
 }
 
-/// The security labels from their header, a rule or the default. Missing fields are filled from the other metadata.
+/// The security labels from their header, a rule or the default. Missing fields are filled from the
+/// other metadata.
 fn security_labels(
     envelope: &Envelope,
     settings: &SecurityLabelSettings,
@@ -170,7 +177,7 @@ fn security_labels(
     let allowed = &settings.allowed;
     let profile =
         if let Some(value) = only_value(&envelope.headers, &settings.header, SECURITY_LABELS) {
-            Profile::read(value?, settings.max_bytes, allowed)?
+            SecurityLabelFields::read(value?, settings.max_bytes, allowed)?
         } else {
             let rule = settings
                 .rules
@@ -180,8 +187,9 @@ fn security_labels(
                 .map_or(&settings.default, |rule| &rule.profile)
                 .as_deref()
                 .unwrap_or_default();
-            // The configuration has checked the limit. This text is in its normal form, which can be longer.
-            Profile::read(text.as_bytes(), usize::MAX, allowed)?
+            // The configuration has checked the limit. This text is in its normal form, which can
+            // be longer.
+            SecurityLabelFields::read(text.as_bytes(), usize::MAX, allowed)?
         };
     profile
         .map(|profile| profile.complete(metadata, allowed))

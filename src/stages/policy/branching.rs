@@ -1,9 +1,13 @@
 //! Finds JSON Schemas for which the time of a check doubles with each level of a message.
 //!
-//! The validator follows each branch (`anyOf`, `oneOf`, `allOf`, `if`, `$ref` …) on its own. If two branches lead back to the
-//! same place one level deeper, each level of a message doubles the time. A message of some hundred bytes would take hours, and
-//! much memory. Such a schema is refused at start. A branch for objects and one for arrays are harmless together: a value has one
-//! type, so only one of them goes deeper.
+//! The validator follows each branch (`anyOf`, `oneOf`, `allOf`, `if`, `$ref` …) on its own. If two
+//! branches lead back to the same place one level deeper, each level of a message doubles the time.
+//! A message of some hundred bytes would take hours, and much memory. Such a schema is refused at
+//! start. A branch for objects and one for arrays are harmless together: a value has one type, so
+//! only one of them goes deeper.
+//!
+//! The search turns the schema into a graph, whose edges are nesting and references. A branch
+//! *leads back* if it stays in its strongly connected component.
 
 #![expect(
     clippy::indexing_slicing,
@@ -21,27 +25,28 @@ const DATA_KEYWORDS: [&str; 4] = ["const", "enum", "default", "examples"];
 /// The base URI of a schema without `$id`.
 const DEFAULT_BASE: &str = "json-schema:///";
 
-/// The types of values that have values in them.
+/// The JSON types that contain other values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Container {
     Object,
     Array,
 }
 
-/// How a keyword applies its schemas to a value.
+/// The values to which a keyword applies its subschemas.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Applies {
-    /// Each to the value itself.
+enum KeywordScope {
+    /// Every subschema checks the value itself, as with `allOf`.
     Itself,
-    /// `then` and `else`: one of the two to the value itself.
+    /// `then` and `else`: only one of the two checks the value itself.
     Consequence,
-    /// To the values in it. These keywords share the values, so each gets one schema.
+    /// The subschemas check the value's members, as with `properties`. These keywords divide the
+    /// members among them, so each member is checked once.
     Children,
-    /// Each to values in it that other keywords check too.
+    /// The subschemas check members that other keywords check too, as with `contains`.
     ChildrenAgain,
 }
 
-impl Applies {
+impl KeywordScope {
     /// `None`: the keyword applies no schema to a value of this type.
     fn of(keyword: &str, container: Container) -> Option<Self> {
         match (keyword, container) {
@@ -79,8 +84,8 @@ const MULTI_SCHEMA_KEYWORDS: [&str; 6] = [
 ];
 
 /// The first place in the schema to which two of its own branches lead back, as a JSON pointer.
-pub(super) fn doubling(schema: &Value) -> Option<String> {
-    let mut graph = Graph::default();
+pub(super) fn find_doubling(schema: &Value) -> Option<String> {
+    let mut graph = SchemaGraph::default();
     graph.add(schema, "", uri::from_str(DEFAULT_BASE).ok().as_ref());
     graph.follow_references();
     let components = graph.components();
@@ -93,24 +98,27 @@ pub(super) fn doubling(schema: &Value) -> Option<String> {
         .map(|node| graph.nodes[node].pointer.clone())
 }
 
-struct Node<'a> {
+/// An object or an array within the schema document.
+struct SchemaNode<'a> {
     value: &'a Value,
     pointer: String,
     /// The URI that relative references start from: that of the nearest `$id`.
     base: Option<Uri<String>>,
-    /// The schemas in it by their key, and those that it refers to.
+    /// The nested and the referenced nodes, each as its key and its index in the graph.
     edges: Vec<(String, usize)>,
 }
 
 #[derive(Default)]
-struct Graph<'a> {
-    nodes: Vec<Node<'a>>,
+struct SchemaGraph<'a> {
+    nodes: Vec<SchemaNode<'a>>,
     by_pointer: HashMap<String, usize>,
     /// The first node with each base URI: the schema that declares it.
     by_base: HashMap<String, usize>,
 }
 
-impl<'a> Graph<'a> {
+impl<'a> SchemaGraph<'a> {
+    /// Adds `value` and all objects and arrays within it to the graph. Returns the index of its
+    /// node.
     fn add(&mut self, value: &'a Value, pointer: &str, outer_base: Option<&Uri<String>>) -> usize {
         let current = self.nodes.len();
         let id = value
@@ -124,7 +132,7 @@ impl<'a> Graph<'a> {
             self.by_base.entry(base.to_string()).or_insert(current);
         }
         self.by_pointer.insert(pointer.to_owned(), current);
-        self.nodes.push(Node {
+        self.nodes.push(SchemaNode {
             value,
             pointer: pointer.to_owned(),
             base: base.clone(),
@@ -154,7 +162,8 @@ impl<'a> Graph<'a> {
         current
     }
 
-    /// A reference whose target is not certain counts as one to the whole schema.
+    /// Adds an edge for each reference. A reference with an uncertain target gets an edge to the
+    /// root.
     fn follow_references(&mut self) {
         for node in 0..self.nodes.len() {
             for keyword in ["$ref", "$dynamicRef", "$recursiveRef"] {
@@ -176,6 +185,8 @@ impl<'a> Graph<'a> {
         }
     }
 
+    /// Resolves a reference in the node `from`, by JSON pointer or by anchor, to the index of a
+    /// node.
     fn target(&self, from: usize, reference: &str) -> Option<usize> {
         let (document, fragment) = split_fragment(reference);
         let base = Some(resolve(self.nodes[from].base.as_ref()?, document)?);
@@ -195,7 +206,7 @@ impl<'a> Graph<'a> {
             ("$id", &*id),
             ("id", &*id),
         ];
-        let is_named = |node: &Node<'_>| {
+        let is_named = |node: &SchemaNode<'_>| {
             names
                 .iter()
                 .any(|(keyword, name)| node.value[*keyword] == *name)
@@ -262,7 +273,8 @@ impl<'a> Graph<'a> {
             .find(|node| self.recursive_branches(*node, components, container, &leads_back) > 1)
     }
 
-    /// The branches of this schema that check the same value and lead back to the schema.
+    /// Counts the branches of the node `current` that check the same value and lead back to that
+    /// node.
     fn recursive_branches(
         &self,
         current: usize,
@@ -272,11 +284,14 @@ impl<'a> Graph<'a> {
     ) -> usize {
         let (mut branches, mut has_children, mut has_consequence) = (0, false, false);
         for (keyword, inner) in &self.nodes[current].edges {
-            let Some(applies) = Applies::of(keyword, container) else {
+            let Some(applies) = KeywordScope::of(keyword, container) else {
                 continue;
             };
             // A value in this one can have any type.
-            let goes_deeper = matches!(applies, Applies::Children | Applies::ChildrenAgain);
+            let goes_deeper = matches!(
+                applies,
+                KeywordScope::Children | KeywordScope::ChildrenAgain
+            );
             let is_back = |schema: usize| {
                 components[schema] == components[current] && (goes_deeper || leads_back[schema])
             };
@@ -290,9 +305,9 @@ impl<'a> Graph<'a> {
                 usize::from(is_back(*inner))
             };
             match applies {
-                Applies::Itself | Applies::ChildrenAgain => branches += count,
-                Applies::Children => has_children |= count > 0,
-                Applies::Consequence => has_consequence |= count > 0,
+                KeywordScope::Itself | KeywordScope::ChildrenAgain => branches += count,
+                KeywordScope::Children => has_children |= count > 0,
+                KeywordScope::Consequence => has_consequence |= count > 0,
             }
         }
         branches + usize::from(has_children) + usize::from(has_consequence)
@@ -353,7 +368,7 @@ mod tests {
         };
         let expression = json!({ "$defs": { "node": { "oneOf": [kind("and"), kind("or"), { "type": "integer" }] } },
                                  "$ref": "#/$defs/node" });
-        assert_eq!(doubling(&expression).as_deref(), Some("/$defs/node"));
+        assert_eq!(find_doubling(&expression).as_deref(), Some("/$defs/node"));
         for schema in [
             json!({ "anyOf": [{ "items": { "$ref": "#" } }, { "prefixItems": [{ "$ref": "#" }] }] }),
             json!({ "properties": { "a": { "$ref": "#" } }, "patternProperties": { "^a": { "$ref": "#" } } }),
@@ -366,7 +381,7 @@ mod tests {
             json!({ "$id": "tree", "allOf": [{ "not": { "items": { "$ref": "tree" } } }, { "items": { "$recursiveRef": "#" } }] }),
             json!({ "$defs": { "n": { "$anchor": "n", "if": { "items": { "$ref": "#n" } }, "then": { "items": { "$ref": "#n" } } } } }),
         ] {
-            assert!(doubling(&schema).is_some(), "{schema}");
+            assert!(find_doubling(&schema).is_some(), "{schema}");
         }
     }
 
@@ -385,7 +400,7 @@ mod tests {
             json!({ "if": { "type": "array" }, "then": { "items": { "$ref": "#" } }, "else": { "properties": { "a": { "$ref": "#" } } } }),
             json!({ "const": { "anyOf": [{ "$ref": "#" }, { "$ref": "#" }] } }),
         ] {
-            assert_eq!(doubling(&schema), None, "{schema}");
+            assert_eq!(find_doubling(&schema), None, "{schema}");
         }
     }
 }

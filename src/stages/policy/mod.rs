@@ -1,7 +1,8 @@
 //! The third check: the pre-sink policy of the operator (docs/guides/policy.md).
 //!
-//! Every rule that matches the subject applies, in the order of the file. The first violation is reported. Its text quotes
-//! nothing of the message, only words of the operator: a label, a limit, or a name in a schema.
+//! Every rule that matches the subject applies, in the order of the file. The first violation is
+//! reported. Its text quotes nothing of the message, only words of the operator: a label, a limit,
+//! or a name in a schema.
 
 mod branching;
 pub(super) mod encrypted;
@@ -14,8 +15,8 @@ pub use error::PolicyError;
 pub use schema::SchemaError;
 pub use settings::{Policy, PolicyRule, PolicySettings, PolicyTable};
 
-use self::rules::Rules;
-use super::size::Bounded;
+use self::rules::CompiledPolicy;
+use super::size::SizeChecked;
 use crate::delivery::Rejection;
 use crate::message::record::JsonBody;
 
@@ -23,7 +24,7 @@ use crate::message::record::JsonBody;
 #[derive(Debug)]
 pub(super) struct PolicyCheck {
     only_warns: bool,
-    rules: Rules,
+    rules: CompiledPolicy,
 }
 
 /// The proof that a message passed every check. Only [`PolicyCheck::check`] makes one.
@@ -46,23 +47,25 @@ impl PolicyCheck {
         };
         Ok(Self {
             only_warns: settings.only_warns,
-            rules: Rules::open(&settings)?,
+            rules: CompiledPolicy::open(&settings)?,
         })
     }
 
     /// Whether every message passes.
     pub(super) fn is_off(&self) -> bool {
-        self.rules.are_off()
+        self.rules.is_off()
     }
 
     /// Whether a check can take seconds.
     pub(super) fn is_heavy(&self) -> bool {
-        self.rules.are_heavy()
+        self.rules.is_heavy()
     }
 
+    /// Checks a message that has passed the size check. A violation rejects the message, or becomes
+    /// a warning if the policy has `mode = "warn"`.
     pub(super) fn check(
         &self,
-        bounded: &Bounded<'_>,
+        bounded: &SizeChecked<'_>,
         body: &JsonBody<'_>,
     ) -> Result<Permitted, Box<Rejection>> {
         let authentic = bounded.authentic();

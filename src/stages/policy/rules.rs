@@ -1,5 +1,5 @@
-//! The rules of the policy with their schemas, and how they check a message. What several rules need from the body is
-//! computed once.
+//! Checks a message against the rules of `[pre_sink_policy]`. A rule can require metadata, an
+//! encrypted or small payload, an MQTT QoS, or JSON that matches a schema.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::encrypted;
 use super::error::PolicyError;
-use super::schema::Schema;
+use super::schema::CompiledJsonSchema;
 use super::settings::{PolicyRule, PolicySettings};
 use crate::base::position::Position;
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
@@ -19,17 +19,18 @@ use crate::message::envelope::{Body, Envelope, Metadata, Qos};
 use crate::message::record::JsonBody;
 
 #[derive(Debug)]
-pub(super) struct Rules {
+pub(super) struct CompiledPolicy {
     allow_unmatched: bool,
-    rules: Vec<Rule>,
+    rules: Vec<CompiledPolicyRule>,
 }
 
-impl Rules {
+impl CompiledPolicy {
     /// Checks the rules, and reads the schemas that they name, each file once.
     pub(super) fn open(settings: &PolicySettings) -> Result<Self, PolicyError> {
         let mut schemas = HashMap::new();
         let rules = settings.rules.iter().enumerate();
-        let rules = rules.map(|(number, rule)| Rule::open(number, rule, &mut schemas));
+        let rules =
+            rules.map(|(number, rule)| CompiledPolicyRule::open(number, rule, &mut schemas));
         Ok(Self {
             allow_unmatched: settings.allow_unmatched,
             rules: rules.collect::<Result<_, _>>()?,
@@ -37,15 +38,17 @@ impl Rules {
     }
 
     /// Whether every message passes.
-    pub(super) const fn are_off(&self) -> bool {
+    pub(super) const fn is_off(&self) -> bool {
         self.rules.is_empty() && self.allow_unmatched
     }
 
-    /// Whether a check can take seconds: a publisher can write a message for which a schema takes that long.
-    pub(super) fn are_heavy(&self) -> bool {
+    /// Whether a check can take seconds: a publisher can write a message for which a schema takes
+    /// that long.
+    pub(super) fn is_heavy(&self) -> bool {
         self.rules.iter().any(|rule| rule.schema.is_some())
     }
 
+    /// Applies every rule that matches the subject, and returns the first violation.
     pub(super) fn check(
         &self,
         envelope: &Envelope,
@@ -78,17 +81,19 @@ impl Rules {
 }
 
 #[derive(Debug)]
-struct Rule {
+struct CompiledPolicyRule {
     settings: PolicyRule,
     mqtt_qos: Option<Qos>,
-    schema: Option<Arc<Schema>>,
+    schema: Option<Arc<CompiledJsonSchema>>,
 }
 
-impl Rule {
+impl CompiledPolicyRule {
+    /// Validates the rule with index `number`, and compiles its schema. `schemas` caches schemas by
+    /// path.
     fn open(
         number: usize,
         rule: &PolicyRule,
-        schemas: &mut HashMap<PathBuf, Arc<Schema>>,
+        schemas: &mut HashMap<PathBuf, Arc<CompiledJsonSchema>>,
     ) -> Result<Self, PolicyError> {
         let can_be_carried =
             |label: &String| !label.is_empty() && label.trim() == label && !label.contains(';');
@@ -108,7 +113,7 @@ impl Rule {
         if let Some(path) = &rule.json_schema
             && !schemas.contains_key(path)
         {
-            let schema = Schema::open(path).map_err(|source| PolicyError::Schema {
+            let schema = CompiledJsonSchema::open(path).map_err(|source| PolicyError::Schema {
                 rule: number,
                 path: path.clone(),
                 source,
@@ -178,7 +183,8 @@ impl Rule {
             }
         }
         if let Some(limit) = self.settings.max_payload_bytes {
-            // A delivery without the body states its size in a header, which the publisher may have written.
+            // A delivery without the body states its size in a header, which the publisher may have
+            // written.
             require_payload(envelope, ReasonCode::PayloadTooLarge)?;
             let size = envelope.payload.len();
             if size > limit {
@@ -207,6 +213,7 @@ impl Rule {
         }
     }
 
+    /// Checks `require_json` and `json_schema`. `tree` caches the parsed payload for later rules.
     fn check_json(
         &self,
         envelope: &Envelope,
@@ -234,12 +241,14 @@ impl Rule {
     }
 }
 
-/// Whether an object has no other top-level keys than these. `false` for a text that is not an object.
+/// Whether an object has no other top-level keys than these. `false` for a text that is not an
+/// object.
 fn has_only_keys(object: &str, allowed: &[String]) -> bool {
     let fields: Result<BTreeMap<String, IgnoredAny>, _> = serde_json::from_str(object);
     fields.is_ok_and(|fields| fields.keys().all(|key| allowed.contains(key)))
 }
 
+/// Rejects a message that was delivered without its payload, which a rule then cannot check.
 fn require_payload(envelope: &Envelope, reason: ReasonCode) -> Result<(), Box<Rejection>> {
     match envelope.body {
         Body::Present => Ok(()),

@@ -1,23 +1,25 @@
-//! The fields of Protobuf schemas that reach the sink, for `jetsink columns`.
+//! Works out which fields of a Protobuf schema reach the sink, and with which types, after a rule
+//! has set, removed and masked fields. `jetsink columns` proposes table columns from the result.
 
-use super::edit::Step;
-use super::settings::{Method, RuleSettings, TransformSettings};
-use super::target::Target;
+use super::edit::EditStep;
+use super::settings::{RedactionMethod, RuleSettings, TransformSettings};
+use super::target::EditTarget;
 use crate::base::subject::SubjectPattern;
 use crate::base::value::DataType;
 use crate::message::proposal::declared::Declared;
 use crate::message::record::PathStep;
 
 impl TransformSettings {
-    /// What each rule for these subject filters declares at a path of the stored payload, up to
-    /// `depth` levels deep. No filter stands for all subjects. Reads the Protobuf schemas.
+    /// Reads the Protobuf schemas, and returns the type at `path` of the stored payload, with its
+    /// fields up to `depth` levels deep. The result has an entry for each rule that overlaps the
+    /// subject `filters` and declares that path. Empty `filters` stand for all subjects.
     pub(crate) fn declared_at(
         &self,
         filters: &[SubjectPattern],
         path: &[PathStep],
         depth: usize,
     ) -> Vec<Declared> {
-        let steps: Vec<_> = path.iter().cloned().map(Step::from).collect();
+        let steps: Vec<_> = path.iter().cloned().map(EditStep::from).collect();
         let rules = self.rules.iter().zip(self.outlines()).filter(|(rule, _)| {
             !rule.skips_all()
                 && (filters.is_empty()
@@ -31,13 +33,13 @@ impl TransformSettings {
     }
 }
 
-/// The value at `path` after the rule. `None` if the rule drops the value, or computes a new one,
-/// whose type only the sample shows.
-fn after_steps(rule: &RuleSettings, path: &[Step], declared: Declared) -> Option<Declared> {
-    let target = Target::Body(path.to_vec());
+/// Returns the type that the value at `path` has after the rule, given its `declared` type in the
+/// schema. Returns `None` if the rule drops the value, or replaces it by a value of unknown type.
+fn after_steps(rule: &RuleSettings, path: &[EditStep], declared: Declared) -> Option<Declared> {
+    let target = EditTarget::Body(path.to_vec());
     let is_assigned = rule.set.iter().any(|assignment| {
-        let names = assignment.names.iter().cloned().map(Step::Field);
-        Target::Body(names.collect()).covers(&target)
+        let names = assignment.names.iter().cloned().map(EditStep::Field);
+        EditTarget::Body(names.collect()).covers(&target)
     });
     let hidden = rule
         .redactions
@@ -52,11 +54,13 @@ fn after_steps(rule: &RuleSettings, path: &[Step], declared: Declared) -> Option
         return None;
     }
     match (hidden.map(|redaction| redaction.method), declared) {
-        (Some(Method::Remove), _) => None,
-        (Some(Method::Hash | Method::Mask), _) => Some(Declared::Value(DataType::Text)),
+        (Some(RedactionMethod::Remove), _) => None,
+        (Some(RedactionMethod::Hash | RedactionMethod::Mask), _) => {
+            Some(Declared::Value(DataType::Text))
+        }
         (None, Declared::Object(fields)) => {
             let fields = fields.into_iter().filter_map(|(name, field)| {
-                let path = [path, &[Step::Field(name.clone())]].concat();
+                let path = [path, &[EditStep::Field(name.clone())]].concat();
                 Some((name, after_steps(rule, &path, field)?))
             });
             Some(Declared::Object(fields.collect()))

@@ -1,14 +1,17 @@
 //! `transform.where`: a condition for all messages, whichever rule applies to them.
+//!
+//! A message for which the condition is false is skipped. A sample of the results is counted, so
+//! that jetsink can warn of a condition that skips everything or reads a misspelt field.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::changes::keeps_delete;
 use super::rule::expression_rejection;
-use super::trace::Trace;
+use super::trace::StepTrace;
 use crate::delivery::Rejection;
 use crate::message::expression::{Expression, Failure};
 use crate::message::record::Record;
-use crate::stages::watch::{PathProbes, Probe, Reading, Role, Sampler};
+use crate::stages::watch::{MatchCounter, MatchKind, MatchReport, PathCounters, Sampler};
 
 pub(crate) const WHERE_KEY: &str = "transform.where";
 
@@ -17,19 +20,23 @@ pub(crate) const WHERE_KEY: &str = "transform.where";
 pub(super) struct WhereFilter {
     condition: Expression,
     sampler: Sampler,
-    path_probes: PathProbes,
-    result_probe: Probe,
+    path_counters: PathCounters,
+    result_counter: MatchCounter,
     messages_lacking_field: AtomicU64,
 }
 
 impl WhereFilter {
     pub(super) fn new(condition: Expression) -> Self {
-        let mut path_probes = PathProbes::default();
-        path_probes.add(WHERE_KEY, &condition.outline());
+        let mut path_counters = PathCounters::default();
+        path_counters.add(WHERE_KEY, &condition.outline());
         Self {
             sampler: Sampler::default(),
-            path_probes,
-            result_probe: Probe::new(Role::Keep, WHERE_KEY.into(), condition.to_string()),
+            path_counters,
+            result_counter: MatchCounter::new(
+                MatchKind::Keep,
+                WHERE_KEY.into(),
+                condition.to_string(),
+            ),
             messages_lacking_field: AtomicU64::new(0),
             condition,
         }
@@ -41,7 +48,7 @@ impl WhereFilter {
         &self,
         record: &Record,
         is_delete: bool,
-        trace: &mut Trace,
+        trace: &mut StepTrace,
     ) -> Result<bool, Box<Rejection>> {
         if is_delete {
             let passes = self.passes_delete(record);
@@ -51,11 +58,11 @@ impl WhereFilter {
         }
         let weight = self.sampler.weight(record.stream_sequence);
         if let Some(weight) = weight {
-            self.path_probes.examine(record, None, weight);
+            self.path_counters.examine(record, None, weight);
         }
         match self.condition.holds(record) {
             Ok(holds) => {
-                self.result_probe.note(usize::from(holds), weight);
+                self.result_counter.note(usize::from(holds), weight);
                 trace.note("where", &self.condition, holds);
                 Ok(holds)
             }
@@ -70,8 +77,10 @@ impl WhereFilter {
         }
     }
 
-    /// A delete lacks the payload and the headers that matched earlier, so only its subject can
-    /// rule it out. The delete of an unselected subject could remove a selected row with its key.
+    /// Returns whether a delete (a message that removes the row of its key) passes. A delete lacks
+    /// the payload and the headers that made its row pass, so only its subject can rule it out. The
+    /// subject must count, since a delete on an excluded subject could remove a stored row with the
+    /// same key.
     fn passes_delete(&self, delete: &Record) -> bool {
         let mut paths = self.condition.paths();
         let reads_other_values =
@@ -83,13 +92,14 @@ impl WhereFilter {
         self.condition.is_heavy()
     }
 
+    /// Returns the number of messages that were skipped for a missing field, and resets the count.
     pub(super) fn take_lacking_field_count(&self) -> u64 {
         self.messages_lacking_field.swap(0, Ordering::Relaxed)
     }
 
-    pub(super) fn readings(&self) -> impl Iterator<Item = Reading> {
-        self.path_probes
+    pub(super) fn readings(&self) -> impl Iterator<Item = MatchReport> {
+        self.path_counters
             .readings()
-            .chain([self.result_probe.reading()])
+            .chain([self.result_counter.reading()])
     }
 }

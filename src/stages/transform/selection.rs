@@ -1,30 +1,32 @@
-//! The step `only` of a rule: the fields that a body keeps.
+//! The setting `only` of a transform rule: the payload fields to keep. All other fields are
+//! dropped, except for the fields that the rule's `set` writes.
 
-use super::edit::{self, EditError, Step};
-use super::settings::Assignment;
-use super::target::Target;
+use super::edit::{self, EditError, EditStep};
+use super::settings::FieldAssignment;
+use super::target::EditTarget;
 use crate::base::value::{Checks, InvalidValue};
 use crate::message::expression::Outline;
 use crate::message::record::FieldPath;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Selection {
-    /// As they are written.
+pub(super) struct KeptFields {
+    /// The paths of `only`, as they are written in the configuration.
     pub(super) paths: Vec<String>,
-    /// Those of the paths, and of the fields that `set` writes.
-    steps: Vec<Vec<Step>>,
+    /// The parsed paths of all kept fields, from `only` and from `set`.
+    steps: Vec<Vec<EditStep>>,
 }
 
-impl Selection {
-    /// Checks the paths of the rule at this key. `None` if it has none.
+impl KeptFields {
+    /// Validates the `paths` of `only` in the rule at the configuration path `rule`. Returns `None`
+    /// if the list is empty, which keeps all fields.
     pub(super) fn read(
         rule: &str,
         paths: &[String],
-        set: &[Assignment],
+        set: &[FieldAssignment],
         checks: &mut Checks<'_>,
     ) -> Option<Self> {
-        let fields = |names: &[String]| names.iter().cloned().map(Step::Field).collect();
-        let mut steps: Vec<Vec<Step>> = set.iter().map(|field| fields(&field.names)).collect();
+        let fields = |names: &[String]| names.iter().cloned().map(EditStep::Field).collect();
+        let mut steps: Vec<Vec<EditStep>> = set.iter().map(|field| fields(&field.names)).collect();
         for (index, path) in paths.iter().enumerate() {
             match steps_of(path) {
                 Ok(path) => steps.push(path),
@@ -39,21 +41,23 @@ impl Selection {
         })
     }
 
+    /// Returns the JSON with only the kept fields.
     pub(super) fn apply(&self, json: &str) -> Result<String, EditError> {
         let paths: Vec<_> = self.steps.iter().map(Vec::as_slice).collect();
         edit::only(json, &paths)
     }
 
-    /// Whether the body can still have a value of the target.
-    pub(super) fn can_keep(&self, target: &Target) -> bool {
-        let Target::Body(steps) = target else {
+    /// Returns whether a value at `target` can survive this step. Headers always do.
+    pub(super) fn can_keep(&self, target: &EditTarget) -> bool {
+        let EditTarget::Body(steps) = target else {
             return true;
         };
-        let mut kept = self.steps.iter().cloned().map(Target::Body);
-        steps.iter().any(Step::is_at_any_depth) || kept.any(|kept| kept.overlaps(target))
+        let mut kept = self.steps.iter().cloned().map(EditTarget::Body);
+        steps.iter().any(EditStep::is_at_any_depth) || kept.any(|kept| kept.overlaps(target))
     }
 
-    /// For the search for misspelt paths, in which the first item stands for all.
+    /// Returns the paths for the search for misspelt fields. That search has no wildcards, so `[*]`
+    /// becomes `[0]`.
     pub(super) fn outline(&self) -> Outline {
         let paths = self.paths.iter().map(|path| path.replace("[*]", "[0]"));
         let paths: Vec<_> = paths
@@ -63,15 +67,16 @@ impl Selection {
     }
 }
 
-fn steps_of(path: &str) -> Result<Vec<Step>, InvalidValue> {
+/// Parses one path of `only`.
+fn steps_of(path: &str) -> Result<Vec<EditStep>, InvalidValue> {
     let example = "write it like payload.id, payload.customer.name or payload.items[*].sku";
-    let Ok(Target::Body(steps)) = Target::parse(path) else {
+    let Ok(EditTarget::Body(steps)) = EditTarget::parse(path) else {
         return Err(InvalidValue::new(
             "is not the path of a value in the payload",
             example,
         ));
     };
-    let is_unfit = |step: &Step| matches!(step, Step::Item(_)) || step.is_at_any_depth();
+    let is_unfit = |step: &EditStep| matches!(step, EditStep::Item(_)) || step.is_at_any_depth();
     if steps.iter().any(is_unfit) {
         return Err(InvalidValue::new(
             "has a numbered item or a key at any depth, which are not supported here",

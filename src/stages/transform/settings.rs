@@ -1,4 +1,8 @@
 //! The settings of the transform (`[transform]`).
+//!
+//! The `…Table` types are the TOML as it is written. Their `read` methods report mistakes to
+//! `Checks`, and return the `…Settings` types. A parameter `rule` is a rule's configuration path,
+//! such as `rules[0]`. To *redact* or *hide* a value is to apply `hash`, `mask` or `remove` to it.
 
 use std::collections::BTreeMap;
 
@@ -7,11 +11,11 @@ use serde::Deserialize;
 
 use super::changes::Otherwise;
 use super::decode::{DecodeSettings, Encoding, ProtobufSettings};
-use super::edit::Step;
+use super::edit::EditStep;
 use super::filter::WHERE_KEY;
 use super::headers::HeaderAssignment;
-use super::selection::Selection;
-use super::target::{Target, field_names};
+use super::selection::KeptFields;
+use super::target::{EditTarget, field_names};
 use crate::base::secret::SecretSource;
 use crate::base::subject::SubjectPattern;
 use crate::base::value::secret::secret_setting;
@@ -136,12 +140,13 @@ pub struct TransformSettings {
     /// The setting `where`.
     pub(super) filter: Option<Expression>,
     pub(super) rules: Vec<RuleSettings>,
-    /// The headers that a changed payload loses.
+    /// The names of the signature headers, which are removed when the payload changes.
     pub(super) signature_headers: Vec<String>,
     hash_key: Option<SecretSource>,
     allow_skip_loss: bool,
 }
 
+/// One validated rule. [`RuleTable`] describes the fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct RuleSettings {
     pub(super) subject: SubjectPattern,
@@ -151,8 +156,8 @@ pub(super) struct RuleSettings {
     pub(super) otherwise: Option<Otherwise>,
     pub(super) payload: Option<Expression>,
     /// In the order of the file.
-    pub(super) set: Vec<Assignment>,
-    pub(super) only: Option<Selection>,
+    pub(super) set: Vec<FieldAssignment>,
+    pub(super) only: Option<KeptFields>,
     pub(super) set_headers: Vec<HeaderAssignment>,
     /// No two of them overlap, so their order does not matter.
     pub(super) redactions: Vec<Redaction>,
@@ -160,7 +165,7 @@ pub(super) struct RuleSettings {
 
 /// One entry of `set`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Assignment {
+pub(super) struct FieldAssignment {
     pub(super) key: String,
     /// The field names that lead from the top of the payload to the assigned field.
     pub(super) names: Vec<String>,
@@ -172,20 +177,20 @@ pub(super) struct Assignment {
 /// One path of `hash`, `mask` or `remove`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Redaction {
-    pub(super) method: Method,
+    pub(super) method: RedactionMethod,
     /// As it is written.
     pub(super) path: String,
-    pub(super) target: Target,
+    pub(super) target: EditTarget,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Method {
+pub(super) enum RedactionMethod {
     Hash,
     Mask,
     Remove,
 }
 
-impl Method {
+impl RedactionMethod {
     pub(super) const fn key(self) -> &'static str {
         match self {
             Self::Hash => "hash",
@@ -240,7 +245,7 @@ impl TransformTable {
         if settings.hashes() && settings.hash_key.is_none() {
             checks.refuse_together(
                 &["hash_key_file", "hash_key_env", "hash_key_credential"],
-                "is missing, and a rule has hash",
+                "is missing, but a rule uses hash, which needs a key",
                 "create a key with openssl rand -hex 32 > hash.key, and set hash_key_file to that file",
             );
         }
@@ -270,14 +275,15 @@ impl RuleTable {
             keep: self.keep.clone(),
             otherwise: self.otherwise,
             payload: self.payload.clone(),
-            only: Selection::read(rule, &self.only, &set, checks),
+            only: KeptFields::read(rule, &self.only, &set, checks),
             set,
             set_headers: HeaderAssignment::read_all(rule, &self.set_headers, checks),
             redactions: self.redactions(rule, checks),
         }
     }
 
-    fn assignments(&self, rule: &str, checks: &mut Checks<'_>) -> Vec<Assignment> {
+    /// Validates the entries of `set`, and returns them in the order of the file.
+    fn assignments(&self, rule: &str, checks: &mut Checks<'_>) -> Vec<FieldAssignment> {
         let path_of = |key: &str| format!("{rule}.set.{key}");
         let mut entries: Vec<_> = self.set.iter().collect();
         entries.sort_by_cached_key(|(key, _)| {
@@ -293,7 +299,7 @@ impl RuleTable {
                      template in the sink to send messages elsewhere"
                 ));
             }
-            match Assignment::new(key, value, &assignments) {
+            match FieldAssignment::new(key, value, &assignments) {
                 Ok(assignment) => assignments.push(assignment),
                 Err(InvalidValue { what, remedy }) => checks.refuse(&path_of(key), what, remedy),
             }
@@ -304,9 +310,9 @@ impl RuleTable {
     fn redactions(&self, rule: &str, checks: &mut Checks<'_>) -> Vec<Redaction> {
         let mut redactions = Vec::new();
         for (method, paths) in [
-            (Method::Hash, &self.hash),
-            (Method::Mask, &self.mask),
-            (Method::Remove, &self.remove),
+            (RedactionMethod::Hash, &self.hash),
+            (RedactionMethod::Mask, &self.mask),
+            (RedactionMethod::Remove, &self.remove),
         ] {
             for (index, path) in paths.iter().enumerate() {
                 match Redaction::new(method, path, &redactions) {
@@ -321,7 +327,8 @@ impl RuleTable {
     }
 }
 
-impl Assignment {
+impl FieldAssignment {
+    /// Parses one entry of `set`. Fails if its field overlaps the field of an `earlier` entry.
     fn new(key: &str, value: &Expression, earlier: &[Self]) -> Result<Self, InvalidValue> {
         // In a bare name, `?` is part of the name.
         let optional_path = key
@@ -342,8 +349,8 @@ impl Assignment {
         })
     }
 
-    /// What the assignment reads. That includes an optional field, so that its misspelt path is
-    /// reported.
+    /// Returns the field paths that the assignment reads. An optional target (`path?`) counts as
+    /// read, so that jetsink reports it if it is misspelt.
     pub(super) fn outline(&self) -> Outline {
         let mut outline = self.value.outline();
         if self.is_optional
@@ -359,14 +366,16 @@ impl Assignment {
 }
 
 impl Redaction {
-    fn new(method: Method, path: &str, earlier: &[Self]) -> Result<Self, InvalidValue> {
-        let target = Target::parse(path)?;
+    /// Parses one path. Fails if the path overlaps an `earlier` path, or removes a numbered array
+    /// item.
+    fn new(method: RedactionMethod, path: &str, earlier: &[Self]) -> Result<Self, InvalidValue> {
+        let target = EditTarget::parse(path)?;
         if let Some(other) = earlier.iter().find(|other| other.target.overlaps(&target)) {
             let what = format!("overlaps {} in {}", other.path, other.method.key());
             return Err(InvalidValue::new(what, "name each value once"));
         }
-        if let (Method::Remove, Target::Body(steps)) = (method, &target)
-            && let Some(Step::Item(_)) = steps.last()
+        if let (RedactionMethod::Remove, EditTarget::Body(steps)) = (method, &target)
+            && let Some(EditStep::Item(_)) = steps.last()
         {
             return Err(InvalidValue::new(
                 "would move the later items, so that other paths name other values",
@@ -393,7 +402,7 @@ impl RuleSettings {
     /// Whether `hash`, `mask` or `remove` names a value of the payload.
     pub(super) fn redacts_body(&self) -> bool {
         let mut redactions = self.redactions.iter();
-        redactions.any(|redaction| matches!(redaction.target, Target::Body(_)))
+        redactions.any(|redaction| matches!(redaction.target, EditTarget::Body(_)))
     }
 
     /// Whether `keep` is written as `false`.
@@ -404,7 +413,7 @@ impl RuleSettings {
     }
 
     /// Whether the assignment copies a field of the payload that `remove` then removes.
-    pub(super) fn renames(&self, assignment: &Assignment) -> bool {
+    pub(super) fn renames(&self, assignment: &FieldAssignment) -> bool {
         let Some(steps) = assignment
             .value
             .as_path()
@@ -412,9 +421,11 @@ impl RuleSettings {
         else {
             return false;
         };
-        let source = Target::Body(steps.iter().cloned().map(Step::from).collect());
+        let source = EditTarget::Body(steps.iter().cloned().map(EditStep::from).collect());
         let mut redactions = self.redactions.iter();
-        redactions.any(|redaction| redaction.method == Method::Remove && redaction.target == source)
+        redactions.any(|redaction| {
+            redaction.method == RedactionMethod::Remove && redaction.target == source
+        })
     }
 
     /// The paths that `wider` hides, and that this rule stores.
@@ -422,7 +433,7 @@ impl RuleSettings {
         let is_exposed = |hidden: &&Redaction| {
             // After another `payload`, the same value has another path.
             let is_comparable =
-                self.payload == wider.payload || matches!(hidden.target, Target::Header(_));
+                self.payload == wider.payload || matches!(hidden.target, EditTarget::Header(_));
             is_comparable
                 && (self.only.as_ref()).is_none_or(|only| only.can_keep(&hidden.target))
                 && !self
@@ -473,7 +484,8 @@ impl TransformSettings {
         self.rules.iter().any(|rule| !rule.redactions.is_empty())
     }
 
-    /// Only the first rule that matches applies, which is easy to forget for a narrow one.
+    /// Warns if a rule stores values that a later rule for overlapping subjects hides. It is easy
+    /// to forget that only the first matching rule applies.
     fn warn_of_dropped_masks(&self, checks: &mut Checks<'_>) {
         let rules = self.rules.iter().enumerate();
         for (index, rule) in rules.clone().filter(|(_, rule)| !rule.skips_all()) {
@@ -490,8 +502,8 @@ impl TransformSettings {
         }
     }
 
-    /// Warns of white space around the key of `hash`. It reads the key. jetsink cannot drop that
-    /// white space, since the hashes that are stored already depend on it.
+    /// Reads the key of `hash`, and returns a warning if it has white space around it. jetsink
+    /// cannot trim the key, since stored hashes depend on that white space.
     pub(crate) fn hash_key_warning(&self) -> Option<String> {
         let source = self.needed_key()?;
         let key = source.read_verbatim().ok()?;
@@ -504,7 +516,8 @@ impl TransformSettings {
         })
     }
 
-    /// Whether a rule can skip a message, if only a tombstone of Debezium.
+    /// Returns whether the transform can skip messages: by `keep` or `where`, or as Debezium
+    /// tombstones.
     pub(crate) fn can_skip(&self) -> bool {
         self.has_filter() || self.rules.iter().any(RuleSettings::decodes_debezium)
     }
@@ -553,13 +566,13 @@ impl TransformSettings {
     pub(crate) fn redacted_headers(&self) -> impl Iterator<Item = &str> {
         self.redactions()
             .filter_map(|redaction| match &redaction.target {
-                Target::Header(name) => Some(name.as_str()),
-                Target::Body(_) => None,
+                EditTarget::Header(name) => Some(name.as_str()),
+                EditTarget::Body(_) => None,
             })
     }
 
-    /// Only the rules that can apply to this subject keep their steps, so that no other needs its
-    /// files.
+    /// Removes decoding and redactions from the rules that cannot apply to `subject`, so that their
+    /// schemas and the hash key need not be read.
     pub(crate) fn narrow_to(&mut self, subject: &str) {
         let mut is_decided = false;
         for rule in &mut self.rules {
@@ -579,12 +592,16 @@ impl TransformSettings {
 
     /// The key of `hash`, if a rule needs it.
     pub(super) fn needed_key(&self) -> Option<&SecretSource> {
-        self.hash_key.as_ref().filter(|_| self.hashes())
+        if self.hashes() {
+            self.hash_key.as_ref()
+        } else {
+            None
+        }
     }
 
     fn hashes(&self) -> bool {
         self.redactions()
-            .any(|redaction| redaction.method == Method::Hash)
+            .any(|redaction| redaction.method == RedactionMethod::Hash)
     }
 
     fn redactions(&self) -> impl Iterator<Item = &Redaction> {

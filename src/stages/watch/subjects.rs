@@ -1,7 +1,9 @@
-//! The subjects of the rules of all stages: whether messages can have them, and whether any do.
+//! Finds rules whose subject pattern matches no message. [`flaws_of_subjects`] compares the
+//! patterns with the stream's subjects and the consumer's filters. [`SubjectWatch`] counts the
+//! matches in a sample of the actual messages.
 
+use super::counter::{MatchCounter, MatchKind, MatchReport, Sampler};
 use super::flaws::{Flaw, FlawKind};
-use super::probe::{Probe, Reading, Role, Sampler};
 use super::settings::RuleContext;
 use crate::base::subject::SubjectPattern;
 use crate::base::text;
@@ -22,12 +24,13 @@ pub(crate) struct SubjectRule {
 }
 
 impl SubjectRule {
-    /// Such as `transform.rules[0]`.
+    /// Returns the rule's key in the configuration, such as `transform.rules[0]`.
     pub(crate) fn key(&self) -> String {
         format!("{}.rules[{}]", self.section, self.index)
     }
 
-    /// Whether no later rule of its section applies where this one does.
+    /// Returns whether a message that matches this rule's subject skips the later rules of its
+    /// section.
     pub(crate) fn is_exclusive(&self) -> bool {
         !self.has_condition && !matches!(self.section, "pre_sink_policy" | "message_metadata")
     }
@@ -72,16 +75,18 @@ pub(crate) fn subject_rules(settings: &GateSettings) -> Vec<SubjectRule> {
     rules
 }
 
-/// The subjects that can reach the stages. An empty list excludes none.
+/// The subjects that messages can have. A subject must match both lists; an empty list matches all.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Reach {
+pub(crate) struct ReachableSubjects {
     /// The subjects that the stream captures.
     captured: Vec<SubjectPattern>,
+    /// The subject filters of the consumer.
     filters: Vec<SubjectPattern>,
 }
 
-impl Reach {
-    /// `filters` lack the token of the partition, as the subjects in the stages do.
+impl ReachableSubjects {
+    /// Combines the stream's subjects with the consumer's `filters`. In a partitioned stream, pass
+    /// the filters without the partition's token, because the stages see subjects without it.
     pub(crate) fn new(
         stream: Option<&StreamConfig>,
         filters: &[String],
@@ -105,7 +110,7 @@ impl Reach {
         }
     }
 
-    /// The subjects that can reach the stages, and that no single rule covers.
+    /// Returns the reachable subject patterns that no single pattern in `rules` covers.
     pub(crate) fn outside(&self, rules: &[&SubjectPattern]) -> Vec<String> {
         let everything = [SubjectPattern::everything()];
         let lists = [&self.filters[..], &self.captured[..], &everything[..]];
@@ -135,10 +140,10 @@ impl Reach {
     }
 }
 
-/// The rules that no message can reach.
+/// Returns a flaw for each rule whose subject the stream or the consumer never delivers.
 pub(crate) fn flaws_of_subjects<'a>(
     rules: impl IntoIterator<Item = &'a SubjectRule>,
-    reach: &Reach,
+    reach: &ReachableSubjects,
     context: &RuleContext,
 ) -> Vec<Flaw> {
     let flaw = |rule: &SubjectRule| {
@@ -189,41 +194,42 @@ fn is_typo_away(one: &SubjectPattern, other: &SubjectPattern) -> bool {
 #[derive(Debug)]
 pub(crate) struct SubjectWatch {
     sampler: Sampler,
-    probes: Vec<(SubjectRule, Probe)>,
+    counters: Vec<(SubjectRule, MatchCounter)>,
 }
 
 impl SubjectWatch {
     pub(crate) fn new(settings: &GateSettings) -> Self {
         let mut rules = subject_rules(settings);
         rules.retain(|rule| rule.subject != SubjectPattern::everything());
-        let probes = rules.into_iter().map(|rule| {
-            let probe = Probe::new(Role::Subject, rule.key(), rule.subject.to_string());
-            (rule, probe)
+        let counters = rules.into_iter().map(|rule| {
+            let counter =
+                MatchCounter::new(MatchKind::Subject, rule.key(), rule.subject.to_string());
+            (rule, counter)
         });
         Self {
             sampler: Sampler::default(),
-            probes: probes.collect(),
+            counters: counters.collect(),
         }
     }
 
     pub(crate) fn observe(&self, envelope: &Envelope) {
-        if self.probes.is_empty() {
+        if self.counters.is_empty() {
             return;
         }
         let weight = self.sampler.weight(envelope.stream_sequence);
-        for (rule, probe) in &self.probes {
+        for (rule, counter) in &self.counters {
             // The first message of a rare subject ends the warning, also if it is not examined.
-            if weight.is_some() || !probe.has_ever_matched() {
-                probe.note(usize::from(rule.subject.matches(&envelope.subject)), weight);
+            if weight.is_some() || !counter.has_ever_matched() {
+                counter.note(usize::from(rule.subject.matches(&envelope.subject)), weight);
             }
         }
     }
 
     pub(crate) fn rules(&self) -> impl Iterator<Item = &SubjectRule> {
-        self.probes.iter().map(|(rule, _)| rule)
+        self.counters.iter().map(|(rule, _)| rule)
     }
 
-    pub(crate) fn readings(&self) -> impl Iterator<Item = Reading> {
-        self.probes.iter().map(|(_, probe)| probe.reading())
+    pub(crate) fn readings(&self) -> impl Iterator<Item = MatchReport> {
+        self.counters.iter().map(|(_, counter)| counter.reading())
     }
 }

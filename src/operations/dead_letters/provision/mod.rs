@@ -1,5 +1,9 @@
-//! Creates the streams for dead letters and for advisories. An existing stream is never changed,
-//! except that a shared advisory stream gets further subjects.
+//! `jetsink dlq init`: creates the streams for dead letters and for advisories. An existing stream
+//! is never changed, except that a shared advisory stream gets further subjects.
+//!
+//! An *advisory* is the server's notice that a message has exceeded `max_deliver` or was
+//! terminated. It is lost unless a stream captures it. A *watcher* is a pipeline without a sink,
+//! which makes dead letters from the advisories of an application's durable.
 
 mod creation;
 mod request;
@@ -9,8 +13,8 @@ mod streams;
 use serde_json::Value;
 
 use self::creation::create;
-use self::request::Advisories;
-pub(crate) use self::request::Request;
+use self::request::AdvisoryPlan;
+pub(crate) use self::request::ProvisionRequest;
 use self::streams::{DEAD_LETTERS_NEED, StreamPlan, is_shared};
 use super::DlqError;
 use crate::base::error::chain;
@@ -22,17 +26,18 @@ use crate::nats::{
     create_advisory_durable_for, find_capturing_stream, stream_configuration, update_stream,
 };
 
-/// What was found and created.
+/// The result of a [`ProvisionRequest`].
 #[derive(Debug, Default)]
-pub(crate) struct Report {
+pub(crate) struct ProvisionReport {
     /// In the order in which they happened.
-    pub(crate) events: Vec<Event>,
+    pub(crate) events: Vec<ProvisionEvent>,
     /// Why the dead-letter stream or the advisory stream is not ready, in this order.
     pub(crate) errors: Vec<DlqError>,
 }
 
+/// A finding or a change to report. The strings are lines for the operator.
 #[derive(Debug)]
-pub(crate) enum Event {
+pub(crate) enum ProvisionEvent {
     /// A stream was created for these contents.
     Created {
         stream: String,
@@ -47,21 +52,23 @@ pub(crate) enum Event {
     Warning(String),
 }
 
-struct Provision<'a> {
+/// Creates streams and durables, and collects the events for the report.
+struct StreamProvisioner<'a> {
     connection: &'a Connection,
     account: AccountInfo,
-    events: Vec<Event>,
+    events: Vec<ProvisionEvent>,
 }
 
-impl Request {
-    /// Creates what is missing.
+impl ProvisionRequest {
+    /// Creates the missing streams and durables. `settings` are those of the pipeline, if the
+    /// operator has passed a configuration.
     pub(crate) async fn run(
         &self,
         connection: &Connection,
         reader: &FactsReader,
         settings: Option<&Settings>,
-    ) -> Result<Report, DlqError> {
-        let mut provision = Provision {
+    ) -> Result<ProvisionReport, DlqError> {
+        let mut provision = StreamProvisioner {
             connection,
             account: reader.account().await.found().cloned().unwrap_or_default(),
             events: Vec::new(),
@@ -79,6 +86,7 @@ impl Request {
         };
         let is_accepted = self.accepts_existing && existing.is_some();
         let mut plan = self.dead_letters(settings, existing, replicas)?;
+        // A new stream for several source streams gets their highest number of replicas.
         if let (None, Some(sharing)) = (self.replicas, &self.sharing)
             && stream_configuration(connection, &plan.name)
                 .await?
@@ -98,14 +106,15 @@ impl Request {
         if let Some(advisories) = self.advisories(settings, plan.replicas) {
             errors.extend(provision.ensure_advisories(advisories).await.err());
         }
-        Ok(Report {
+        Ok(ProvisionReport {
             events: provision.events,
             errors,
         })
     }
 }
 
-/// The stream that already captures the dead letters of the configuration. The daemon also finds it by their subject.
+/// The stream that already captures the dead letters of the configuration. The daemon also finds it
+/// by their subject.
 async fn existing(
     connection: &Connection,
     settings: &Settings,
@@ -121,11 +130,11 @@ async fn existing(
     Ok(found.filter(|stream| *stream != settings.consumer.stream))
 }
 
-impl Provision<'_> {
+impl StreamProvisioner<'_> {
     /// Creates the stream for advisories, and the durables that read them. Where the configuration
     /// names no stream, any stream that captures the advisories will do.
-    async fn ensure_advisories(&mut self, advisories: Advisories<'_>) -> Result<(), DlqError> {
-        let Advisories {
+    async fn ensure_advisories(&mut self, advisories: AdvisoryPlan<'_>) -> Result<(), DlqError> {
+        let AdvisoryPlan {
             source,
             durables,
             mut plan,
@@ -151,7 +160,7 @@ impl Provision<'_> {
         .await?;
         let stream = &plan.name;
         if uses_wildcard {
-            self.events.push(Event::Ready(format!(
+            self.events.push(ProvisionEvent::Ready(format!(
                 "stream {stream} captures the advisories of all consumers of {source}, so a watcher \
                  that you add later also gets the earlier failures"
             )));
@@ -160,7 +169,7 @@ impl Provision<'_> {
             let created =
                 create_advisory_durable_for(self.connection, stream, source, durable, watches);
             let is_new = created.await.map_err(explain_filter)?;
-            self.events.push(Event::Ready(if is_new {
+            self.events.push(ProvisionEvent::Ready(if is_new {
                 format!("created the advisory reader for durable {durable} of {source}")
             } else {
                 format!("the advisory reader for durable {durable} of {source} exists")
@@ -169,8 +178,8 @@ impl Provision<'_> {
         Ok(())
     }
 
-    /// Whether a stream can capture the advisories of all consumers of `source`. The subjects of two
-    /// streams must not overlap, and server 2.9 refuses a durable's filter on such a wildcard.
+    /// Whether a stream can capture the advisories of all consumers of `source`. The subjects of
+    /// two streams must not overlap, and server 2.9 refuses a durable's filter on such a wildcard.
     async fn is_wildcard_free(&self, source: &str) -> Result<bool, NatsError> {
         if version(&self.connection.server_version()).is_some_and(|version| version < (2, 10, 0)) {
             return Ok(false);
@@ -186,8 +195,8 @@ impl Provision<'_> {
         Ok(true)
     }
 
-    /// The replicas of the source stream. The dead-letter stream needs as many, since jetsink settles an original once that stream
-    /// has confirmed its dead letter.
+    /// The replicas of the source stream. The dead-letter stream needs as many, since jetsink
+    /// settles an original once that stream has confirmed its dead letter.
     async fn replicas_of(&mut self, stream: &str) -> u32 {
         let why = match stream_configuration(self.connection, stream).await {
             Ok(Some(config)) => {
@@ -200,14 +209,15 @@ impl Provision<'_> {
             Ok(None) => "it does not exist".to_owned(),
             Err(error) => chain(&error),
         };
-        self.events.push(Event::Warning(format!(
+        self.events.push(ProvisionEvent::Warning(format!(
         "the replicas of stream {stream} are not known, so the new stream gets one; --replicas sets another number: {why}"
     )));
         1
     }
 
-    /// Creates the stream if it is missing. `fits` is the text about a suitable stream.
-    /// `named_by` is the flag or the key that names another stream.
+    /// Creates the stream if it is missing, and fails if an existing stream is unsuitable. `fits`
+    /// completes the line "stream X exists and …". `named_by` is the flag or key with which the
+    /// operator can choose another stream.
     async fn ensure_stream(
         &mut self,
         plan: &StreamPlan,
@@ -226,19 +236,18 @@ impl Provision<'_> {
             } else {
                 "the server's advisories".to_owned()
             };
-            self.events.push(Event::Created {
+            self.events.push(ProvisionEvent::Created {
                 stream: name.clone(),
                 contents,
             });
-            if let Some(bytes) = created
-                .max_bytes
-                .filter(|_| created.max_bytes != plan.max_bytes)
+            if let Some(bytes) = created.max_bytes
+                && created.max_bytes != plan.max_bytes
             {
                 let remark = match plan.max_bytes {
                     Some(_) => ", to fit the limits of server and account",
                     None => "; --max-bytes sets another size, here or in nats stream edit",
                 };
-                self.events.push(Event::DefaultSize(format!(
+                self.events.push(ProvisionEvent::DefaultSize(format!(
                     "stream {name} has max_bytes {bytes}{remark}"
                 )));
             }
@@ -260,15 +269,16 @@ impl Provision<'_> {
         {
             *subjects = widened.into();
             update_stream(self.connection, name, &config).await?;
-            self.events.push(Event::Widened);
+            self.events.push(ProvisionEvent::Widened);
         }
         let differences = plan.differences(&config);
         if differences.is_empty() {
-            self.events
-                .push(Event::Ready(format!("stream {name} exists and {fits}")));
+            self.events.push(ProvisionEvent::Ready(format!(
+                "stream {name} exists and {fits}"
+            )));
             for advice in plan.improvements(&config) {
                 self.events
-                    .push(Event::Warning(format!("warning: {advice}")));
+                    .push(ProvisionEvent::Warning(format!("warning: {advice}")));
             }
             return Ok(());
         }
@@ -281,12 +291,13 @@ impl Provision<'_> {
     fn warn_of_short_window(&mut self, plan: &StreamPlan, config: &Value) {
         if let Some(warning) = plan.short_window(config) {
             self.events
-                .push(Event::Warning(format!("warning: {warning}")));
+                .push(ProvisionEvent::Warning(format!("warning: {warning}")));
         }
     }
 }
 
-/// The durable has one filter for both kinds of advisories.
+/// Adds advice if the server has refused the filter of an advisory durable. That filter has a
+/// wildcard for the kind of advisory, which nats-server 2.9 does not accept on every stream.
 fn explain_filter(error: NatsError) -> DlqError {
     const FILTER_OUTSIDE_STREAM: u64 = 10093;
     if matches!(&error, NatsError::Api(ApiError::Refused(refusal)) if refusal.err_code == FILTER_OUTSIDE_STREAM)

@@ -1,4 +1,8 @@
-//! The streams that a request and a configuration ask for together. Pure.
+//! Plans the streams of `jetsink dlq init` from its flags and the configuration, without I/O.
+//!
+//! A pipeline needs a stream for its dead letters, and one for *advisories*: the server's notices
+//! about messages that it no longer delivers. The pipelines of a directory can share both. A
+//! *watcher* is a pipeline without a sink, which only turns advisories into dead letters.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,7 +15,7 @@ use crate::base::subject::SubjectPattern;
 use crate::config::Settings;
 use crate::nats::{PublisherSettings, advisory_durable_for, advisory_subjects};
 use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::pipelines::Pipeline;
+use crate::operations::dead_letters::pipelines::KnownPipeline;
 
 /// How long a restart of the daemon may take.
 const RESTART_TIME: Duration = Duration::from_secs(60);
@@ -19,9 +23,10 @@ const RESTART_TIME: Duration = Duration::from_secs(60);
 const DEFAULT_ACK_WAIT: Duration = Duration::from_secs(30);
 const MIN_DUPLICATE_WINDOW: Duration = Duration::from_secs(300);
 
-/// The dead-letter stream to create. What is not set comes from the configuration or is a default.
+/// The options of `jetsink dlq init`. An option that is not set comes from the configuration or has
+/// a default.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Request {
+pub(crate) struct ProvisionRequest {
     pub(crate) stream: Option<String>,
     pub(crate) subjects: Vec<SubjectPattern>,
     pub(crate) replicas: Option<u32>,
@@ -31,26 +36,27 @@ pub(crate) struct Request {
     pub(crate) without_advisories: bool,
     /// Whether any stream that captures the dead letters will do, because a daemon checks it next.
     pub(crate) accepts_existing: bool,
-    /// Whether pipelines share one advisory stream, as the watchers of a folder always do.
+    /// Whether pipelines share one advisory stream, as the watchers of a directory always do.
     pub(crate) share_advisories: bool,
-    /// What the pipeline shares with the others of its folder. `None` for a single file.
-    pub(crate) sharing: Option<Sharing>,
+    /// Set by [`Self::for_each`] for a pipeline of a directory.
+    pub(crate) sharing: Option<SharedStreams>,
 }
 
-/// What the streams of one pipeline must offer to the other pipelines of a folder.
+/// The needs of the other pipelines of a directory, which share streams with this pipeline.
 #[derive(Clone, Debug)]
-pub(crate) struct Sharing {
+pub(crate) struct SharedStreams {
     /// The source streams whose dead letters go to the same stream.
     pub(super) sources: BTreeSet<String>,
-    /// The subjects of each shared advisory stream, for printed commands. At a server, each
-    /// pipeline adds its own subjects.
+    /// The subjects of each shared advisory stream, by its name. Only printed commands need them:
+    /// when jetsink creates the streams, each pipeline adds its own subjects.
     advisory_subjects: BTreeMap<String, Vec<String>>,
-    /// Whether every file that reads this pipeline's stream is a watcher on the shared advisory stream.
+    /// Whether every file that reads this pipeline's stream is a watcher on the shared advisory
+    /// stream.
     has_only_watchers: bool,
 }
 
 /// The stream for the advisories of one pipeline.
-pub(super) struct Advisories<'a> {
+pub(super) struct AdvisoryPlan<'a> {
     /// The stream that the pipeline reads.
     pub(super) source: &'a str,
     /// The durable of the pipeline, or of each of its partitions.
@@ -58,19 +64,20 @@ pub(super) struct Advisories<'a> {
     pub(super) plan: StreamPlan,
     /// The configuration names the stream.
     pub(super) is_named: bool,
+    /// Whether the pipeline is a watcher.
     pub(super) watches: bool,
     /// Whether the stream may capture the advisories of all consumers of the source.
     pub(super) may_use_wildcard: bool,
 }
 
-impl Request {
+impl ProvisionRequest {
     /// One request for each pipeline. Pipelines whose dead-letter streams would have the same name
     /// get one stream for all their subjects, since a stream is never changed once it exists.
     pub(crate) fn for_each<'a>(
         &self,
-        pipelines: impl Iterator<Item = &'a Pipeline>,
-    ) -> Result<Vec<(&'a Pipeline, Self)>, DlqError> {
-        let mut planned: Vec<(&Pipeline, StreamPlan)> = Vec::new();
+        pipelines: impl Iterator<Item = &'a KnownPipeline>,
+    ) -> Result<Vec<(&'a KnownPipeline, Self)>, DlqError> {
+        let mut planned: Vec<(&KnownPipeline, StreamPlan)> = Vec::new();
         for pipeline in pipelines {
             let mut earlier = planned.iter().map(|(_, plan)| plan);
             let mut plan = self.dead_letters(Some(pipeline.settings()), None, 1)?;
@@ -81,7 +88,9 @@ impl Request {
             }
             planned.push((pipeline, plan));
         }
-        let request_for = |pipeline: &Pipeline, name: &str| {
+        // Builds a pipeline's request, with the subjects of all pipelines that use the stream
+        // `name`.
+        let request_for = |pipeline: &KnownPipeline, name: &str| {
             let sharing = planned.iter().filter(|(_, plan)| plan.name == name);
             let sources = sharing
                 .clone()
@@ -98,7 +107,7 @@ impl Request {
                 .all(|other| other.consumer.watches() && advisory_stream_name(other).is_none());
             Self {
                 subjects: subjects.collect(),
-                sharing: pipeline.name.as_ref().map(|_| Sharing {
+                sharing: pipeline.name.as_ref().map(|_| SharedStreams {
                     sources: sources.collect(),
                     advisory_subjects: BTreeMap::new(),
                     has_only_watchers,
@@ -112,10 +121,10 @@ impl Request {
         Ok(requests.collect())
     }
 
-    /// As [`commands`](Self::commands), with each stream once.
+    /// Returns the [`commands`](Self::commands) of all pipelines, with a shared stream only once.
     pub(crate) fn commands_for_all<'a>(
         &self,
-        pipelines: impl Iterator<Item = &'a Pipeline>,
+        pipelines: impl Iterator<Item = &'a KnownPipeline>,
     ) -> Result<String, DlqError> {
         let mut commands = String::new();
         let mut captured = BTreeSet::new();
@@ -125,7 +134,7 @@ impl Request {
             .iter()
             .filter_map(|(pipeline, request)| request.advisories(Some(pipeline.settings()), 1));
         let mut shared = BTreeMap::<_, Vec<_>>::new();
-        for Advisories { plan, .. } in advisories {
+        for AdvisoryPlan { plan, .. } in advisories {
             if is_shared(plan.description) {
                 shared.entry(plan.name).or_default().extend(plan.subjects);
             }
@@ -161,12 +170,17 @@ impl Request {
         Ok(commands)
     }
 
+    /// Plans the advisory stream. Returns `None` with `--without-advisories`, or without a
+    /// `[dead_letter]` section.
     pub(super) fn advisories<'a>(
         &self,
         settings: Option<&'a Settings>,
         replicas: u32,
-    ) -> Option<Advisories<'a>> {
-        let settings = settings.filter(|_| !self.without_advisories)?;
+    ) -> Option<AdvisoryPlan<'a>> {
+        if self.without_advisories {
+            return None;
+        }
+        let settings = settings?;
         let name = settings.dead_letter.as_ref()?.advisories.stream.clone();
         let source = settings.consumer.stream.as_str();
         let partitions = settings.pipelines().into_iter();
@@ -183,7 +197,7 @@ impl Request {
             ..StreamPlan::advisories(name, source, &settings.consumer.durable, replicas)
         };
         let is_shared = !is_named && (self.share_advisories || (watches && self.sharing.is_some()));
-        let sharing = self.sharing.as_ref().filter(|_| is_shared);
+        let sharing = self.sharing.as_ref();
         if is_shared {
             let (name, description) = if watches {
                 SHARED_BY_WATCHERS
@@ -197,13 +211,13 @@ impl Request {
                 plan.subjects.clone_from(subjects);
             }
         }
-        Some(Advisories {
+        Some(AdvisoryPlan {
             source,
             durables,
             plan,
             is_named,
             watches,
-            may_use_wildcard: sharing.is_some_and(|sharing| sharing.has_only_watchers),
+            may_use_wildcard: is_shared && sharing.is_some_and(|sharing| sharing.has_only_watchers),
         })
     }
 
@@ -213,8 +227,10 @@ impl Request {
         self.stream.clone().or_else(configured)
     }
 
-    /// The plan of the dead-letter stream. A full stream refuses new dead letters, so it never removes an older one. The rejected
-    /// messages wait on the source stream.
+    /// Plans the dead-letter stream. `existing` names a stream that already captures its subjects.
+    ///
+    /// A full stream refuses new dead letters rather than removing old letters. The rejected
+    /// messages then wait in the source stream.
     pub(super) fn dead_letters(
         &self,
         settings: Option<&Settings>,
@@ -253,6 +269,8 @@ impl Request {
         } else {
             max_age
         };
+        // A message that is redelivered after a crash makes the same dead letter again. The
+        // duplicate window must last until then.
         let default_window = (2 * ack_wait + RESTART_TIME)
             .max(MIN_DUPLICATE_WINDOW)
             .min(max_window);
@@ -276,7 +294,7 @@ impl Request {
             has_chosen_window: self.duplicate_window.is_some(),
             allow_direct: true,
             needed: &DEAD_LETTERS_NEED,
-            instead: "make room for it, or name an existing stream with --stream",
+            no_room_advice: "make room for it, or name an existing stream with --stream",
         })
     }
 }

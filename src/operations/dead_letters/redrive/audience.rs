@@ -1,5 +1,9 @@
 //! Tells the operator which other consumers get the messages of a redrive, and which of them would
 //! store a message a second time.
+//!
+//! A redrive publishes a *copy* of a rejected message, its *original*. Every consumer with a
+//! matching filter gets that copy. For a consumer that had accepted the original, the copy is a
+//! *repeat*.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +16,8 @@ use crate::dead_letter::Summary;
 use crate::jetstream::api::{ConsumerInfo, nanoseconds};
 use crate::jetstream::preflight::FetchResult;
 use crate::nats::FactsReader;
-use crate::operations::dead_letters::pipelines::Pipeline;
-use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::pipelines::KnownPipeline;
+use crate::operations::dead_letters::session::DlqSession;
 
 /// The most streams whose consumers are listed.
 const MAX_STREAMS: usize = 64;
@@ -31,17 +35,19 @@ const NEEDS_FILE: &str = ". It needs -c FILE; for a pipeline of jetsink run --to
 pub(super) struct Audience {
     reader: FactsReader,
     /// By stream; `None` if its consumers cannot be listed.
-    streams: BTreeMap<String, Option<Vec<Receiver>>>,
+    streams: BTreeMap<String, Option<Vec<ReceivingConsumer>>>,
+    /// Whether `--through-pipeline` was recommended already, or should not be recommended.
     has_recommended: bool,
     /// Whether the operator has chosen `--keep-message-id`, or was told of it.
     knows_of_kept_ids: bool,
     has_warned_of_repeats: bool,
 }
 
-/// A consumer. The sets have the sequences of originals in its stream.
+/// A consumer of a stream that gets copies. Both sets hold the stream sequences of originals.
 #[derive(Debug)]
-struct Receiver {
+struct ReceivingConsumer {
     info: ConsumerInfo,
+    /// Whether a warning has named this consumer.
     is_named: bool,
     /// The originals whose copies the consumer gets.
     copied: RoaringTreemap,
@@ -50,7 +56,7 @@ struct Receiver {
 }
 
 impl Audience {
-    pub(super) fn new(session: &Session, keeps_ids: bool) -> Self {
+    pub(super) fn new(session: &DlqSession, keeps_ids: bool) -> Self {
         Self {
             reader: FactsReader::new(&session.connection, session.request_timeout),
             streams: BTreeMap::new(),
@@ -60,18 +66,19 @@ impl Audience {
         }
     }
 
-    /// Notes that the message of a dead letter goes to this stream and subject. Warns of the
-    /// consumers that get it, but for the durable of the letter, and names each consumer once.
+    /// Records that the copy for a dead letter goes to this stream and subject. Warns, once for
+    /// each, about the consumers that get the copy, other than the letter's own durable.
     pub(super) async fn add(
         &mut self,
-        session: &Session,
+        session: &DlqSession,
         letter: &Summary,
         stream: &str,
         subject: &str,
     ) {
-        // A watcher has no pipeline through which the message could go.
+        // Do not recommend `--through-pipeline` for a watcher, which is a pipeline without a sink.
         self.has_recommended |= is_from_watcher(session, letter);
-        // A lock refuses a second writer, but a broker would disconnect the daemon instead.
+        // Nor for a sink at which a second writer could disconnect the daemon, as at a broker. A
+        // locked directory is harmless, since it only refuses the second writer.
         self.has_recommended |= session
             .pipelines
             .of_letter(letter)
@@ -86,8 +93,11 @@ impl Audience {
             return;
         };
         let is_source_stream = letter.stream.as_deref() == Some(stream);
-        let origin = letter.consumer.as_ref().filter(|_| is_source_stream);
-        let sequence = letter.stream_sequence.filter(|_| is_source_stream);
+        let (origin, sequence) = if is_source_stream {
+            (letter.consumer.as_ref(), letter.stream_sequence)
+        } else {
+            (None, None)
+        };
         // The message returns to its partition, where the partitions of other pipelines get it too.
         let partition = origin.and_then(|durable| super::partition_of_durable(durable));
         let stored = partition.map(|partition| format!("{partition}.{subject}"));
@@ -103,7 +113,9 @@ impl Audience {
             {
                 // With another subject, the copy can reach a consumer that the original did not.
                 let had_original = subject == letter.subject || config.delivers(&letter.subject);
-                receiver.copied.extend(sequence.filter(|_| had_original));
+                if had_original {
+                    receiver.copied.extend(sequence);
+                }
                 if !receiver.is_named {
                     receiver.is_named = true;
                     names.push(receiver.info.name.clone());
@@ -127,7 +139,7 @@ impl Audience {
 
     /// Whether a copy may reach another durable than that of its letter.
     pub(super) fn may_have_others(&self) -> bool {
-        let has_others = |receivers: &Vec<Receiver>| {
+        let has_others = |receivers: &Vec<ReceivingConsumer>| {
             receivers.iter().any(|receiver| !receiver.copied.is_empty())
         };
         self.streams
@@ -135,8 +147,8 @@ impl Audience {
             .any(|receivers| receivers.as_ref().is_none_or(has_others))
     }
 
-    /// Notes a further dead letter. Returns whether its durable gets a copy that was so far taken
-    /// for a repeat.
+    /// Records a dead letter that the operator has not selected. Returns true if its durable gets a
+    /// copy of the same original, which then no longer counts as a repeat.
     pub(super) fn note_unselected(&mut self, letter: &Summary) -> bool {
         let receivers = letter
             .stream
@@ -156,14 +168,14 @@ impl Audience {
     /// Whether a durable can have missed copies of this redrive, since it was created later.
     pub(super) fn was_created_during_redrive(&self, stream: &str, durable: &ConsumerInfo) -> bool {
         let receivers = self.streams.get(stream).and_then(Option::as_ref);
-        let is_same = |receiver: &Receiver| {
+        let is_same = |receiver: &ReceivingConsumer| {
             receiver.info.name == durable.name && receiver.info.created == durable.created
         };
         receivers.is_some_and(|receivers| !receivers.iter().any(is_same))
     }
 
     /// Names, once, the consumers that get copies of originals which they have not rejected.
-    pub(super) fn warn_of_repeats(&mut self, session: &Session, is_sent: bool) {
+    pub(super) fn warn_of_repeats(&mut self, session: &DlqSession, is_sent: bool) {
         if self.has_warned_of_repeats {
             return;
         }
@@ -188,18 +200,18 @@ impl Audience {
         }
     }
 
-    /// Why the durable of a letter may lack the copy that an earlier redrive has stored at this
-    /// time, perhaps for the letter of another pipeline.
+    /// Returns a reason why the letter's durable may have missed the copy that an earlier redrive
+    /// stored at `copied_at`, perhaps for another pipeline's letter.
     pub(super) fn doubts_earlier_copy(
         &self,
-        session: &Session,
+        session: &DlqSession,
         letter: &Summary,
         stream: &str,
         copied_at: Timestamp,
     ) -> Option<&'static str> {
         let receivers = self.streams.get(stream).and_then(Option::as_ref);
         let is_of_letter =
-            |receiver: &&Receiver| Some(&receiver.info.name) == letter.consumer.as_ref();
+            |receiver: &&ReceivingConsumer| Some(&receiver.info.name) == letter.consumer.as_ref();
         let durable = receivers.and_then(|receivers| receivers.iter().find(is_of_letter));
         if durable.is_some_and(|durable| nanoseconds(&durable.info.created) > copied_at.0) {
             return Some("its durable was created after that");
@@ -213,7 +225,8 @@ impl Audience {
             .then_some("the keep condition of its pipeline may have skipped that copy")
     }
 
-    fn warn(&mut self, session: &Session, warning: &str) {
+    /// Prints a warning. The first warning also gets the advice on how to avoid repeats.
+    fn warn(&mut self, session: &DlqSession, warning: &str) {
         let mut line = format!("warning: {}", on_one_line(warning));
         if !self.has_recommended {
             self.has_recommended = true;
@@ -229,7 +242,8 @@ impl Audience {
         }
     }
 
-    async fn list(&mut self, session: &Session, stream: &str) -> Option<Vec<Receiver>> {
+    /// Lists the consumers of a stream. If that fails, warns and returns `None`.
+    async fn list(&mut self, session: &DlqSession, stream: &str) -> Option<Vec<ReceivingConsumer>> {
         let consumers = match self.reader.consumers(stream).await {
             FetchResult::Found(consumers) => consumers,
             FetchResult::Missing | FetchResult::NotAsked => Vec::new(),
@@ -243,7 +257,7 @@ impl Audience {
                 return None;
             }
         };
-        let receivers = consumers.into_iter().map(|info| Receiver {
+        let receivers = consumers.into_iter().map(|info| ReceivingConsumer {
             info,
             is_named: false,
             copied: RoaringTreemap::new(),
@@ -253,7 +267,12 @@ impl Audience {
     }
 }
 
-fn repeat_warning(durable: &str, pipeline: Option<&Pipeline>, count: u64, is_sent: bool) -> String {
+fn repeat_warning(
+    durable: &str,
+    pipeline: Option<&KnownPipeline>,
+    count: u64,
+    is_sent: bool,
+) -> String {
     let pipeline = pipeline.filter(|pipeline| !pipeline.settings().consumer.watches());
     let name = pipeline.and_then(|pipeline| pipeline.name.as_ref());
     let who = name.map_or_else(
@@ -268,7 +287,7 @@ fn repeat_warning(durable: &str, pipeline: Option<&Pipeline>, count: u64, is_sen
     };
     let can_skip = pipeline.is_some_and(|pipeline| pipeline.settings().gate.transform.can_skip());
     let exception = if can_skip {
-        ", unless its keep skips them"
+        ", unless its keep condition skips them"
     } else {
         ""
     };

@@ -1,8 +1,8 @@
-//! Remembers which originals a redrive has published, so that it sends one copy however many
-//! pipelines have rejected the original. Pure.
+//! Remembers which rejected messages (*originals*) a redrive has published again. If several
+//! pipelines have rejected one original, a single copy then serves all their dead letters.
 //!
-//! The stream recognises a repeated id too, but only within its duplicate window, and a stream that
-//! removes settled messages cannot show afterwards that it had the copy.
+//! The stream's deduplication is not enough. It works only within the duplicate window, and a
+//! stream that removes acknowledged messages cannot show afterwards that it had the copy.
 
 use std::collections::HashMap;
 
@@ -10,18 +10,19 @@ use sha2::{Digest as _, Sha256};
 
 use crate::message::envelope::Origin;
 use crate::nats::Confirmed;
-use crate::operations::message::Message;
+use crate::operations::message::OperationMessage;
 
-/// About 50 MiB. Beyond that, only the stream recognises a repeat.
+/// The most copies to remember, which take about 50 MiB. Beyond that, only the stream detects
+/// duplicates.
 const MAX_COPIES: usize = 400_000;
 
-/// The place and the content of an original. The content counts, since a dead letter may only be
-/// deleted for a copy of the very message that it holds.
+/// A digest of an original's position in its stream and of its content. The content is included
+/// because a dead letter may be deleted only for a copy of exactly the message that it holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct OriginalId([u8; 16]);
 
 impl OriginalId {
-    pub(super) fn of(origin: Origin<'_>, original: &Message) -> Self {
+    pub(super) fn of(origin: Origin<'_>, original: &OperationMessage) -> Self {
         // One format of dead letters sorts the headers by name.
         let mut headers: Vec<_> = original.headers.iter().collect();
         headers.sort_by_key(|(name, _)| *name);
@@ -46,6 +47,7 @@ impl OriginalId {
 /// The copy of an original.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum KnownCopy {
+    /// A stream has confirmed that it stores the copy.
     Confirmed(Confirmed),
     /// A dry run would send it, to this stream if that is known.
     Planned(Option<String>),
@@ -60,13 +62,13 @@ impl KnownCopy {
     }
 }
 
-/// Where the copies are stored.
+/// The copies that this redrive has published or planned.
 #[derive(Debug, Default)]
-pub(super) struct Copies {
+pub(super) struct PublishedCopies {
     by_original: HashMap<OriginalId, KnownCopy>,
 }
 
-impl Copies {
+impl PublishedCopies {
     pub(super) fn insert(&mut self, original: OriginalId, copy: KnownCopy) {
         if self.by_original.len() < MAX_COPIES {
             self.by_original.insert(original, copy);
@@ -90,7 +92,7 @@ mod tests {
             headers.append(*name, "1");
         }
         let stored_at = Timestamp(stored_at);
-        let original = Message {
+        let original = OperationMessage {
             subject: "orders.new".into(),
             headers,
             payload: body.into(),
@@ -109,7 +111,7 @@ mod tests {
 
     #[test]
     fn only_the_same_message_from_the_same_place_has_a_copy() {
-        let mut copies = Copies::default();
+        let mut copies = PublishedCopies::default();
         let copy = KnownCopy::Planned(Some("S".into()));
         copies.insert(id(1, 1, "a", &["A", "B"]), copy.clone());
         assert_eq!(copies.find(id(1, 1, "a", &["B", "A"])), Some(&copy));

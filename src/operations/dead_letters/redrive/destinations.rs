@@ -1,4 +1,8 @@
 //! Decides which stream has to confirm a message, and whether the message may go there.
+//!
+//! A redrive publishes a *copy* of a rejected message, the *original*, and then deletes the dead
+//! letter. So it must be sure that the right stream has kept the copy. In a key-value bucket, the
+//! copy also must not replace a newer value.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,7 +11,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::Safety;
-use super::message::{COUNT, MESSAGE_ID, PublishOptions};
+use super::message::{COUNT_HEADER, MESSAGE_ID, PublishOptions};
 use crate::base::subject::{SubjectPattern, partition_of};
 use crate::base::text::on_one_line;
 use crate::dead_letter::Summary;
@@ -17,23 +21,24 @@ use crate::nats::{
     ApiError, Confirmed, Connection, FactsReader, PublishTarget, Stored, StreamMessage,
     StreamReader, WrongStream, stream_configuration,
 };
-use crate::operations::dead_letters::Kept;
-use crate::operations::message::Message;
+use crate::operations::dead_letters::KeepReason;
+use crate::operations::message::OperationMessage;
 
 /// jetsink reads a stream and its consumers again after this time, since they can change.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
-/// A stream that keeps at most this many messages of each subject stores current values, not a history. A key-value bucket keeps
-/// at most 64.
+/// A stream that keeps at most this many messages of each subject stores current values, not a
+/// history. A key-value bucket keeps at most 64.
 const MAX_VALUES_PER_KEY: i64 = 64;
 const EXPECTED_NEWEST: &str = "Nats-Expected-Last-Subject-Sequence";
 
-/// What is known about the streams.
+/// Checks copies against the streams that they go to, and caches the state of those streams.
 #[derive(Debug)]
-pub(in crate::operations::dead_letters) struct Destinations {
+pub(in crate::operations::dead_letters) struct DestinationStreams {
     connection: Connection,
     reader: FactsReader,
     streams: BTreeMap<String, StreamFacts>,
-    /// Whether the server may be asked which stream captures a subject.
+    /// False once the server has failed to say which stream captures a subject. It is not asked
+    /// again.
     may_ask_server: bool,
 }
 
@@ -47,10 +52,10 @@ struct StreamFacts {
 
 /// A message that may be sent.
 #[derive(Debug)]
-pub(super) struct Addressed {
-    pub(super) message: Message,
-    /// The stream that must confirm it; `None` for any. jetsink compares the PubAck, and sends no `Nats-Expected-Stream`: a stream
-    /// that captures a `republish` would drop the message.
+pub(super) struct AddressedMessage {
+    pub(super) message: OperationMessage,
+    /// The stream that must confirm it; `None` for any. jetsink compares the PubAck, and sends no
+    /// `Nats-Expected-Stream`: a stream that captures a `republish` would drop the message.
     pub(super) stream: Option<String>,
 }
 
@@ -84,7 +89,7 @@ pub(super) fn keeps_current_values(config: &StreamConfig) -> bool {
 
 /// Why a PubAck does not prove that a message is kept.
 #[derive(Debug, thiserror::Error)]
-pub(in crate::operations::dead_letters) enum Unconfirmed {
+pub(in crate::operations::dead_letters) enum InvalidConfirmation {
     #[error(transparent)]
     Elsewhere(#[from] WrongStream),
     #[error("{0}")]
@@ -100,7 +105,7 @@ pub(super) enum Captured {
     Unknown,
 }
 
-impl Destinations {
+impl DestinationStreams {
     pub(in crate::operations::dead_letters) fn new(
         connection: &Connection,
         timeout: Duration,
@@ -130,7 +135,7 @@ impl Destinations {
         found.is_some_and(|found| found.config.retention == "interest")
     }
 
-    /// A stream as it was a moment ago.
+    /// Returns the cached state of a stream.
     pub(super) async fn stream(&mut self, name: &str) -> Option<&StreamInfo> {
         self.facts_of(name).await?.stream.found()
     }
@@ -159,7 +164,7 @@ impl Destinations {
             .map_or(Captured::ByNone, Captured::By)
     }
 
-    /// The stream that a message would go to, as far as its dead letter tells.
+    /// Predicts the stream that a copy would go to, from the dead letter's summary alone.
     pub(super) async fn expected(
         &mut self,
         original: &Summary,
@@ -177,21 +182,21 @@ impl Destinations {
     pub(super) async fn check(
         &mut self,
         original: &Summary,
-        message: Message,
+        message: OperationMessage,
         options: &PublishOptions,
-    ) -> Result<Addressed, Kept> {
+    ) -> Result<AddressedMessage, KeepReason> {
         let captured = self.capturing(&message.subject).await;
         let Some(stream) = self
             .stream_for(original, &message.subject, &captured, options)
             .await?
         else {
-            return Ok(Addressed {
+            return Ok(AddressedMessage {
                 message,
                 stream: None,
             });
         };
         let Some(facts) = self.facts_of(&stream).await else {
-            return Ok(Addressed {
+            return Ok(AddressedMessage {
                 message,
                 stream: Some(stream),
             });
@@ -206,7 +211,7 @@ impl Destinations {
         {
             let name = on_one_line(&stream);
             let shown = on_one_line(&message.subject);
-            return Err(Kept(format!(
+            return Err(KeepReason(format!(
                 "stream {name} does not capture {shown}; name one of its subjects with --to"
             )));
         }
@@ -218,21 +223,24 @@ impl Destinations {
                 message.wire_bytes(),
             )
         {
-            return Err(Kept(format!("{}: {why}", on_one_line(&message.subject))));
+            return Err(KeepReason(format!(
+                "{}: {why}",
+                on_one_line(&message.subject)
+            )));
         }
-        Ok(Addressed {
+        Ok(AddressedMessage {
             message,
             stream: Some(stream),
         })
     }
 
-    /// Checks that a copy replaces no newer value in a key-value bucket, and has the server repeat
-    /// that check, since a newer message can arrive first.
+    /// Checks that a copy replaces no newer value in a key-value bucket. Adds a header that makes
+    /// the server repeat the check, since a newer message can arrive first.
     pub(super) async fn protect_bucket(
         &mut self,
         original: &Summary,
         stream: &str,
-        message: &mut Message,
+        message: &mut OperationMessage,
     ) -> Result<(), BucketConflict> {
         let reader = StreamReader::new(&self.connection, stream);
         let Some(facts) = self.facts_of(stream).await else {
@@ -255,7 +263,8 @@ impl Destinations {
         Ok(())
     }
 
-    /// Whether the stream republishes its messages. They keep their conditions, so a stream that captures them would drop them.
+    /// Whether the stream has `republish`. Republished messages keep their `Nats-Expected-*`
+    /// headers, so a stream that captures them would drop them.
     async fn republishes(&self, stream: &str) -> bool {
         let config = stream_configuration(&self.connection, stream).await;
         config.is_ok_and(|config| {
@@ -263,14 +272,15 @@ impl Destinations {
         })
     }
 
-    /// The stream that has to confirm: the one of the original, unless a stream or a subject is named.
+    /// Returns the stream that has to confirm the copy, or `None` if any stream may. That is the
+    /// original's stream, unless the operator has named a stream or another subject.
     async fn stream_for(
         &mut self,
         original: &Summary,
         subject: &str,
         captured: &Captured,
         options: &PublishOptions,
-    ) -> Result<Option<String>, Kept> {
+    ) -> Result<Option<String>, KeepReason> {
         let stream = match (&options.to_stream, &original.stream) {
             (Some(named), _) => named,
             (None, _) if *subject != original.subject => {
@@ -282,7 +292,7 @@ impl Destinations {
             }
             (None, Some(source)) => source,
             (None, None) => {
-                return Err(Kept(
+                return Err(KeepReason(
                     "it does not say which stream it is from; name the stream with --to-stream"
                         .into(),
                 ));
@@ -299,7 +309,8 @@ impl Destinations {
         };
         let shown = on_one_line(subject);
         let name = on_one_line(stream);
-        // If the stream renames subjects, the dead letter has the new name, and jetsink does not know the published one.
+        // If the stream renames subjects, the dead letter has the new name, and jetsink does not
+        // know the published one.
         if let Some(transform) = found.and_then(|found| found.config.own_transform())
             && *subject == original.subject
             && !lacks_partition(original, transform)
@@ -308,7 +319,7 @@ impl Destinations {
             let to = transform.destination;
             let is_renamed = SubjectPattern::parse(from).is_ok_and(|from| from.matches(subject));
             if is_renamed || other.is_some() || *captured == Captured::ByNone {
-                return Err(Kept(format!(
+                return Err(KeepReason(format!(
                     "stream {name} renames subjects ({from} to {to}), and {shown} is the new name; pass the published subject with \
                      --to"
                 )));
@@ -317,17 +328,18 @@ impl Destinations {
         let Some(other) = other else {
             return Ok(Some(stream.clone()));
         };
-        // Whether the stream takes over the messages of the other one unchanged, as a mirror or from a source.
+        // Another stream captures the subject. That is fine if the wanted stream mirrors or sources
+        // its messages unchanged.
         let feeds = found
             .into_iter()
             .flat_map(|found| found.config.mirror.iter().chain(&found.config.sources));
-        let is_fed = feeds.into_iter().any(|feed| {
+        let is_replicated = feeds.into_iter().any(|feed| {
             feed.name == *other && feed.external.is_none() && feed.subject_transforms.is_empty()
         });
-        if is_fed {
+        if is_replicated {
             return Ok(Some(other.clone()));
         }
-        Err(Kept(format!(
+        Err(KeepReason(format!(
             "stream {other} captures {shown}, and the dead letter is from stream {name}; --to-stream {other} sends it there anyway"
         )))
     }
@@ -339,7 +351,7 @@ impl Destinations {
         expected: Option<&str>,
         subject: &str,
         stored: Stored,
-    ) -> Result<Confirmed, Unconfirmed> {
+    ) -> Result<Confirmed, InvalidConfirmation> {
         let mut target = PublishTarget::new(expected, None);
         if let Some(expected) = expected
             && let Some(facts) = self.facts_of(expected).await
@@ -349,17 +361,18 @@ impl Destinations {
         }
         let confirmed = target.verify(stored)?;
         match self.forgets(confirmed.stream(), subject).await {
-            Some(why) => Err(Unconfirmed::Forgotten(why)),
+            Some(why) => Err(InvalidConfirmation::Forgotten(why)),
             None => Ok(confirmed),
         }
     }
 
-    /// Why a stream that has confirmed a message did not keep it.
+    /// Returns the reason if the stream confirms messages on this subject without keeping them.
     async fn forgets(&mut self, stream: &str, subject: &str) -> Option<String> {
         let facts = self.facts_of(stream).await?;
         forgets(facts.stream.found()?, &facts.consumers, subject)
     }
 
+    /// Returns the state of a stream, which is read again after [`REFRESH_INTERVAL`].
     async fn facts_of(&mut self, stream: &str) -> Option<&StreamFacts> {
         if self
             .streams
@@ -386,8 +399,8 @@ impl Destinations {
         self.streams.get(stream)
     }
 
-    /// Whether some stream deletes messages that its consumers have settled. Such a stream does not show
-    /// later whether it had a message.
+    /// Whether some stream deletes messages that its consumers have settled. Such a stream does not
+    /// show later whether it had a message.
     pub(super) fn any_removes_settled(&self) -> bool {
         let mut streams = self
             .streams
@@ -398,17 +411,15 @@ impl Destinations {
 }
 
 impl StreamFacts {
-    /// The sequence that the newest message of the subject must have when this one is stored, 0 for none. `None` where the stream
-    /// keeps a history, so that nothing is replaced.
-    ///
-    /// # Errors
-    /// Why this message must not become the newest one.
+    /// Returns the value for the header [`EXPECTED_NEWEST`]: the sequence of the subject's newest
+    /// message, or 0 if there is none. Returns `None` if the stream keeps a history, in which a
+    /// copy replaces nothing. Fails if the copy could replace a newer value.
     async fn expected_newest(
         &self,
         reader: &StreamReader,
         stream: &str,
         original: &Summary,
-        message: &Message,
+        message: &OperationMessage,
     ) -> Result<Option<u64>, BucketConflict> {
         let config = match &self.stream {
             FetchResult::Found(found) => &found.config,
@@ -429,6 +440,7 @@ impl StreamFacts {
         );
         let returns_to_source =
             original.stream.as_deref() == Some(stream) && original.subject == message.subject;
+        // In this case the original is still the newest message, unless it was replaced or deleted.
         let must_be_there = returns_to_source && config.keeps_what_is_settled();
         let is_stored_name = |transform| returns_to_source && !lacks_partition(original, transform);
         if !config.own_transform().is_none_or(is_stored_name) {
@@ -437,7 +449,7 @@ impl StreamFacts {
             )));
         }
         match reader.last(&message.subject).await {
-            Ok(last) if is_original(&last, original) || is_successor(&last, message) => {
+            Ok(last) if is_original(&last, original) || is_earlier_copy(&last, message) => {
                 Ok(Some(last.sequence))
             }
             Ok(last)
@@ -465,8 +477,8 @@ impl StreamFacts {
     }
 }
 
-/// Whether the dead letter is from the durable of a partition, and so has its subject as it was
-/// published.
+/// Whether the letter's subject lacks the partition number that the stream's transform prepends.
+/// The durable of a partition records subjects as they were published.
 fn lacks_partition(original: &Summary, transform: SubjectTransform<'_>) -> bool {
     let durable = original.consumer.as_deref().unwrap_or_default();
     let Some(partition) = super::partition_of_durable(durable) else {
@@ -483,12 +495,12 @@ fn is_original(last: &StreamMessage, original: &Summary) -> bool {
 }
 
 /// Whether the newest message comes from an earlier redrive of the same dead letter.
-fn is_successor(last: &StreamMessage, message: &Message) -> bool {
+fn is_earlier_copy(last: &StreamMessage, message: &OperationMessage) -> bool {
     let is_same = |name| {
         message
             .headers
             .get(name)
             .is_some_and(|value| last.headers.get(name) == Some(value))
     };
-    is_same(MESSAGE_ID) && is_same(COUNT)
+    is_same(MESSAGE_ID) && is_same(COUNT_HEADER)
 }

@@ -1,4 +1,7 @@
-//! A corrected payload for the message of one dead letter.
+//! Lets the operator replace the payload of one dead letter's message during a redrive.
+//!
+//! The redrive deletes the dead letter, which may hold the last copy of the original payload. So
+//! the new payload is checked first, and the edit is recorded.
 
 use std::fmt;
 
@@ -6,38 +9,38 @@ use bytes::Bytes;
 use serde::de::IgnoredAny;
 
 use super::destinations::keeps_current_values;
-use super::pass::Pass;
+use super::pass::RedrivePass;
 use super::recipients::is_from_watcher;
-use super::{Prediction, Route};
+use super::{Prediction, RedriveRoute};
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::dead_letter::{Recovered, Summary};
 use crate::message::envelope::{EDITED_HEADER, Headers};
-use crate::operations::dead_letters::Kept;
-use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::KeepReason;
+use crate::operations::dead_letters::session::DlqSession;
 use crate::operations::discards::DiscardRecorder;
 
 #[derive(Clone)]
-pub(crate) struct Edit {
+pub(crate) struct PayloadEdit {
     pub(crate) payload: Bytes,
-    /// Send the payload even if it looks like an accident, and no copy of the original remains.
+    /// Whether `--force-payload` has turned off the check for accidents.
     pub(crate) is_forced: bool,
 }
 
 /// Shows the size only.
-impl fmt::Debug for Edit {
+impl fmt::Debug for PayloadEdit {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "Edit({} bytes)", self.payload.len())
     }
 }
 
-impl Edit {
+impl PayloadEdit {
     /// Puts the new payload into the letter, so an edit needs no original payload. Fails if that
     /// looks like an accident that would destroy the only copy of the original.
     pub(super) async fn complete(
         &self,
-        pass: &mut Pass<'_>,
+        pass: &mut RedrivePass<'_>,
         letter: &mut Recovered,
-    ) -> Result<(), Kept> {
+    ) -> Result<(), KeepReason> {
         if !self.is_forced
             && let Some(flaw) = letter
                 .body
@@ -45,7 +48,7 @@ impl Edit {
                 .and_then(|original| self.flaw(original))
             && !outlasts_redrive(pass, letter).await
         {
-            return Err(Kept(format!(
+            return Err(KeepReason(format!(
                 "the new payload {flaw}, and the dead letter may be the last copy of the original; \
                  correct the payload, or pass --force-payload to give up the original"
             )));
@@ -54,7 +57,7 @@ impl Edit {
         Ok(())
     }
 
-    /// Why the new payload looks like the output of a failed tool.
+    /// Returns the reason if the new payload looks like the output of a failed tool.
     fn flaw(&self, original: &[u8]) -> Option<&'static str> {
         let is_json = |payload: &[u8]| serde_json::from_slice::<IgnoredAny>(payload).is_ok();
         if self.payload.trim_ascii().is_empty() && !original.trim_ascii().is_empty() {
@@ -66,6 +69,8 @@ impl Edit {
         }
     }
 
+    /// Replaces the payload, drops a `Content-Encoding` that no longer fits, and marks the message
+    /// as edited.
     pub(super) fn apply(&self, headers: &mut Headers, payload: &mut Bytes) {
         payload.clone_from(&self.payload);
         for (name, value) in std::mem::replace(headers, Headers::new()).iter() {
@@ -80,12 +85,13 @@ impl Edit {
 }
 
 /// Whether the source stream will still have the original after the redrive.
-async fn outlasts_redrive(pass: &mut Pass<'_>, letter: &Recovered) -> bool {
-    if let (Route::Publish { .. }, Some(name)) = (&pass.request.route, &letter.summary.stream)
+async fn outlasts_redrive(pass: &mut RedrivePass<'_>, letter: &Recovered) -> bool {
+    if let (RedriveRoute::Publish { .. }, Some(name)) =
+        (&pass.request.route, &letter.summary.stream)
         && let Ok(stream) = pass.session.connection.stream(name).await
         && keeps_current_values(&stream.config)
     {
-        // The copy can take the original's place.
+        // In a key-value bucket, the edited copy can evict the original.
         return false;
     }
     pass.originals.is_stored(letter).await
@@ -102,20 +108,22 @@ fn lacks_encoding(payload: &[u8], encoding: &[u8]) -> bool {
     }
 }
 
-/// An edit that is rejected again would take the place of the only letter with the real payload.
+/// Fails unless the pipeline is predicted to accept the edited message. Otherwise a dead letter
+/// with the edit would replace the only letter with the real payload. A watcher, which makes dead
+/// letters for another application, has no checks, so its letters pass.
 pub(super) fn require_accepted(
-    session: &Session,
+    session: &DlqSession,
     letter: &Summary,
     prediction: &Prediction,
-) -> Result<(), Kept> {
+) -> Result<(), KeepReason> {
     match prediction {
         Prediction::Passes | Prediction::Watched => Ok(()),
         Prediction::Unchecked if is_from_watcher(session, letter) => Ok(()),
-        Prediction::Unchecked => Err(Kept(
+        Prediction::Unchecked => Err(KeepReason(
             "the new payload cannot be checked without the configuration of its pipeline (-c FILE)"
                 .into(),
         )),
-        Prediction::Rejected(rejection) => Err(Kept(format!(
+        Prediction::Rejected(rejection) => Err(KeepReason(format!(
             "the new payload would be rejected: {}: {}",
             rejection.reason, rejection.detail
         ))),
@@ -123,7 +131,7 @@ pub(super) fn require_accepted(
 }
 
 /// Records who has replaced the original, before its dead letter is deleted.
-pub(super) async fn record(session: &Session, letter: &Summary) {
+pub(super) async fn record(session: &DlqSession, letter: &Summary) {
     let user = ["SUDO_USER", "USER", "LOGNAME"]
         .into_iter()
         .find_map(|name| std::env::var(name).ok());
@@ -149,8 +157,8 @@ pub(super) async fn record(session: &Session, letter: &Summary) {
 mod tests {
     use super::*;
 
-    const fn edit(payload: &'static [u8]) -> Edit {
-        Edit {
+    const fn edit(payload: &'static [u8]) -> PayloadEdit {
+        PayloadEdit {
             payload: Bytes::from_static(payload),
             is_forced: false,
         }

@@ -1,27 +1,29 @@
-//! What a configuration would do with the message of a dead letter. Nothing is written, and the
-//! sink stays closed.
+//! Predicts whether a pipeline would accept the message of a dead letter now, for dry runs, edits
+//! and the console. It runs the pipeline's checks without opening the sink.
 
 use std::collections::BTreeMap;
 
-use super::lane::envelope;
+use super::pipeline_redrive::envelope;
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::error::chain;
 use crate::config::Settings;
 use crate::dead_letter::{Recovered, Summary};
 use crate::delivery::Rejection;
 use crate::message::envelope::{Envelope, SourceNames};
-use crate::operations::dead_letters::Kept;
-use crate::operations::dead_letters::original::Originals;
-use crate::operations::dead_letters::session::Session;
-use crate::operations::message::Message;
-use crate::operations::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
+use crate::operations::dead_letters::KeepReason;
+use crate::operations::dead_letters::original::OriginalFinder;
+use crate::operations::dead_letters::session::DlqSession;
+use crate::operations::message::OperationMessage;
+use crate::operations::preview::{
+    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
+};
 
 /// What a dry run expects the pipeline to do with a message that it would send.
 #[derive(Clone, Debug)]
 pub(crate) enum Prediction {
     /// The pipeline is not known, or its keys or schemas cannot be read.
     Unchecked,
-    /// An application gets the message, so there is nothing to check.
+    /// The pipeline only watches another application's durable, so it has no checks.
     Watched,
     Passes,
     Rejected(Box<Rejection>),
@@ -44,12 +46,13 @@ pub(super) struct Forecasts {
 }
 
 impl Forecasts {
-    /// The copy is checked with the headers that the redrive adds, since these count too.
+    /// Predicts what the letter's pipeline does with `copy`, the message to publish. The copy
+    /// includes the headers that the redrive adds, since the checks see those too.
     pub(super) fn predict(
         &mut self,
-        session: &Session,
+        session: &DlqSession,
         letter: &Summary,
-        copy: &Message,
+        copy: &OperationMessage,
     ) -> Prediction {
         let Ok((index, pipeline)) = session.pipelines.of_letter(letter) else {
             return Prediction::Unchecked;
@@ -60,7 +63,8 @@ impl Forecasts {
         }
         let consumer = &settings.consumer;
         let previewer = self.previewers.entry(index).or_insert_with(|| {
-            let opened = Previewer::open(settings, Stages::All, Keys::ExceptEncryption);
+            let opened =
+                Previewer::open(settings, PreviewStages::All, PreviewKeys::ExceptEncryption);
             if let Err(error) = &opened {
                 session.reporter.say(&format!(
                     "the messages of durable {} cannot be checked: {}",
@@ -81,34 +85,35 @@ impl Forecasts {
             .preview(envelope, SinkCheck::DeclaredTypes)
             .outcome
         {
-            Outcome::Stored(_) => Prediction::Passes,
-            // `Skips` has let it pass, so `keep` depends on something that only the server knows.
-            Outcome::Skipped => Prediction::Unchecked,
-            Outcome::Rejected(rejection) | Outcome::Refused(rejection) => {
+            PreviewOutcome::Stored(_) => Prediction::Passes,
+            // An earlier check found that the original is not skipped. So the `keep` condition
+            // depends on a value that the server will assign, such as the copy's time.
+            PreviewOutcome::Skipped => Prediction::Unchecked,
+            PreviewOutcome::Rejected(rejection) | PreviewOutcome::Refused(rejection) => {
                 Prediction::Rejected(Box::new(rejection))
             }
         }
     }
 }
 
-/// The forecast for one dead letter of this pipeline, or why there is none. It reads only the keys and schemas for
-/// the letter's subject.
+/// Predicts the outcome for a single dead letter of the pipeline with these settings. Loads only
+/// the keys and schemas for the letter's subject.
 pub(crate) async fn forecast(
     letter: &Recovered,
-    originals: &mut Originals,
+    originals: &mut OriginalFinder,
     settings: &Settings,
-) -> Result<Outcome, Kept> {
+) -> Result<PreviewOutcome, KeepReason> {
     settings
         .require_sink("a forecast")
-        .map_err(|error| Kept(error.to_string()))?;
+        .map_err(|error| KeepReason(error.to_string()))?;
     let envelope = envelope(originals, letter, settings).await?;
     let previewer = Previewer::for_subject(
         settings,
         &envelope.subject,
-        Stages::All,
-        Keys::ExceptEncryption,
+        PreviewStages::All,
+        PreviewKeys::ExceptEncryption,
     );
-    let previewer = previewer.map_err(|error| Kept(chain(&error)))?;
+    let previewer = previewer.map_err(|error| KeepReason(chain(&error)))?;
     Ok(previewer
         .preview(envelope, SinkCheck::DeclaredTypes)
         .outcome)

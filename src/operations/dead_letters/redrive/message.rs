@@ -1,12 +1,15 @@
-//! Makes the message that a redrive publishes. Pure.
+//! Builds the *copy* that a redrive publishes from the *original*, the rejected message. Does no
+//! I/O.
 //!
-//! The original's headers are repeated, except for commands to the server (`Nats-*`, `Nmqtt-*`). Those could delete messages, or
-//! the duplicate window of the stream could drop the message for its old `Nats-Msg-Id`. They get another name instead. The old id
-//! stays the message's own id under that name ([`message_id`](crate::message::envelope::Envelope::message_id)). `Nats-Sinks-*` and
-//! `Nats-Message-Id` are not commands. A message that has another meaning without its command is not sent.
+//! The copy repeats the original's headers, but renames the *commands* to the server (`Nats-*` and
+//! `Nmqtt-*`, except for `Nats-Sinks-*` and `Nats-Message-Id`). A command could delete messages,
+//! and the old `Nats-Msg-Id` could make the stream drop the copy as a duplicate. Pipelines still
+//! report the renamed id as the [`message_id`](crate::message::envelope::Envelope::message_id). A
+//! message that would mean something else without its command is not sent.
 //!
-//! Servers up to 2.9 search the whole header block for the text `Nats-Msg-Id`. If it first occurs within a line, they miss the id
-//! (measured with 2.9.10). So the other names are in lower case, and a message whose own headers have the text is sent alone.
+//! Servers up to 2.9 search the whole header block for the text `Nats-Msg-Id`, and miss the id if
+//! that text first occurs inside another line (measured with 2.9.10). So renamed commands are in
+//! lower case, and a message whose own headers contain the text is sent alone.
 
 use std::time::Duration;
 
@@ -22,12 +25,12 @@ use crate::message::envelope::{
     EDITED_HEADER, Headers, ORIGIN_HEADERS, ORIGINAL_ID_HEADER, Origin, REDRIVE_COUNT_HEADER,
     REDRIVE_ID, is_command, is_id_of_jetsink,
 };
-use crate::operations::dead_letters::Kept;
-use crate::operations::message::Message;
+use crate::operations::dead_letters::KeepReason;
+use crate::operations::message::OperationMessage;
 
 pub(crate) const DEFAULT_MAX_REDRIVES: u64 = 3;
-/// How often a message was redriven.
-pub(super) const COUNT: &str = REDRIVE_COUNT_HEADER;
+/// The header that counts how often a message was redriven.
+pub(super) const COUNT_HEADER: &str = REDRIVE_COUNT_HEADER;
 /// The subject of the original, in a copy that has another subject.
 const ORIGINAL_SUBJECT: &str = "Jetsink-Original-Subject";
 const RENAMED_PREFIX: &str = "Jetsink-Original-";
@@ -38,8 +41,8 @@ const TTL: &str = "Nats-TTL";
 const PIPELINE_ADVICE: &str = "--through-pipeline writes it into the sink and publishes nothing";
 const BODY_ONLY: &str = "--without-headers sends its payload as an ordinary message";
 
-/// Headers that give a message another meaning, and why jetsink does not send it again: without the header it would do harm. The
-/// other commands can be left out.
+/// The commands without which a message means something else, each with the explanation for the
+/// operator. Such a message is not published again.
 const MEANINGS: [(&str, &str); 5] = [
     (
         SCHEDULE,
@@ -60,10 +63,11 @@ const MEANINGS: [(&str, &str); 5] = [
     ),
 ];
 
-/// What the message needs from its dead letter.
+/// The facts that a copy depends on, besides its original and the operator's options.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Source<'a> {
-    /// Where the dead letter is stored. Its place gives the id if that of the original is not known.
+pub(super) struct CopyContext<'a> {
+    /// The dead-letter stream. With the letter's `sequence` and `stored_at`, it determines the
+    /// copy's id if `origin` is not known.
     pub(super) stream: &'a str,
     pub(super) sequence: u64,
     pub(super) stored_at: Timestamp,
@@ -104,62 +108,36 @@ impl Default for PublishOptions {
     }
 }
 
-/// Makes the message, or says why the dead letter has to stay.
+/// Builds the copy of an original. The error says why the dead letter has to stay.
 pub(super) fn rebuild(
-    original: Message,
-    letter: Source<'_>,
+    original: OperationMessage,
+    letter: CopyContext<'_>,
     options: &PublishOptions,
-) -> Result<Message, Kept> {
-    let Message {
-        subject,
+) -> Result<OperationMessage, KeepReason> {
+    let OperationMessage {
+        subject: original_subject,
         headers: received,
         payload,
         stored_at,
         stream_sequence,
     } = original;
-    if options.to.is_none() && is_service(&subject) {
-        return Err(Kept(
-            "messages on its subject are commands to the server; name another subject with --to"
-                .into(),
-        ));
-    }
-    if options.to.is_none() && subject.starts_with("$O.") {
-        return Err(Kept("it is a part of a file in an object store, and sent again it would damage the file; put the whole file \
-                    again (nats object put)"
-            .into()));
-    }
-    let original_subject = subject;
-    let subject = options.to.as_ref().unwrap_or(&original_subject).clone();
-    // A replacement character stands for bytes that are not UTF-8, so the real subject is not known.
-    let is_invalid = |sign: char| {
-        sign.is_whitespace() || sign.is_control() || sign == char::REPLACEMENT_CHARACTER
-    };
-    if subject.is_empty() || subject.contains(is_invalid) {
-        return Err(Kept(
-            "its subject cannot be published to; name another subject with --to".into(),
-        ));
-    }
-    if subject.len() > LONGEST_SUBJECT {
-        return Err(Kept(
-            "its subject is too long for the server's control line; name another subject with --to"
-                .into(),
-        ));
-    }
+    let subject = copy_subject(&original_subject, options)?;
     let redriven = received
-        .get(COUNT)
+        .get(COUNT_HEADER)
         .and_then(|value| std::str::from_utf8(value).ok()?.trim().parse().ok());
-    // Only 32 bits: a publisher can set the header too, and `--max-redrives` must be able to go above every value.
+    // Only 32 bits: a publisher can set the header too, and `--max-redrives` must be able to go
+    // above every value.
     let redriven = redriven.map_or(0, |count: u32| u64::from(count));
     if redriven >= options.max_redrives {
-        return Err(Kept(format!(
-            "its header {COUNT} says that it was sent again {redriven} times already; --max-redrives {} sends it anyway",
+        return Err(KeepReason(format!(
+            "its header {COUNT_HEADER} says that it was sent again {redriven} times already; --max-redrives {} sends it anyway",
             redriven + 1
         )));
     }
     // The body of a schedule alone would also end the schedule.
     let ends_schedule = options.to.is_none() && received.get(SCHEDULE).is_some();
     if !options.without_headers || ends_schedule {
-        keeps_its_meaning(&received)?;
+        require_same_meaning(&received)?;
     }
     let received = if options.without_headers {
         Headers::new()
@@ -176,24 +154,24 @@ pub(super) fn rebuild(
     let edited = received.get(EDITED_HEADER).map_or("", |_| ".edited");
     let id = kept_id(&received, options)
         .unwrap_or_else(|| (copy_id(letter, count, &subject, options) + edited).into());
-    let message = |headers| Message {
+    let message = |headers| OperationMessage {
         subject: subject.clone(),
         headers,
         payload: payload.clone(),
         stored_at,
         stream_sequence,
     };
-    let origin = Origin::of(&received)
-        .filter(|_| redriven > 0)
-        .or(letter.origin);
+    let origin = if redriven > 0 {
+        Origin::of(&received).or(letter.origin)
+    } else {
+        letter.origin
+    };
     let build = |with_optional: bool| {
-        let mut headers = restored(&received, options.keep_message_id, with_optional);
-        for (name, value) in origin
-            .filter(|_| with_optional)
-            .iter()
-            .flat_map(Origin::lines)
-        {
-            headers.append(name, value);
+        let mut headers = repeated_headers(&received, options.keep_message_id, with_optional);
+        if with_optional && let Some(origin) = &origin {
+            for (name, value) in origin.lines() {
+                headers.append(name, value);
+            }
         }
         if with_optional && subject != original_subject && headers.get(ORIGINAL_SUBJECT).is_none() {
             // A malformed subject can have characters that end a header.
@@ -203,37 +181,74 @@ pub(super) fn rebuild(
             headers.append(TTL, ttl.clone());
         }
         headers.append(MESSAGE_ID, id.clone());
-        headers.append(COUNT, count.to_string());
+        headers.append(COUNT_HEADER, count.to_string());
         message(headers)
     };
-    // If the message is too large, headers that only inform are left out. An original that fills `max_payload` has no headers, so
-    // only the id is left out.
+    // Take the first form that fits into `max_payload`: with all headers, without the informational
+    // headers, or, for an original without headers, with no header at all.
     let bare = || message(received.clone());
     let mut candidates = [true, false]
         .into_iter()
         .map(build)
         .chain(received.is_empty().then(bare));
     candidates.find(|message| message.wire_bytes() <= letter.max_payload).ok_or_else(|| {
-        Kept("the headers that a redrive adds would take it above the server's max_payload; use --through-pipeline".into())
+        KeepReason("the headers that a redrive adds would take it above the server's max_payload; use --through-pipeline".into())
     })
+}
+
+/// Returns the subject to publish the copy to. Fails if that is impossible or would do harm.
+fn copy_subject(original: &str, options: &PublishOptions) -> Result<String, KeepReason> {
+    if options.to.is_none() && is_service(original) {
+        return Err(KeepReason(
+            "messages on its subject are commands to the server; name another subject with --to"
+                .into(),
+        ));
+    }
+    if options.to.is_none() && original.starts_with("$O.") {
+        return Err(KeepReason("it is a part of a file in an object store, and sent again it would damage the file; put the whole file \
+                    again (nats object put)"
+            .into()));
+    }
+    let subject = options.to.as_deref().unwrap_or(original);
+    // A replacement character stands for bytes that are not UTF-8, so the real subject is not
+    // known.
+    let is_invalid = |sign: char| {
+        sign.is_whitespace() || sign.is_control() || sign == char::REPLACEMENT_CHARACTER
+    };
+    if subject.is_empty() || subject.contains(is_invalid) {
+        return Err(KeepReason(
+            "its subject cannot be published to; name another subject with --to".into(),
+        ));
+    }
+    if subject.len() > LONGEST_SUBJECT {
+        return Err(KeepReason(
+            "its subject is too long for the server's control line; name another subject with --to"
+                .into(),
+        ));
+    }
+    Ok(subject.to_owned())
 }
 
 /// Identifies a message without what redrives have added, so that an original and its earlier
 /// copies share one new copy.
 pub(super) fn original_id(
     stored: Origin<'_>,
-    message: &Message,
+    message: &OperationMessage,
     options: &PublishOptions,
 ) -> OriginalId {
     let received = &message.headers;
-    let first = Origin::of(received).filter(|_| received.get(COUNT).is_some());
+    let first = if received.get(COUNT_HEADER).is_some() {
+        Origin::of(received)
+    } else {
+        None
+    };
     let mut headers = Headers::new();
-    for (name, value) in restored(received, false, false).iter() {
+    for (name, value) in repeated_headers(received, false, false).iter() {
         if name == ORIGINAL_ID_HEADER || !name.starts_with(RENAMED_PREFIX) {
             headers.append(name, value.clone());
         }
     }
-    let content = Message {
+    let content = OperationMessage {
         subject: options.to.as_ref().unwrap_or(&message.subject).clone(),
         headers,
         payload: message.payload.clone(),
@@ -242,12 +257,13 @@ pub(super) fn original_id(
     OriginalId::of(first.unwrap_or(stored), &content)
 }
 
-/// The same for all dead letters of one original, so that the stream stores one copy. A copy with
-/// another subject or without headers cannot stand for this one, and has another id. Body and
-/// headers are not part of it, since their digest would confirm a guess of a masked value.
-fn copy_id(letter: Source<'_>, count: u64, subject: &str, options: &PublishOptions) -> String {
+/// Returns the `Nats-Msg-Id` of a copy. All dead letters of one original get the same id, so the
+/// stream stores one copy. A copy with another subject or without headers gets another id. The id
+/// has no digest of the body or headers, which would let somebody confirm a guess of a masked
+/// value.
+fn copy_id(letter: CopyContext<'_>, count: u64, subject: &str, options: &PublishOptions) -> String {
     let Some(origin) = letter.origin else {
-        let Source {
+        let CopyContext {
             stream, sequence, ..
         } = letter;
         return format!(
@@ -277,12 +293,13 @@ pub(super) fn wire_bytes(headers: &Headers, payload: &[u8]) -> usize {
     block + headers.total_bytes() + headers.len() * ": \r\n".len() + payload.len()
 }
 
-impl Message {
+impl OperationMessage {
     pub(super) fn wire_bytes(&self) -> usize {
         wire_bytes(&self.headers, &self.payload)
     }
 
-    /// Adds a condition that the server checks. Returns `false` where there is no room for it.
+    /// Adds a `Nats-Expected-*` header. Returns false and changes nothing if that would exceed
+    /// `max_payload`.
     pub(super) fn expect(&mut self, name: &str, value: String, max_payload: usize) -> bool {
         self.headers.append(name, value);
         let fits = self.wire_bytes() <= max_payload;
@@ -292,12 +309,13 @@ impl Message {
         fits
     }
 
-    /// Whether it has no room for an id, so that the server cannot recognise a repeat.
+    /// Whether the copy had no room for an id, so that the server cannot recognise a duplicate.
     pub(super) fn is_bare(&self) -> bool {
         self.headers.get(MESSAGE_ID).is_none()
     }
 
-    /// Whether a header other than the id has the text `Nats-Msg-Id`. An old server may miss the id then.
+    /// Whether a header other than the id has the text `Nats-Msg-Id`. An old server may miss the id
+    /// then.
     pub(super) fn hides_id(&self) -> bool {
         let holds = |bytes: &[u8]| {
             bytes
@@ -310,7 +328,7 @@ impl Message {
 }
 
 /// Refuses a message that has another meaning without its commands.
-fn keeps_its_meaning(headers: &Headers) -> Result<(), Kept> {
+fn require_same_meaning(headers: &Headers) -> Result<(), KeepReason> {
     let Some((name, why)) = MEANINGS
         .into_iter()
         .find(|(name, _)| headers.get(name).is_some())
@@ -322,20 +340,18 @@ fn keeps_its_meaning(headers: &Headers) -> Result<(), Kept> {
     } else {
         format!("; {BODY_ONLY}")
     };
-    Err(Kept(format!(
+    Err(KeepReason(format!(
         "it has the header {name}: {why}; {PIPELINE_ADVICE}{or}"
     )))
 }
 
-/// What is left of the `Nats-TTL` of a message, in the server's notation; `None` where it has none.
-///
-/// # Errors
-/// Why the message cannot be sent: its time is over, or the rest is not known.
+/// Returns the remaining `Nats-TTL` in the server's notation, or `None` for a message without that
+/// header. Fails if the lifetime is over or cannot be computed.
 fn time_left(
     headers: &Headers,
     stored_at: Option<Timestamp>,
     now: Timestamp,
-) -> Result<Option<String>, Kept> {
+) -> Result<Option<String>, KeepReason> {
     let Some(value) = headers.get(TTL) else {
         return Ok(None);
     };
@@ -343,7 +359,7 @@ fn time_left(
     if text == "never" {
         return Ok(Some(text.to_owned()));
     }
-    let refused = |why: &str| Err(Kept(format!("{why}; {PIPELINE_ADVICE}; {BODY_ONLY}")));
+    let refused = |why: &str| Err(KeepReason(format!("{why}; {PIPELINE_ADVICE}; {BODY_ONLY}")));
     let seconds = text.parse().map(Duration::from_secs).ok();
     let (Some(ttl), Some(stored_at)) = (seconds.or_else(|| parse_duration(text).ok()), stored_at)
     else {
@@ -358,6 +374,7 @@ fn time_left(
     Ok(Some(format!("{left}s")))
 }
 
+/// Returns the id that the first publisher gave the message, if `--keep-message-id` is set.
 fn kept_id(received: &Headers, options: &PublishOptions) -> Option<Bytes> {
     if !options.keep_message_id {
         return None;
@@ -368,28 +385,33 @@ fn kept_id(received: &Headers, options: &PublishOptions) -> Option<Bytes> {
             .find(|value| !value.trim_ascii().is_empty())
     };
     let id = first(MESSAGE_ID).filter(|id| !is_id_of_jetsink(id));
-    id.or_else(|| first(ORIGINAL_ID_HEADER).filter(|_| is_redriven(received)))
-        .cloned()
+    if id.is_none() && is_redriven(received) {
+        return first(ORIGINAL_ID_HEADER).cloned();
+    }
+    id.cloned()
 }
 
-/// Whether jetsink has published this message before. Only then did jetsink write the header with the old id.
+/// Whether jetsink has published this message before. Only then did jetsink write the header with
+/// the old id.
 fn is_redriven(received: &Headers) -> bool {
     received
         .all_ignoring_case(MESSAGE_ID)
         .any(|id| is_id_of_jetsink(id))
 }
 
-/// The headers to repeat. Commands to the server get another name, or are left out where `with_commands` is false. The message id
-/// always stays, since signatures cover it and records have it.
-fn restored(received: &Headers, keep_message_id: bool, with_commands: bool) -> Headers {
+/// The headers to repeat. Commands to the server get another name, or are left out where
+/// `with_commands` is false. The message id always stays, since signatures cover it and records
+/// have it.
+fn repeated_headers(received: &Headers, keep_message_id: bool, with_commands: bool) -> Headers {
     let is_redriven = is_redriven(received);
     let mut headers = Headers::new();
     for (name, value) in received.iter() {
         let is_id = name.eq_ignore_ascii_case(MESSAGE_ID);
         // The `Nats-Expected-*` headers belong to the first publish.
         let is_condition = name.starts_with("Nats-Expected-");
-        let is_replaced =
-            is_condition || name.eq_ignore_ascii_case(COUNT) || ORIGIN_HEADERS.contains(&name);
+        let is_replaced = is_condition
+            || name.eq_ignore_ascii_case(COUNT_HEADER)
+            || ORIGIN_HEADERS.contains(&name);
         if is_replaced || (is_id && (keep_message_id || is_id_of_jetsink(value))) {
             continue;
         }
@@ -415,7 +437,7 @@ fn restored(received: &Headers, keep_message_id: bool, with_commands: bool) -> H
 mod tests {
     use super::*;
 
-    const LETTER: Source<'_> = Source {
+    const LETTER: CopyContext<'_> = CopyContext {
         stream: "DLQ",
         sequence: 7,
         stored_at: Timestamp(9),
@@ -428,12 +450,12 @@ mod tests {
         PublishOptions::default()
     }
 
-    fn original(lines: &[(&str, &str)], body: usize) -> Message {
+    fn original(lines: &[(&str, &str)], body: usize) -> OperationMessage {
         let mut headers = Headers::new();
         for (name, value) in lines {
             headers.append(*name, (*value).to_owned());
         }
-        Message {
+        OperationMessage {
             subject: "orders.new".into(),
             headers,
             payload: vec![b'x'; body].into(),
@@ -442,7 +464,7 @@ mod tests {
         }
     }
 
-    fn lines(message: &Message) -> Vec<(String, String)> {
+    fn lines(message: &OperationMessage) -> Vec<(String, String)> {
         let lines = message.headers.iter();
         lines
             .map(|(name, value)| (name.to_owned(), String::from_utf8_lossy(value).into_owned()))
@@ -487,13 +509,13 @@ mod tests {
         let received = [
             ("Jetsink-Original-Nats-Msg-Id", "order-17"),
             ("Nats-Msg-Id", "jetsink.redrive.DLQ.3.1.1"),
-            (COUNT, "1"),
+            (COUNT_HEADER, "1"),
         ];
         let message = rebuild(original(&received, 10), LETTER, &options()).unwrap();
         let wanted = [
             ("Jetsink-Original-Nats-Msg-Id", "order-17"),
             ("Nats-Msg-Id", "jetsink.redrive.DLQ.7.9.2"),
-            (COUNT, "2"),
+            (COUNT_HEADER, "2"),
         ];
         assert_eq!(lines(&message), expected(&wanted));
         let kept = PublishOptions {
@@ -518,7 +540,7 @@ mod tests {
         };
         let first = rebuild(
             original(&[], 10),
-            Source {
+            CopyContext {
                 origin: origin("A", 3),
                 ..LETTER
             },
@@ -526,13 +548,13 @@ mod tests {
         )
         .unwrap();
         assert_eq!(Origin::of(&first.headers), origin("A", 3));
-        let again = Message {
+        let again = OperationMessage {
             headers: first.headers,
             ..original(&[], 10)
         };
         let second = rebuild(
             again,
-            Source {
+            CopyContext {
                 origin: origin("A", 9),
                 ..LETTER
             },
@@ -554,7 +576,7 @@ mod tests {
                 sequence: 3,
                 stored_at: Timestamp(1),
             };
-            let letter = Source {
+            let letter = CopyContext {
                 sequence: letter,
                 origin: Some(origin),
                 ..LETTER
@@ -602,7 +624,8 @@ mod tests {
         );
     }
 
-    /// What the daemon takes for the message id is the same before and after, however often the message is redriven.
+    /// What the daemon takes for the message id is the same before and after, however often the
+    /// message is redriven.
     #[test]
     fn the_message_id_stays_that_of_the_original() {
         let id_of = |headers: &Headers| {
@@ -667,13 +690,14 @@ mod tests {
 
     #[test]
     fn unsendable_letter_stays() {
-        let too_often = rebuild(original(&[(COUNT, "3")], 10), LETTER, &options()).unwrap_err();
+        let too_often =
+            rebuild(original(&[(COUNT_HEADER, "3")], 10), LETTER, &options()).unwrap_err();
         assert!(
             too_often.0.contains("3 times already; --max-redrives 4"),
             "{too_often}"
         );
         // A publisher can write any number.
-        let forged = || original(&[(COUNT, "4294967295")], 10);
+        let forged = || original(&[(COUNT_HEADER, "4294967295")], 10);
         let most = PublishOptions {
             max_redrives: 4_294_967_296,
             ..options()
@@ -735,7 +759,7 @@ mod tests {
     #[test]
     fn only_what_the_server_would_have_obeyed_is_lost() {
         assert!(
-            keeps_its_meaning(&headers("Nats-Schedule", "@every 2s"))
+            require_same_meaning(&headers("Nats-Schedule", "@every 2s"))
                 .unwrap_err()
                 .0
                 .contains("Nats-Schedule")
@@ -746,7 +770,7 @@ mod tests {
             "nats-schedule",
             "Tenant",
         ] {
-            assert_eq!(keeps_its_meaning(&headers(name, "x")), Ok(()), "{name}");
+            assert_eq!(require_same_meaning(&headers(name, "x")), Ok(()), "{name}");
         }
     }
 

@@ -1,4 +1,5 @@
-//! Checks that the durable of a dead letter can receive the copy, before the letter is deleted.
+//! Checks that the durable which rejected a message can receive the *copy* that a redrive
+//! publishes. Otherwise deleting the dead letter would lose the message.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,15 +12,15 @@ use crate::dead_letter::Summary;
 use crate::jetstream::api::ConsumerInfo;
 use crate::jetstream::preflight::FetchResult;
 use crate::nats::FactsReader;
-use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::session::DlqSession;
 
-/// An application can delete its durable during a redrive.
+/// A durable is read again after this time, since an application can delete it during a redrive.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 const MAX_CACHED: usize = 4096;
 
 /// Why a durable would not receive a copy.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Miss {
+pub(super) enum MissReason {
     #[error("does not exist")]
     Absent,
     #[error("has a filter that excludes the subject")]
@@ -30,7 +31,7 @@ pub(super) enum Miss {
     Unseen(String),
 }
 
-/// The durables of the dead letters, as they were read last.
+/// A cache of the durables that the dead letters name.
 #[derive(Debug)]
 pub(super) struct Recipients {
     reader: FactsReader,
@@ -39,7 +40,7 @@ pub(super) struct Recipients {
 }
 
 impl Recipients {
-    pub(super) fn new(session: &Session) -> Self {
+    pub(super) fn new(session: &DlqSession) -> Self {
         Self {
             reader: FactsReader::new(&session.connection, session.request_timeout),
             cached: BTreeMap::new(),
@@ -52,7 +53,7 @@ impl Recipients {
         stream: &str,
         durable: &str,
         subject: &str,
-    ) -> Result<&ConsumerInfo, Miss> {
+    ) -> Result<&ConsumerInfo, MissReason> {
         let key = (stream.to_owned(), durable.to_owned());
         if self
             .cached
@@ -67,19 +68,22 @@ impl Recipients {
         }
         let info = match self.cached.get(&key).map(|(_, response)| response) {
             Some(FetchResult::Found(info)) => info,
-            Some(FetchResult::Unseen(why)) => return Err(Miss::Unseen(why.clone())),
-            Some(FetchResult::Missing | FetchResult::NotAsked) | None => return Err(Miss::Absent),
+            Some(FetchResult::Unseen(why)) => return Err(MissReason::Unseen(why.clone())),
+            Some(FetchResult::Missing | FetchResult::NotAsked) | None => {
+                return Err(MissReason::Absent);
+            }
         };
         let in_partition = super::partition_of_durable(durable)
             .is_some_and(|partition| info.config.delivers(&format!("{partition}.{subject}")));
         if info.config.delivers(subject) || in_partition {
             Ok(info)
         } else {
-            Err(Miss::Filtered)
+            Err(MissReason::Filtered)
         }
     }
 
-    /// A user can have the permission for either request.
+    /// Reads a durable directly, or else from the list of consumers. A NATS user may have the
+    /// permission for only one of the two requests.
     async fn read(&self, stream: &str, durable: &str) -> FetchResult<ConsumerInfo> {
         let response = self.reader.consumer(stream, durable).await;
         if matches!(response, FetchResult::Unseen(_))
@@ -92,8 +96,9 @@ impl Recipients {
     }
 }
 
-/// Whether a watcher has made the letter. Without its configuration, the reason decides.
-pub(super) fn is_from_watcher(session: &Session, letter: &Summary) -> bool {
+/// Whether the letter comes from a *watcher*: a pipeline without a sink, which makes dead letters
+/// for an application's durable. If the pipeline is not known, the letter's reason code decides.
+pub(super) fn is_from_watcher(session: &DlqSession, letter: &Summary) -> bool {
     let reasons = [
         ReasonCode::DeliveriesExhausted,
         ReasonCode::TerminatedElsewhere,
@@ -106,8 +111,13 @@ pub(super) fn is_from_watcher(session: &Session, letter: &Summary) -> bool {
     }
 }
 
-/// What to do with a letter whose published copy could replace a newer value elsewhere.
-pub(super) fn advice_against_copy(session: &Session, letter: &Summary, safety: Safety) -> String {
+/// Returns the advice for a letter that stays because its copy could replace a newer value
+/// elsewhere.
+pub(super) fn advice_against_copy(
+    session: &DlqSession,
+    letter: &Summary,
+    safety: Safety,
+) -> String {
     const DIRECT: &str = "--through-pipeline writes it only into the sink of its own pipeline";
     if is_from_watcher(session, letter) {
         return safety.override_advice().to_owned();

@@ -1,5 +1,6 @@
-//! Keeps a dead letter whose message the transform would skip now. The letter can be the only copy,
-//! and a filter must not delete it.
+//! Holds back a dead letter whose message the pipeline's `keep` condition would now filter out. A
+//! redrive would delete the letter and the pipeline would skip the message, so its last copy could
+//! be lost.
 
 use std::collections::BTreeMap;
 
@@ -7,25 +8,30 @@ use crate::base::error::chain;
 use crate::dead_letter::Summary;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::pipelines::Pipelines;
-use crate::operations::message::Message;
-use crate::operations::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
+use crate::operations::dead_letters::pipelines::KnownPipelines;
+use crate::operations::message::OperationMessage;
+use crate::operations::preview::{
+    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
+};
 
 /// Predicts the skips of the configured pipelines, for a redrive that publishes.
 #[derive(Default)]
-pub(super) struct Skips {
-    /// By the index of each pipeline that can skip. They need no key.
+pub(super) struct SkipPredictor {
+    /// The transform of each pipeline that can skip messages, by the pipeline's index.
     previewers: BTreeMap<usize, Previewer>,
 }
 
-impl Skips {
-    pub(super) fn open(pipelines: &Pipelines) -> Result<Self, DlqError> {
+impl SkipPredictor {
+    pub(super) fn open(pipelines: &KnownPipelines) -> Result<Self, DlqError> {
         let mut previewers = BTreeMap::new();
         for (index, pipeline) in pipelines.all().iter().enumerate() {
             let settings = pipeline.settings();
             if settings.gate.transform.can_skip() {
-                let previewer =
-                    Previewer::open(settings, Stages::TransformOnly, Keys::SignaturesOnly);
+                let previewer = Previewer::open(
+                    settings,
+                    PreviewStages::TransformOnly,
+                    PreviewKeys::SignaturesOnly,
+                );
                 previewers.insert(
                     index,
                     previewer.map_err(|error| DlqError::refused(chain(&error)))?,
@@ -38,9 +44,9 @@ impl Skips {
     /// Fails if the pipeline of the letter would skip its message.
     pub(super) fn check(
         &self,
-        pipelines: &Pipelines,
+        pipelines: &KnownPipelines,
         letter: &Summary,
-        original: &Message,
+        original: &OperationMessage,
     ) -> Result<(), DlqError> {
         let Ok((index, pipeline)) = pipelines.of_letter(letter) else {
             return Ok(());
@@ -56,13 +62,14 @@ impl Skips {
             ..envelope
         };
         let preview = previewer.preview(envelope, SinkCheck::Nothing);
-        if matches!(preview.outcome, Outcome::Skipped) {
+        if matches!(preview.outcome, PreviewOutcome::Skipped) {
             return Err(kept());
         }
         Ok(())
     }
 }
 
+/// Returns the error for a letter whose message would be skipped.
 pub(super) fn kept() -> DlqError {
     DlqError::kept(
         "a keep condition now skips its message; if that is intended, run jetsink dlq discard",

@@ -1,7 +1,9 @@
-//! `--wait`: whether the pipeline accepted or rejected the redriven messages.
+//! `dlq redrive --wait`: finds out whether the pipeline accepts or rejects each *copy*, a message
+//! that the redrive has published again.
 //!
-//! The daemon acknowledges a message when the sink has it, or when its dead letter is confirmed. So once the durable has settled
-//! the messages, new dead letters show which of them were rejected again.
+//! The daemon acknowledges a message when the sink has it, or when its dead letter is confirmed. So
+//! once the durable has settled the messages, new dead letters show which of them were rejected
+//! again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,23 +18,23 @@ use crate::jetstream::api::ConsumerConfig;
 use crate::jetstream::preflight::FetchResult;
 use crate::nats::{Confirmed, FactsReader};
 use crate::operations::dead_letters::letter::Letter;
-use crate::operations::dead_letters::reader::Letters;
-use crate::operations::dead_letters::selection::Selection;
-use crate::operations::dead_letters::session::{LetterNote, Session};
-use crate::operations::dead_letters::{DlqError, Kept};
+use crate::operations::dead_letters::reader::LetterReader;
+use crate::operations::dead_letters::selection::LetterSelection;
+use crate::operations::dead_letters::session::{DlqSession, LetterNote};
+use crate::operations::dead_letters::{DlqError, KeepReason};
 
 /// How often the durable is read.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// A longer wait is named in the progress.
+/// After this time, the progress display says that the redrive waits for the pipeline.
 const STALL_DELAY: Duration = Duration::from_millis(500);
 /// How many messages jetsink waits for at once.
 const MAX_AWAITED: usize = 1000;
 const NEEDS_DEAD_LETTERS: &str =
     "--wait needs a configuration with a [dead_letter] section: -c FILE";
 
-/// What the pipeline did with the messages.
+/// The numbers of copies by what the pipeline did with them.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
-pub(crate) struct Counts {
+pub(crate) struct VerdictCounts {
     pub(crate) accepted: u64,
     pub(crate) rejected_again: u64,
     /// The pipeline does not read them, or did not settle them in time.
@@ -42,25 +44,25 @@ pub(crate) struct Counts {
 /// Follows the messages of a redrive at the durables of the configured pipelines.
 #[derive(Debug)]
 pub(super) struct Verdicts {
-    /// By the index of the pipeline, or why its durable cannot be followed. `Kept` is the error
-    /// that concerns only some dead letters, and does not end the redrive.
-    durables: Vec<Result<Awaited, Kept>>,
-    /// Messages that no durable is followed for.
+    /// For each pipeline, in order: its durable, or the reason why that cannot be followed.
+    durables: Vec<Result<AwaitedDurable, KeepReason>>,
+    /// The number of copies whose durable is unknown or cannot be followed.
     unfollowed: u64,
 }
 
 impl Verdicts {
-    /// Reads the durables first. If that of a single file cannot be read, nothing is sent.
-    pub(super) async fn open(session: &Session, max_wait: Duration) -> Result<Self, DlqError> {
+    /// Reads the durables of the pipelines. A failure is an error for a single configuration file.
+    /// In a directory, it only leaves that pipeline's copies undecided.
+    pub(super) async fn open(session: &DlqSession, max_wait: Duration) -> Result<Self, DlqError> {
         if session.pipelines.is_absent() {
             return Err(DlqError::refused(NEEDS_DEAD_LETTERS));
         }
         let mut durables = Vec::new();
         for pipeline in session.pipelines.all() {
             durables.push(
-                match Awaited::open(session, pipeline.settings(), max_wait).await {
+                match AwaitedDurable::open(session, pipeline.settings(), max_wait).await {
                     Err(error) if pipeline.name.is_none() => return Err(error),
-                    opened => opened.map_err(|error| Kept(chain(&error))),
+                    opened => opened.map_err(|error| KeepReason(chain(&error))),
                 },
             );
         }
@@ -70,13 +72,12 @@ impl Verdicts {
         })
     }
 
-    /// Notes a copy that a stream has confirmed. In a folder, each dead letter is followed at its own
-    /// pipeline. The pipeline of a single file is followed once for each copy.
-    ///
-    /// `reuses_earlier_copy`: an earlier dead letter has the same original, so one copy serves both.
+    /// Starts to follow a confirmed copy at the letter's pipeline, or at the only pipeline.
+    /// `reuses_earlier_copy` means that the copy was published for an earlier letter of the same
+    /// original.
     pub(super) async fn sent(
         &mut self,
-        session: &Session,
+        session: &DlqSession,
         letter: &Letter,
         subject: &str,
         stored: &Confirmed,
@@ -114,24 +115,29 @@ impl Verdicts {
         );
     }
 
+    /// Whether the caller should await the verdicts before it sends more.
     pub(super) fn is_full(&self) -> bool {
-        self.durables.iter().flatten().any(Awaited::is_full)
+        self.durables.iter().flatten().any(AwaitedDurable::is_full)
     }
 
-    /// Waits until the durables have settled the messages, and reports those that were rejected again.
-    pub(super) async fn await_verdicts(&mut self, session: &mut Session) -> Result<(), DlqError> {
+    /// Waits until the durables have settled the messages, and reports those that were rejected
+    /// again.
+    pub(super) async fn await_verdicts(
+        &mut self,
+        session: &mut DlqSession,
+    ) -> Result<(), DlqError> {
         for awaited in self.durables.iter_mut().flatten() {
             awaited.await_verdicts(session).await?;
         }
         Ok(())
     }
 
-    pub(super) fn counts(&self) -> Counts {
-        let mut total = Counts {
+    pub(super) fn counts(&self) -> VerdictCounts {
+        let mut total = VerdictCounts {
             undecided: self.unfollowed,
-            ..Counts::default()
+            ..VerdictCounts::default()
         };
-        for Awaited { counts, .. } in self.durables.iter().flatten() {
+        for AwaitedDurable { counts, .. } in self.durables.iter().flatten() {
             total.accepted += counts.accepted;
             total.rejected_again += counts.rejected_again;
             total.undecided += counts.undecided;
@@ -140,9 +146,9 @@ impl Verdicts {
     }
 }
 
-/// Messages that one durable has not settled yet.
+/// One durable, with the copies that it has not settled yet.
 #[derive(Debug)]
-struct Awaited {
+struct AwaitedDurable {
     reader: FactsReader,
     stream: String,
     durable: String,
@@ -152,12 +158,12 @@ struct Awaited {
     sent: BTreeMap<u64, u64>,
     /// New dead letters are searched from this sequence on.
     search_from: u64,
-    counts: Counts,
+    counts: VerdictCounts,
 }
 
-impl Awaited {
+impl AwaitedDurable {
     async fn open(
-        session: &Session,
+        session: &DlqSession,
         settings: &Settings,
         max_wait: Duration,
     ) -> Result<Self, DlqError> {
@@ -212,12 +218,13 @@ impl Awaited {
             max_wait,
             sent: BTreeMap::new(),
             search_from,
-            counts: Counts::default(),
+            counts: VerdictCounts::default(),
         })
     }
 
-    /// Notes a message that a stream has confirmed.
-    async fn sent(&mut self, session: &Session, letter: u64, subject: &str, stored: &Confirmed) {
+    /// Starts to follow a confirmed copy, or counts it as undecided if the durable will not get it.
+    /// `letter` is the sequence of its dead letter.
+    async fn sent(&mut self, session: &DlqSession, letter: u64, subject: &str, stored: &Confirmed) {
         if stored.stream() != self.stream {
             self.counts.undecided += 1;
             session.note(
@@ -251,7 +258,12 @@ impl Awaited {
         self.sent.insert(stored.sequence(), letter);
     }
 
-    async fn is_filtered_out(&self, session: &Session, subject: &str, stored: &Confirmed) -> bool {
+    async fn is_filtered_out(
+        &self,
+        session: &DlqSession,
+        subject: &str,
+        stored: &Confirmed,
+    ) -> bool {
         if self.config.delivers(subject) {
             return false;
         }
@@ -267,8 +279,9 @@ impl Awaited {
         self.sent.len() >= MAX_AWAITED
     }
 
-    /// Waits until the durable has settled the messages, and reports those that were rejected again.
-    async fn await_verdicts(&mut self, session: &mut Session) -> Result<(), DlqError> {
+    /// Waits until the durable has settled the messages, and reports those that were rejected
+    /// again.
+    async fn await_verdicts(&mut self, session: &mut DlqSession) -> Result<(), DlqError> {
         let Some(last) = self.sent.last_key_value().map(|(last, _)| *last) else {
             return Ok(());
         };
@@ -297,7 +310,7 @@ impl Awaited {
                 self.counts.undecided += 1;
                 session.note(letter, format!(
 "sent as message {sequence}, and not settled {waited}: does the daemon run, and does durable {} \
-                     filter its subject?",
+                     have a filter that matches its subject?",
                     self.durable
                 ));
             }
@@ -305,16 +318,20 @@ impl Awaited {
         Ok(())
     }
 
-    async fn find_rejected(&mut self, session: &mut Session) -> Result<(), DlqError> {
+    /// Searches the new dead letters for awaited copies, and reports those as rejected again.
+    async fn find_rejected(&mut self, session: &mut DlqSession) -> Result<(), DlqError> {
         let newest = session.pages.state().await?.last;
-        let everything = Selection::default();
-        let mut letters = Letters::following(&everything, self.search_from - 1);
+        let everything = LetterSelection::default();
+        let mut letters = LetterReader::following(&everything, self.search_from - 1);
         letters.extend_to(newest);
         while let Some((found, _)) = letters.next(session).await? {
             let summary = &found.summary;
             let is_ours = summary.stream.as_ref() == Some(&self.stream)
                 && summary.consumer.as_ref() == Some(&self.durable);
-            let sequence = summary.stream_sequence.filter(|_| is_ours);
+            if !is_ours {
+                continue;
+            }
+            let sequence = summary.stream_sequence;
             let Some(letter) = sequence.and_then(|sequence| self.sent.remove(&sequence)) else {
                 continue;
             };

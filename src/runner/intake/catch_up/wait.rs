@@ -17,7 +17,7 @@ use crate::runner::delivery_count::can_spare_a_delivery;
 /// The longest step of a durable's `backoff` that jetsink waits for. Steps can be hours.
 const MAX_BACKOFF: Duration = Duration::from_secs(300);
 /// After the ack wait, pulls must bring no missing message for this long before jetsink gives up.
-const QUIET_TIMEOUT: Duration = Duration::from_secs(3);
+const NO_ARRIVAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// How many new messages jetsink takes in one ack wait, to see whether redeliveries are due.
 const PROBES_PER_ACK_WAIT: u32 = 8;
 /// How often interruptions can start the ack wait again.
@@ -32,11 +32,12 @@ const MAX_INTERVAL: Duration = Duration::from_millis(500);
 /// The delivery count of a message at its first redelivery.
 const FIRST_REDELIVERY: u64 = 2;
 
-/// What the durable and the settings mean for a wait.
+/// The limits of a wait, derived from the durable and the settings.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Rules {
+pub(super) struct CatchUpRules {
     /// After this time the server redelivers every message that nobody works on.
     pub(super) max_wait: Duration,
+    /// The pause in pulling after a new message has come instead of a redelivery.
     probe_interval: Duration,
     crash_limit: u64,
     /// The durable allows no more unsettled messages than fit in memory.
@@ -44,7 +45,7 @@ pub(super) struct Rules {
     is_pinned: bool,
 }
 
-impl Rules {
+impl CatchUpRules {
     /// `capacity`: how many messages fit in memory, with the parked ones.
     pub(super) fn new(durable: &Durable, crash_limit: u64, capacity: usize) -> Self {
         Self {
@@ -61,7 +62,7 @@ impl Rules {
         }
     }
 
-    /// Whether a message with this delivery count can share the memory with others.
+    /// Returns whether a message with this delivery count can share the memory with others.
     pub(super) const fn may_collect(&self, deliveries: u64) -> bool {
         can_spare_a_delivery(deliveries, self.crash_limit)
     }
@@ -87,18 +88,18 @@ pub(super) struct UnsettledCount {
 
 /// The state of a wait after a count of the unsettled messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Progress {
+pub(super) enum CatchUpProgress {
     Waiting,
     /// Nothing is missing.
     Complete,
     /// The daemon that has the pin now needs the collected messages.
     PinLost,
-    GivenUp(GiveUp),
+    GivenUp(CatchUpFailure),
 }
 
 /// Why the order cannot be kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum GiveUp {
+pub(super) enum CatchUpFailure {
     #[error(
         "unsettled messages did not come back within the ack wait. Another client of the durable \
          has them, or a step of its backoff is longer than 5 minutes. Run one daemon, or set \
@@ -119,8 +120,8 @@ pub(super) enum GiveUp {
 
 /// The state of one wait.
 #[derive(Debug)]
-pub(super) struct Wait {
-    rules: Rules,
+pub(super) struct CatchUpWait {
+    rules: CatchUpRules,
     began: Instant,
     /// By this time the ack waits of all missing messages have ended.
     due: Instant,
@@ -137,7 +138,7 @@ pub(super) struct Wait {
     next_pull: Instant,
     next_request: Instant,
     /// Since when a missing message could have come, and none has.
-    quiet_since: Instant,
+    no_arrival_since: Instant,
     standing_by_since: Option<Instant>,
     detail: Option<Arc<str>>,
 }
@@ -153,8 +154,8 @@ enum PullSize {
     None,
 }
 
-impl Wait {
-    pub(super) fn new(rules: Rules, now: Instant) -> Self {
+impl CatchUpWait {
+    pub(super) fn new(rules: CatchUpRules, now: Instant) -> Self {
         Self {
             rules,
             began: now,
@@ -167,13 +168,14 @@ impl Wait {
             redelivery_streak: 0,
             next_pull: now,
             next_request: now,
-            quiet_since: now,
+            no_arrival_since: now,
             standing_by_since: None,
             detail: None,
         }
     }
 
-    /// On a shared durable the gaps never end, so there they do not prolong the wait.
+    /// Notes that further deliveries were lost, which prolongs the wait on a pinned durable. On a
+    /// shared durable the gaps never end, so they are ignored.
     pub(super) const fn note_gap(&mut self) {
         self.is_interrupted |= self.rules.is_pinned;
     }
@@ -189,6 +191,7 @@ impl Wait {
         self.next_request = now + MAX_INTERVAL;
     }
 
+    /// Schedules the next pull: at once after a redelivery, and after a pause otherwise.
     pub(super) fn note_delivery(&mut self, is_redelivery: bool, now: Instant) {
         self.standing_by_since = None;
         if is_redelivery {
@@ -200,13 +203,14 @@ impl Wait {
         }
     }
 
-    /// A message with this delivery count has come that was not in memory.
+    /// Notes the arrival of a message that was not in memory. If it is a redelivery, one message
+    /// fewer is missing.
     pub(super) fn note_collected(&mut self, deliveries: u64, now: Instant) {
         if deliveries <= 1 {
             return;
         }
         self.redeliveries += 1;
-        self.quiet_since = now;
+        self.no_arrival_since = now;
         self.missing = self.missing.saturating_sub(1);
         if !self.rules.may_collect(deliveries) {
             self.pull_size = PullSize::None;
@@ -216,7 +220,7 @@ impl Wait {
         }
     }
 
-    /// How many messages the open pulls can ask for together, if `room` more fit in memory.
+    /// Returns how many messages the open pulls can ask for together, if `room` more fit in memory.
     pub(super) fn wanted(&self, room: usize, now: Instant) -> usize {
         if now < self.next_pull {
             return 0;
@@ -236,29 +240,34 @@ impl Wait {
     }
 
     /// Decides from a new count whether the wait continues.
-    pub(super) fn assess(&mut self, unsettled_count: UnsettledCount, now: Instant) -> Progress {
+    pub(super) fn assess(
+        &mut self,
+        unsettled_count: UnsettledCount,
+        now: Instant,
+    ) -> CatchUpProgress {
         let has_other_messages = unsettled_count.missing > 0 || unsettled_count.collected > 1;
         if self.has_suspect() && has_other_messages {
-            return Progress::GivenUp(GiveUp::NearCrashLimit);
+            return CatchUpProgress::GivenUp(CatchUpFailure::NearCrashLimit);
         }
         if unsettled_count.missing == 0 {
-            return Progress::Complete;
+            return CatchUpProgress::Complete;
         }
         self.update(unsettled_count, now);
         if self
             .standing_by_since
             .is_some_and(|since| now >= since + PIN_GRACE_PERIOD)
         {
-            Progress::PinLost
+            CatchUpProgress::PinLost
         } else if now >= self.due && unsettled_count.is_memory_full {
-            Progress::GivenUp(GiveUp::MemoryFull)
-        } else if now >= self.due.max(self.quiet_since) + QUIET_TIMEOUT {
-            Progress::GivenUp(GiveUp::TimedOut)
+            CatchUpProgress::GivenUp(CatchUpFailure::MemoryFull)
+        } else if now >= self.due.max(self.no_arrival_since) + NO_ARRIVAL_TIMEOUT {
+            CatchUpProgress::GivenUp(CatchUpFailure::TimedOut)
         } else {
-            Progress::Waiting
+            CatchUpProgress::Waiting
         }
     }
 
+    /// Adapts the pull size, the deadlines and the text for readiness to a new count.
     fn update(&mut self, unsettled_count: UnsettledCount, now: Instant) {
         self.missing = unsettled_count.missing;
         if self.pull_size != PullSize::None {
@@ -276,7 +285,7 @@ impl Wait {
             self.due = now + self.rules.max_wait;
         }
         if !unsettled_count.could_arrive {
-            self.quiet_since = now;
+            self.no_arrival_since = now;
         }
         if unsettled_count.is_standing_by {
             self.standing_by_since.get_or_insert(now);
@@ -295,12 +304,12 @@ impl Wait {
         }
     }
 
-    /// When a pull or a request can become due.
+    /// Returns the time at which a pull or a request can become due.
     pub(super) const fn wake_times(&self) -> [Instant; 3] {
         [self.next_pull, self.next_request, self.due]
     }
 
-    /// Whether a collected message is close to the crash limit.
+    /// Returns whether a collected message is close to the crash limit.
     pub(super) fn has_suspect(&self) -> bool {
         self.pull_size == PullSize::None
     }
@@ -309,7 +318,7 @@ impl Wait {
         self.next_request
     }
 
-    pub(super) const fn rules(&self) -> Rules {
+    pub(super) const fn rules(&self) -> CatchUpRules {
         self.rules
     }
 

@@ -1,4 +1,5 @@
-//! Builds the client of one bucket.
+//! Builds the object_store library's client for one bucket of S3, Google Cloud Storage or Azure. A
+//! [`Connector`] supplies the HTTP connections.
 
 use std::error::Error as _;
 use std::sync::Arc;
@@ -19,11 +20,11 @@ pub(in crate::sinks) enum Checksums {
     /// None, unless `AWS_CHECKSUM_ALGORITHM` names one.
     #[default]
     Default,
-    /// The signature needs this digest anyway.
+    /// SHA-256, which costs nothing extra because the request's signature needs that digest too.
     Sha256,
 }
 
-/// The encryption that S3 applies to an upload. A key for KMS is its id.
+/// The server-side encryption of an upload. The KMS variants can name the id of a key.
 #[cfg_attr(
     not(feature = "iceberg"),
     expect(dead_code, reason = "only Iceberg catalogs choose an encryption")
@@ -55,7 +56,7 @@ impl S3Encryption {
     }
 }
 
-/// What overrides the variables `AWS_…`.
+/// The settings of a sink that override the environment variables `AWS_…`.
 pub(in crate::sinks) struct S3Options<'a> {
     pub(in crate::sinks) endpoint: Option<&'a str>,
     pub(in crate::sinks) region: Option<&'a str>,
@@ -69,12 +70,12 @@ pub(in crate::sinks) struct S3Options<'a> {
 /// The settings and variables of a bucket do not fit together.
 #[derive(Debug, thiserror::Error)]
 #[error("{cause}; check {variables}")]
-pub(in crate::sinks) struct ClientError {
+pub(in crate::sinks) struct BucketClientError {
     cause: String,
     variables: &'static str,
 }
 
-impl From<InvalidVariable> for ClientError {
+impl From<InvalidVariable> for BucketClientError {
     fn from(error: InvalidVariable) -> Self {
         Self {
             cause: error.to_string(),
@@ -88,7 +89,8 @@ impl Connector {
         self,
         options: S3Options<'_>,
         bucket: &str,
-    ) -> Result<Arc<dyn ObjectStore>, ClientError> {
+    ) -> Result<Arc<dyn ObjectStore>, BucketClientError> {
+        // Parts of the names of overridden variables. An invalid value is no error in those.
         let mut overridden = Vec::new();
         overridden.extend(options.endpoint.map(|_| "ENDPOINT"));
         overridden.extend(options.region.map(|_| "REGION"));
@@ -103,7 +105,11 @@ impl Connector {
         let has_region = builder
             .get_config_value(&AmazonS3ConfigKey::Region)
             .is_some();
-        let default_region = options.default_region.filter(|_| !has_region);
+        let default_region = if has_region {
+            None
+        } else {
+            options.default_region
+        };
         if let Some(region) = options.region.or(default_region) {
             builder = builder.with_region(region);
         }
@@ -131,7 +137,7 @@ impl Connector {
         self,
         builder: GoogleCloudStorageBuilder,
         bucket: &str,
-    ) -> Result<Arc<dyn ObjectStore>, ClientError> {
+    ) -> Result<Arc<dyn ObjectStore>, BucketClientError> {
         let store = builder
             .with_bucket_name(bucket)
             .with_retry(no_retries())
@@ -145,7 +151,7 @@ impl Connector {
         self,
         builder: MicrosoftAzureBuilder,
         container: &str,
-    ) -> Result<Arc<dyn ObjectStore>, ClientError> {
+    ) -> Result<Arc<dyn ObjectStore>, BucketClientError> {
         let store = builder
             .with_container_name(container)
             .with_retry(no_retries())
@@ -169,11 +175,11 @@ fn no_retries() -> RetryConfig {
 fn into_client(
     store: object_store::Result<impl ObjectStore>,
     variables: &'static str,
-) -> Result<Arc<dyn ObjectStore>, ClientError> {
+) -> Result<Arc<dyn ObjectStore>, BucketClientError> {
     match store {
         Ok(store) => Ok(Arc::new(store)),
         // The first cause names the file or the value that is wrong.
-        Err(error) => Err(ClientError {
+        Err(error) => Err(BucketClientError {
             cause: error
                 .source()
                 .map_or_else(|| error.to_string(), ToString::to_string),

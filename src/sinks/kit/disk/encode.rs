@@ -4,24 +4,24 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::{Directory, Layout};
+use super::{Layout, OutputDirectory};
 use crate::disposition::{Destination, Refusal};
 use crate::message::envelope::Identity;
 use crate::message::record::{BYTES_PER_RECORD, Record, RecordEncoder};
 
 /// The records of one partition.
 #[derive(Debug)]
-pub(in crate::sinks) struct Part {
+pub(in crate::sinks) struct EncodedPartition {
     /// The path of its directory below the base directory; empty for the base directory itself.
     pub(in crate::sinks) partition: Arc<str>,
     /// The encoded records, shared with the threads that write them.
     pub(in crate::sinks) data: Arc<Vec<u8>>,
-    pub(in crate::sinks) lines: Vec<Line>,
+    pub(in crate::sinks) lines: Vec<EncodedRecord>,
 }
 
-/// One record in the data of its part. It begins where the record before it ends.
+/// One record in the data of an [`EncodedPartition`]. It begins where the previous record ends.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::sinks) struct Line {
+pub(in crate::sinks) struct EncodedRecord {
     /// The index of the record in the batch.
     pub(in crate::sinks) record: usize,
     pub(in crate::sinks) identity: Identity,
@@ -32,13 +32,14 @@ pub(in crate::sinks) struct Line {
 /// A batch ready to be written.
 #[derive(Debug, Default)]
 pub(in crate::sinks) struct EncodedBatch {
-    pub(in crate::sinks) parts: Vec<Part>,
+    /// The records, grouped into one *part* for each partition.
+    pub(in crate::sinks) parts: Vec<EncodedPartition>,
     /// Messages that are in the batch more than once: the index of each further copy, and of the
     /// first copy. Both get the same result.
     pub(in crate::sinks) copies: Vec<(usize, usize)>,
 }
 
-impl Part {
+impl EncodedPartition {
     /// Removes the records that are stored already. Returns their indexes in the batch.
     pub(in crate::sinks) fn remove_committed(
         &mut self,
@@ -55,7 +56,7 @@ impl Part {
                 removed.push(line.record);
             } else {
                 data.extend_from_slice(self.data.get(start..line.end).unwrap_or_default());
-                lines.push(Line {
+                lines.push(EncodedRecord {
                     end: data.len(),
                     ..*line
                 });
@@ -67,9 +68,10 @@ impl Part {
     }
 }
 
+/// Builds an [`EncodedBatch`] record by record.
 #[derive(Debug)]
 pub(in crate::sinks) struct BatchEncoder<'a> {
-    directory: &'a Directory,
+    directory: &'a OutputDirectory,
     encoder: RecordEncoder,
     batch: EncodedBatch,
     /// The index of each part by its partition.
@@ -86,8 +88,9 @@ pub(in crate::sinks) struct BatchEncoder<'a> {
 }
 
 impl<'a> BatchEncoder<'a> {
-    /// An encoder for these messages.
-    pub(in crate::sinks) fn new(directory: &'a Directory, messages: &[&Record]) -> Self {
+    /// Creates an empty encoder. `messages` are the records that will be added; they only determine
+    /// the size of the buffer, and whether duplicates are possible.
+    pub(in crate::sinks) fn new(directory: &'a OutputDirectory, messages: &[&Record]) -> Self {
         let is_ascending =
             messages.is_sorted_by(|previous, next| previous.stream_sequence < next.stream_sequence);
         let sizes = messages
@@ -130,13 +133,14 @@ impl<'a> BatchEncoder<'a> {
         Ok(self.destinations.get(part).copied().unwrap_or_default())
     }
 
-    /// Takes the records out.
+    /// Returns the encoded batch, without its empty parts.
     pub(super) fn finish(&mut self) -> EncodedBatch {
         self.batch.parts.retain(|part| !part.lines.is_empty());
         std::mem::take(&mut self.batch)
     }
 
-    /// Returns the index of the record's part.
+    /// Appends a message to the part of its partition, and returns the index of that part. `record`
+    /// is the message's index in the batch.
     fn encode(&mut self, record: usize, message: &Record) -> Result<usize, Refusal> {
         let index = self.part_index(message)?;
         let Some(part) = self.batch.parts.get_mut(index) else {
@@ -147,7 +151,7 @@ impl<'a> BatchEncoder<'a> {
             Layout::Segments => self.encoder.write_record(message, data)?,
             Layout::OneFilePerMessage => self.encoder.write_alone(message, data)?,
         }
-        part.lines.push(Line {
+        part.lines.push(EncodedRecord {
             record,
             identity: message.identity(),
             end: data.len(),
@@ -155,17 +159,18 @@ impl<'a> BatchEncoder<'a> {
         Ok(index)
     }
 
+    /// Returns the index of the part for the message's partition, and adds that part if it is new.
     fn part_index(&mut self, message: &Record) -> Result<usize, Refusal> {
         if self.directory.partition.is_none() && !self.batch.parts.is_empty() {
             return Ok(0);
         }
-        let partition = self.directory.partition.folder_of(message)?;
+        let partition = self.directory.partition.directory_of(message)?;
         if let Some(index) = self.part_indexes.get(&*partition) {
             return Ok(*index);
         }
         let (index, partition) = (self.batch.parts.len(), Arc::<str>::from(partition));
         let data = Arc::new(Vec::with_capacity(self.part_capacity));
-        self.batch.parts.push(Part {
+        self.batch.parts.push(EncodedPartition {
             partition: Arc::clone(&partition),
             data,
             lines: Vec::new(),

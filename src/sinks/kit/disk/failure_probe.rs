@@ -8,10 +8,10 @@ use std::sync::Arc;
 use rustix::fs::{Access, access, statvfs};
 
 use super::Partition;
-use super::encode::Part;
+use super::encode::EncodedPartition;
 use super::error::FileFailure;
-use super::folder::Folder;
-use super::name::STATE_FOLDER;
+use super::handle::DirectoryHandle;
+use super::name::STATE_DIRECTORY;
 use crate::base::backoff::Rng;
 
 const PROBE_NAME: &str = "probe.tmp";
@@ -20,10 +20,10 @@ const HIDDEN_PROBE_NAME: &str = ".jetsink-probe.tmp";
 const PROBE_CHUNK_BYTES: usize = 64 << 10;
 /// A probe writes this much more, since new names and blocks need room too.
 const PROBE_SLACK_BYTES: u64 = 8 << 10;
-/// How many bytes a record needs in the index, at most.
+/// An upper bound for a record's entry in the index, by which the sink recognizes stored messages.
 const MAX_INDEX_BYTES_PER_RECORD: u64 = 24;
 
-/// What failed last, and so what a probe must be able to do.
+/// The size and the directories of a failed write, which a probe imitates.
 #[derive(Clone, Debug, Default)]
 pub(in crate::sinks) struct FailureProbe {
     /// Bytes that were to be written.
@@ -35,16 +35,23 @@ pub(in crate::sinks) struct FailureProbe {
 
 impl FailureProbe {
     /// The probe to use if writing these parts of a batch fails.
-    pub(in crate::sinks) fn of(parts: &[Part], partitioning: &Partition) -> Self {
+    pub(in crate::sinks) fn of(parts: &[EncodedPartition], partitioning: &Partition) -> Self {
         let bytes = parts.iter().map(|part| {
             let lines = u64::try_from(part.lines.len()).unwrap_or(u64::MAX);
             let data = u64::try_from(part.data.len()).unwrap_or(u64::MAX);
             data.saturating_add(lines.saturating_mul(MAX_INDEX_BYTES_PER_RECORD))
         });
-        let to_test = parts.iter().filter(|_| !partitioning.separates_messages());
+        let partitions = if partitioning.separates_messages() {
+            Vec::new()
+        } else {
+            parts
+                .iter()
+                .map(|part| Arc::clone(&part.partition))
+                .collect()
+        };
         Self {
             bytes: bytes.fold(0, u64::saturating_add),
-            partitions: to_test.map(|part| Arc::clone(&part.partition)).collect(),
+            partitions,
         }
     }
 
@@ -68,8 +75,8 @@ impl FailureProbe {
     /// that failed.
     pub(in crate::sinks) fn probe(
         &self,
-        base_dir: &Arc<Folder>,
-        state_dir: &Folder,
+        base_dir: &Arc<DirectoryHandle>,
+        state_dir: &DirectoryHandle,
     ) -> Result<(), FileFailure> {
         base_dir.check_not_moved()?;
         try_write(state_dir, PROBE_NAME, self.bytes + PROBE_SLACK_BYTES)?;
@@ -88,7 +95,7 @@ impl FailureProbe {
 }
 
 /// Whether the directory is in place, may be written and has room. Writes nothing.
-pub(super) fn looks_writable(base_dir: &Folder) -> bool {
+pub(super) fn looks_writable(base_dir: &DirectoryHandle) -> bool {
     let may_write = |path: &Path| access(path, Access::WRITE_OK | Access::EXEC_OK).is_ok();
     let has_room = statvfs(base_dir.path()).is_ok_and(|disk| {
         // Some file systems do not count inodes.
@@ -98,13 +105,14 @@ pub(super) fn looks_writable(base_dir: &Folder) -> bool {
     has_room
         && base_dir.check_not_moved().is_ok()
         && may_write(base_dir.path())
-        && may_write(&base_dir.path().join(STATE_FOLDER))
+        && may_write(&base_dir.path().join(STATE_DIRECTORY))
 }
 
-fn try_write(folder: &Folder, name: &str, bytes: u64) -> Result<(), FileFailure> {
-    folder.remove(name)?;
-    let file = folder.create(name)?;
-    let path = folder.path().join(name);
+/// Creates a file, writes and syncs `bytes` bytes, and removes the file again.
+fn try_write(directory: &DirectoryHandle, name: &str, bytes: u64) -> Result<(), FileFailure> {
+    directory.remove(name)?;
+    let file = directory.create(name)?;
+    let path = directory.path().join(name);
     // Random bytes, since some file systems need no room for zeros.
     let mut random = Rng::seeded(bytes);
     let chunk: Vec<u8> = std::iter::repeat_with(|| random.next_u64().to_le_bytes())
@@ -126,6 +134,6 @@ fn try_write(folder: &Folder, name: &str, bytes: u64) -> Result<(), FileFailure>
             file.sync_data()
                 .map_err(|cause| FileFailure::new("sync", &path, cause))
         });
-    folder.remove(name)?;
+    directory.remove(name)?;
     result
 }

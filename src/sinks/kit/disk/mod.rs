@@ -1,5 +1,5 @@
-//! What the sinks that write files share: the locked directory, its partitions, file names, and the
-//! single writer.
+//! Shared code of the sinks that write files: the locked directory, its partitions
+//! (subdirectories), file names, and the single writer.
 //!
 //! A [`DiskSink`] encodes a batch, awaits its turn, takes the one [`Store`] of the directory and
 //! lets it work on the blocking pool. If the caller stops waiting, the write still finishes, and
@@ -13,8 +13,8 @@
 mod encode;
 mod error;
 mod failure_probe;
-mod folder;
 mod fsync_pool;
+mod handle;
 mod lock;
 mod name;
 mod origin;
@@ -29,14 +29,14 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub(in crate::sinks) use encode::{EncodedBatch, Line, Part};
+pub(in crate::sinks) use encode::{EncodedBatch, EncodedPartition, EncodedRecord};
 pub(in crate::sinks) use error::FileFailure;
 pub(in crate::sinks) use failure_probe::FailureProbe;
-pub(in crate::sinks) use folder::{Folder, temporary_name, with_parents};
-pub(in crate::sinks) use fsync_pool::{FsyncPool, Job, parallel_map};
+pub(in crate::sinks) use fsync_pool::{FileJob, FsyncPool, parallel_map};
+pub(in crate::sinks) use handle::{DirectoryHandle, temporary_name, with_parents};
 pub(in crate::sinks) use lock::Lock;
 pub(in crate::sinks) use name::{message_file, stem, stream_prefix};
-pub(in crate::sinks) use outcome::Outcome;
+pub(in crate::sinks) use outcome::CommitResults;
 pub use partition::Partition;
 pub(in crate::sinks) use sink::{DiskSink, LockedDirectory, Store, check_directory, open};
 
@@ -44,9 +44,9 @@ use crate::disposition::Refusal;
 use crate::message::envelope::Envelope;
 use crate::message::record::{PayloadMode, Record, RecordContent};
 
-/// A directory and what is written there.
+/// The configured directory of a sink, with the settings for the files in it.
 #[derive(Clone, Debug)]
-pub(in crate::sinks) struct Directory {
+pub(in crate::sinks) struct OutputDirectory {
     pub(in crate::sinks) path: PathBuf,
     pub(in crate::sinks) layout: Layout,
     pub(in crate::sinks) record: RecordContent,
@@ -54,9 +54,9 @@ pub(in crate::sinks) struct Directory {
     pub(in crate::sinks) partition: Partition,
 }
 
-impl Directory {
-    /// Why the sink would refuse a message: it lacks a value that its directory needs, or cannot
-    /// become a record.
+impl OutputDirectory {
+    /// Returns the refusal that writing this message would cause: the message lacks a value for the
+    /// name of its partition, or cannot be encoded as a record.
     pub(in crate::sinks) fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
         let record = Record::new(envelope.clone());
         encode::BatchEncoder::new(self, &[]).add(&record).err()

@@ -1,4 +1,5 @@
-//! File names, made from names that publishers choose.
+//! Builds the names of files and directories. They contain text that jetsink does not control, such
+//! as subjects, so that text is escaped.
 
 use std::fmt::Write as _;
 
@@ -10,7 +11,7 @@ use crate::message::envelope::Identity;
 pub(in crate::sinks) const MAX_NAME_BYTES: usize = 255;
 /// The directory of the lock and the indexes. No escaped name begins with a dot, so no subject can
 /// name it.
-pub(in crate::sinks) const STATE_FOLDER: &str = ".jetsink";
+pub(in crate::sinks) const STATE_DIRECTORY: &str = ".jetsink";
 /// Longest part of the stream's name in a file name; the rest of the name needs about 80 bytes.
 const MAX_STREAM_BYTES: usize = 120;
 
@@ -41,7 +42,7 @@ pub(in crate::sinks) fn escape(name: &str) -> String {
     out
 }
 
-/// The name from which [`escape`] made this one.
+/// Reverses [`escape`].
 pub(super) fn unescape(name: &str) -> String {
     if name == "%" {
         String::new()
@@ -50,8 +51,9 @@ pub(super) fn unescape(name: &str) -> String {
     }
 }
 
-/// The name of a segment without its extension: stream, first sequence, and when that message was
-/// stored.
+/// Returns the name of a segment (a file of many records) without its extension. The name consists
+/// of the stream, and the sequence and time of the `first` message. An `attempt` above 0 is
+/// appended, for the case that the name is taken.
 pub(in crate::sinks) fn stem(stream: &str, first: Identity, attempt: u32) -> String {
     let stored_at = first
         .stored_at

@@ -15,15 +15,15 @@ use futures_util::{StreamExt as _, stream};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::call::{Call, Results};
-use super::exchange::{
+use super::background::{
     BATCH_RESPONSE_TIMEOUT, SINGLE_RESPONSE_TIMEOUT, continue_in_background, timed_out,
 };
-use super::request::Request;
-use super::summary::Summary;
+use super::call::{Call, CallResults};
+use super::request::EncodedRequest;
+use super::summary::CallSummary;
 use super::{Grouping, Writer};
 use crate::delivery::{Origin, WriteBatch, WriteReport};
-use crate::disposition::backpressure::{DeferReason, Pacing, Permit, Route};
+use crate::disposition::backpressure::{CallRoute, DeferReason, Pacing, Permit};
 use crate::disposition::{Destination, Fault, RetryClass};
 
 /// After this many failed calls in a row the write ends: the destination is probably down.
@@ -35,35 +35,38 @@ const RATE_LIMIT_TIMEOUT: Duration = Duration::from_millis(250);
 /// How long a request still waits for its permit after that time is used up.
 const MIN_PERMIT_TIMEOUT: Duration = Duration::from_millis(5);
 
-/// The write of one batch, once earlier batches allow it to begin.
-pub(super) struct Sending<'a, W> {
+/// Sends the requests of one batch. It is created once the earlier batches allow this batch to
+/// begin.
+pub(super) struct RequestSender<'a, W> {
     writer: &'a W,
     batch: &'a WriteBatch,
     pacing: &'a Pacing,
     started_at: Instant,
     /// The time after which no call begins. `None`: no further write follows, so there is no limit.
     slice_end: Option<Instant>,
-    state: Mutex<State>,
+    state: Mutex<SendingProgress>,
 }
 
-struct State {
+/// The state that the concurrent requests of a batch share.
+struct SendingProgress {
     report: WriteReport,
     consecutive_failures: usize,
     /// The fault because of which no further call begins.
     halted_by: Option<Fault>,
 }
 
-/// How a call has ended for the write.
+/// The ways in which the wait for a call can end.
 enum CallOutcome {
-    /// The results of single messages, and that of all others.
-    Response(Results, Result<(), Fault>, Permit),
+    /// The results of single messages, the result of all other messages, and the permit to give
+    /// back.
+    Response(CallResults, Result<(), Fault>, Permit),
     /// The results that came before the deadline.
-    Timeout(Results),
-    /// The request is still in flight, and the report says so.
+    Timeout(CallResults),
+    /// The request continues in the background, and the report already says so.
     InFlight,
 }
 
-impl<'a, W: Writer> Sending<'a, W> {
+impl<'a, W: Writer> RequestSender<'a, W> {
     pub(super) fn new(writer: &'a W, batch: &'a WriteBatch, report: WriteReport) -> Self {
         let pacing = batch.pacing();
         let started_at = Instant::now();
@@ -73,7 +76,7 @@ impl<'a, W: Writer> Sending<'a, W> {
             pacing,
             started_at,
             slice_end: pacing.slice.map(|slice| started_at + slice),
-            state: Mutex::new(State {
+            state: Mutex::new(SendingProgress {
                 report,
                 consecutive_failures: 0,
                 halted_by: None,
@@ -82,7 +85,7 @@ impl<'a, W: Writer> Sending<'a, W> {
     }
 
     /// Sends the requests, concurrently unless the batch must stay in order.
-    pub(super) async fn send(self, requests: Vec<Request<'_, W::Request>>) -> WriteReport {
+    pub(super) async fn send(self, requests: Vec<EncodedRequest<'_, W::Request>>) -> WriteReport {
         let concurrency = if self.batch.keeps_order() {
             1
         } else {
@@ -100,7 +103,7 @@ impl<'a, W: Writer> Sending<'a, W> {
     }
 
     /// Makes calls until each message of the request has a result or is deferred.
-    async fn send_request(&self, mut request: Request<'_, W::Request>) {
+    async fn send_request(&self, mut request: EncodedRequest<'_, W::Request>) {
         let is_pipeline = self.writer.grouping() == Grouping::Pipeline;
         let is_ordered = is_pipeline && self.writer.is_pipeline_ordered();
         // A stack of the ranges that remain. An entry with a fault is a message that aborted a
@@ -114,7 +117,7 @@ impl<'a, W: Writer> Sending<'a, W> {
             let indexes = request.indexes.get(positions.clone()).unwrap_or_default();
             if let Some(fault) = known_fault {
                 let summary =
-                    self.record_results(indexes, positions, Results::default(), Err(fault));
+                    self.record_results(indexes, positions, CallResults::default(), Err(fault));
                 self.halt_if_needed(summary, Destination::default());
                 continue;
             }
@@ -142,7 +145,7 @@ impl<'a, W: Writer> Sending<'a, W> {
             match self.call(&mut request.encoded, call, indexes, permit).await {
                 // One message aborted the call, so those before and after it are sent again.
                 CallOutcome::Response(
-                    Results {
+                    CallResults {
                         aborted_by: Some(aborted_by),
                         ..
                     },
@@ -183,7 +186,7 @@ impl<'a, W: Writer> Sending<'a, W> {
     /// messages at these batch indexes as not sent.
     async fn acquire_permit(
         &self,
-        route: Route,
+        route: CallRoute,
         request_count: usize,
         indexes: &[usize],
     ) -> Option<Permit> {
@@ -202,29 +205,32 @@ impl<'a, W: Writer> Sending<'a, W> {
         }
     }
 
-    /// Which limits apply to a call for the records with these indexes.
-    fn route(&self, indexes: &[usize]) -> Route {
+    /// Describes the call for the messages at these batch indexes to the pacer, which chooses the
+    /// limits by it.
+    fn route(&self, indexes: &[usize]) -> CallRoute {
         let isolation = &self.pacing.isolation;
         let grouping = self.writer.grouping();
-        let destination = indexes
-            .first()
-            .filter(|_| self.has_limits_per_destination())
-            .map(|index| self.state.lock().report.destination(*index));
+        let destination = match indexes.first() {
+            Some(index) if self.has_limits_per_destination() => {
+                self.state.lock().report.destination(*index)
+            }
+            Some(_) | None => Destination::default(),
+        };
         let retry_classes = indexes
             .iter()
             .map_while(|index| isolation.retry_classes.get(*index));
         let latest_start =
             || (self.started_at + RATE_LIMIT_TIMEOUT).max(Instant::now() + MIN_PERMIT_TIMEOUT);
-        Route {
-            destination: destination.unwrap_or_default(),
+        CallRoute {
+            destination,
             retry_class: retry_classes.min().copied().unwrap_or(RetryClass::New),
             shares_slots: grouping == Grouping::Message,
             latest_start: isolation.may_hold_back.then(latest_start),
         }
     }
 
-    /// Waits for `ready`. `None`: the write has been halted or its time is over, so no call may
-    /// begin.
+    /// Waits for `ready`. Returns `None` if the write has been halted or its time is over, so no
+    /// call may begin.
     async fn before_slice_ends<T>(&self, ready: impl Future<Output = T>) -> Option<T> {
         let is_halted = || self.state.lock().halted_by.is_some();
         if is_halted() || self.slice_end.is_some_and(|end| end <= Instant::now()) {
@@ -234,7 +240,7 @@ impl<'a, W: Writer> Sending<'a, W> {
             Some(end) => timeout_at(end, ready).await.ok(),
             None => Some(ready.await),
         };
-        ready.filter(|_| !is_halted())
+        if is_halted() { None } else { ready }
     }
 
     /// Makes one call and waits for its response. A slow request can be left in flight instead.
@@ -255,7 +261,7 @@ impl<'a, W: Writer> Sending<'a, W> {
         let Some(mut continuation) = results.continuation.take() else {
             return CallOutcome::Response(results, result, permit);
         };
-        let response = match self.time_until_leaving(indexes.len()) {
+        let response = match self.time_until_background(indexes.len()) {
             Some(time) => {
                 let Ok(response) = timeout(time.min(request_timeout), &mut continuation).await
                 else {
@@ -281,8 +287,9 @@ impl<'a, W: Writer> Sending<'a, W> {
         }
     }
 
-    /// After this time the write goes on without the response to a request. `None`: it must wait.
-    fn time_until_leaving(&self, messages: usize) -> Option<Duration> {
+    /// Returns the time after which a request with this many messages continues in the background,
+    /// or `None` if the write must wait for its response.
+    fn time_until_background(&self, messages: usize) -> Option<Duration> {
         let isolation = &self.pacing.isolation;
         if !isolation.may_leave_requests {
             None
@@ -295,8 +302,8 @@ impl<'a, W: Writer> Sending<'a, W> {
         }
     }
 
-    /// Calls the sink. The deadline begins again whenever a message gets its result. `None`: the
-    /// deadline has passed.
+    /// Calls the sink. The deadline begins again whenever a message gets its result. Returns `None`
+    /// if the deadline has passed.
     async fn store(&self, request: &mut W::Request, call: &Call<'_>) -> Option<Result<(), Fault>> {
         let request_timeout = self.pacing.request_timeout;
         let mut stored = pin!(self.writer.store(request, call));
@@ -325,11 +332,11 @@ impl<'a, W: Writer> Sending<'a, W> {
         &self,
         indexes: &[usize],
         positions: Range<usize>,
-        results: Results,
+        results: CallResults,
         shared_result: Result<(), Fault>,
-    ) -> Summary {
+    ) -> CallSummary {
         let failing = self.pacing.isolation.failing.as_deref();
-        let mut summary = Summary::default();
+        let mut summary = CallSummary::default();
         let report = &mut self.state.lock().report;
         for ((result, context), index) in results
             .for_each_position(positions, shared_result)
@@ -348,7 +355,7 @@ impl<'a, W: Writer> Sending<'a, W> {
         summary
     }
 
-    /// Whether each call goes to one destination (such as a table or a URL) that is paced
+    /// Returns whether each call goes to one destination (such as a table or a URL) that is paced
     /// separately.
     fn has_limits_per_destination(&self) -> bool {
         self.pacing.isolation.may_hold_back
@@ -359,8 +366,9 @@ impl<'a, W: Writer> Sending<'a, W> {
     }
 
     /// Ends the write if the sink seems to be down, and at the first failure with
-    /// `delivery.strict`. `destination` is that of the call, if it has one of its own.
-    fn halt_if_needed(&self, summary: Summary, destination: Destination) {
+    /// `delivery.strict`. `destination` is the default value unless the call's destination is paced
+    /// separately.
+    fn halt_if_needed(&self, summary: CallSummary, destination: Destination) {
         let mut state = self.state.lock();
         if summary.stored > 0 {
             state.consecutive_failures = 0;
@@ -384,7 +392,8 @@ impl<'a, W: Writer> Sending<'a, W> {
         }
     }
 
-    /// Leaves the remaining messages to the next write, so that they overtake none that has failed.
+    /// Leaves the remaining messages to the next write, so that they do not overtake a failed
+    /// message.
     fn halt(&self) {
         self.state.lock().halted_by.get_or_insert(Fault::Deferred);
     }
@@ -393,11 +402,12 @@ impl<'a, W: Writer> Sending<'a, W> {
     fn defer(&self, indexes: &[usize]) {
         let mut state = self.state.lock();
         // A caller that cannot continue the write needs to know why it ended.
-        let cause = state.halted_by.clone().filter(|_| self.slice_end.is_none());
+        let fault = match &state.halted_by {
+            Some(cause) if self.slice_end.is_none() => cause.clone(),
+            Some(_) | None => Fault::Deferred,
+        };
         for index in indexes {
-            state
-                .report
-                .fail(*index, cause.clone().unwrap_or(Fault::Deferred));
+            state.report.fail(*index, fault.clone());
         }
     }
 

@@ -8,7 +8,7 @@ use crate::disposition::backpressure::Feedback;
 
 /// The results of one call, counted.
 #[derive(Default)]
-pub(super) struct Summary {
+pub(super) struct CallSummary {
     pub(super) stored: usize,
     refused: usize,
     throttled: usize,
@@ -18,7 +18,7 @@ pub(super) struct Summary {
     pub(super) first_failure: Option<Fault>,
 }
 
-impl Summary {
+impl CallSummary {
     /// Counts the result of one message. Throttling counts only if `concerns_rate` says that a
     /// lower rate can help.
     pub(super) fn add(&mut self, result: &Result<(), Fault>, concerns_rate: bool) {
@@ -37,7 +37,7 @@ impl Summary {
         }
     }
 
-    /// For a call in which each message is a request.
+    /// Returns the feedback for a pipelined call, in which each message counts as a request.
     pub(super) const fn feedback_of_pipeline(&self) -> Feedback {
         Feedback {
             accepted: self.stored + self.refused,
@@ -47,7 +47,8 @@ impl Summary {
         }
     }
 
-    /// For a call that is one request. `is_batch`: the request has several messages.
+    /// Returns the feedback for a call that is one request. `is_batch` says that it has several
+    /// messages.
     pub(super) fn feedback_of_request(&self, is_batch: bool) -> Feedback {
         Feedback {
             accepted: (self.stored + self.refused).min(1),

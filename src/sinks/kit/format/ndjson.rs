@@ -6,7 +6,7 @@ use std::io::{self, BufRead as _, BufReader, Read};
 
 use serde::Deserialize;
 
-use super::Encoding;
+use super::FileEncoding;
 use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
 
@@ -33,12 +33,12 @@ struct EntryFields<'a> {
     subject: String,
 }
 
-/// The messages of all lines, and what else the data has. Blocks.
+/// Returns the identity and subject of each record, and the damage that the scan found. Blocks.
 #[cfg(feature = "object_store")]
 pub(super) fn entries(
     data: impl Read,
-    encoding: Encoding,
-) -> io::Result<(Vec<super::Entry>, Damage)> {
+    encoding: FileEncoding,
+) -> io::Result<(Vec<super::ObjectEntry>, Damage)> {
     let mut entries = Vec::new();
     let damage = scan_lines(data, encoding, |line| {
         let fields = serde_json::from_slice::<EntryFields<'_>>(line).ok();
@@ -47,7 +47,7 @@ pub(super) fn entries(
                 sequence: fields.stream_sequence,
                 stored_at: Timestamp::from_rfc3339(fields.timestamp)?,
             };
-            Some(super::Entry {
+            Some(super::ObjectEntry {
                 identity,
                 subject: fields.subject,
             })
@@ -68,7 +68,7 @@ pub(in crate::sinks) fn identity_of(record: &[u8]) -> Option<(Cow<'_, str>, Iden
     Some((fields.stream, identity))
 }
 
-/// What a scan has found besides records.
+/// The content that a scan could not read as records.
 #[derive(Debug, Default)]
 pub(in crate::sinks) struct Damage {
     /// How many complete lines are not records.
@@ -82,7 +82,7 @@ pub(in crate::sinks) struct Damage {
 }
 
 impl Damage {
-    /// Whether all was read, and every complete line is a record.
+    /// Whether an incomplete last line is the only damage.
     pub(in crate::sinks) const fn is_only_a_torn_end(&self) -> bool {
         self.has_torn_end && self.invalid_lines == 0 && self.decompression_error.is_none()
     }
@@ -107,7 +107,7 @@ impl Damage {
 /// The operating system cannot read the data. Corrupt data is not an error.
 pub(in crate::sinks) fn scan(
     data: impl Read,
-    encoding: Encoding,
+    encoding: FileEncoding,
     stream: &str,
     mut visit: impl FnMut(Identity),
 ) -> io::Result<Damage> {
@@ -122,13 +122,14 @@ pub(in crate::sinks) fn scan(
     })
 }
 
-/// Calls `visit` for each line. It returns whether the line is a record. Blocks.
+/// Calls `visit` for each line, and returns the damage. `visit` returns whether its line is a
+/// record. Blocks.
 ///
 /// # Errors
 /// The operating system cannot read the data, or `visit` fails.
 pub(in crate::sinks) fn scan_lines(
     data: impl Read,
-    encoding: Encoding,
+    encoding: FileEncoding,
     mut visit: impl FnMut(&[u8]) -> io::Result<bool>,
 ) -> io::Result<Damage> {
     let decoded = encoding.decoder(data)?;

@@ -5,7 +5,7 @@ use jiff::SignedDuration;
 use jiff::civil::{Date, DateTime, Time, date};
 
 use super::field::Type;
-use crate::sinks::kit::table::Value;
+use crate::sinks::kit::table::ColumnValue;
 
 const EPOCH: Date = date(1970, 1, 1);
 const SECONDS_PER_DAY: i64 = 86_400;
@@ -46,23 +46,32 @@ impl Arena {
 }
 
 impl Cell {
-    /// The cell for a value that was already converted for [`Type::storage`]. `None` if the value
-    /// does not fit, which can still happen because that conversion does not parse a time of day.
-    pub(super) fn of(value: &Value<'_>, kind: &Type, arena: &mut Arena) -> Option<Self> {
+    /// Returns the cell for a value that was already converted for [`Type::storage`]. `None` if the
+    /// value does not fit, which can still happen because that conversion does not parse a time of
+    /// day.
+    pub(super) fn of(value: &ColumnValue<'_>, kind: &Type, arena: &mut Arena) -> Option<Self> {
         match (value, kind) {
-            (Value::Null, _) => Some(Self::Null),
-            (Value::Boolean(value), Type::Boolean) => Some(Self::Boolean(*value)),
-            (Value::Boolean(value), _) => Self::parse(if *value { "1" } else { "0" }, kind, arena),
-            (Value::Number(text) | Value::Text(text) | Value::Json(text), _) => {
+            (ColumnValue::Null, _) => Some(Self::Null),
+            (ColumnValue::Boolean(value), Type::Boolean) => Some(Self::Boolean(*value)),
+            (ColumnValue::Boolean(value), _) => {
+                Self::parse(if *value { "1" } else { "0" }, kind, arena)
+            }
+            (ColumnValue::Number(text) | ColumnValue::Text(text) | ColumnValue::Json(text), _) => {
                 Self::parse(text, kind, arena)
             }
-            (Value::Bytes(bytes), Type::Bytes) => Some(arena.copy(bytes)),
-            (Value::Array(items), Type::List(element)) => {
+            (ColumnValue::Bytes(bytes), Type::Bytes) => Some(arena.copy(bytes)),
+            (ColumnValue::Array(items), Type::List(element)) => {
                 let items = items.iter();
                 let cells = items.map(|item| Self::of(item, &element.kind, arena));
                 cells.collect::<Option<_>>().map(Self::List)
             }
-            (Value::Bytes(_) | Value::Array(_) | Value::Map(_) | Value::Unchecked(_), _) => None,
+            (
+                ColumnValue::Bytes(_)
+                | ColumnValue::Array(_)
+                | ColumnValue::Map(_)
+                | ColumnValue::Unchecked(_),
+                _,
+            ) => None,
         }
     }
 
@@ -100,7 +109,7 @@ impl Cell {
         duration.as_micros().try_into().ok().map(Self::Long)
     }
 
-    /// The value as `jetsink explain` shows it. `None` for NULL.
+    /// Returns the value as `jetsink explain` shows it. `None` for NULL.
     pub(super) fn shown(&self, kind: &Type) -> Option<String> {
         let after_epoch = |duration: SignedDuration| DateTime::from(EPOCH).saturating_add(duration);
         Some(match (self, kind) {
@@ -134,14 +143,17 @@ impl Cell {
             (Self::Bytes(bytes), _) => std::str::from_utf8(bytes)
                 .map_or_else(|_| bytes.escape_ascii().to_string(), str::to_owned),
             (Self::List(items), _) => {
-                let items: Vec<_> = items.iter().map(|item| item.in_list(kind)).collect();
+                let items: Vec<_> = items
+                    .iter()
+                    .map(|item| item.as_json_element(kind))
+                    .collect();
                 format!("[{}]", items.join(","))
             }
         })
     }
 
-    /// The value as an element of a JSON array.
-    fn in_list(&self, list: &Type) -> String {
+    /// Returns the value as an element of a JSON array.
+    fn as_json_element(&self, list: &Type) -> String {
         let kind = list.innermost();
         let is_string = !matches!(self, Self::List(_))
             && !matches!(
@@ -161,7 +173,7 @@ impl Cell {
     }
 }
 
-/// The digits of a decimal that is written with all places of its scale.
+/// Returns the digits of a decimal that is written with all places of its scale.
 fn unscaled(text: &str) -> Option<i128> {
     let mut digits = text.chars().filter_map(|character| character.to_digit(10));
     let magnitude = digits.try_fold(0_i128, |number, digit| {

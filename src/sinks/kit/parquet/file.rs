@@ -5,7 +5,10 @@ use std::io::Write;
 use parquet::errors::ParquetError;
 use parquet::file::writer::SerializedFileWriter;
 
-use super::{Encoder, Field, Row, RowGroup, builtin_fields, declared_fields, stream_field};
+use super::{
+    ParquetEncoder, ParquetField, ParquetRow, RowGroup, builtin_fields, declared_fields,
+    stream_field,
+};
 use crate::disposition::Refusal;
 use crate::message::record::{PayloadMode, Record};
 use crate::sinks::TableOutline;
@@ -14,15 +17,15 @@ use crate::sinks::kit::table::{DeclaredColumn, DeclaredColumns};
 /// A row group is written when its rows take this much memory.
 const ROW_GROUP_BYTES: usize = 16 << 20;
 
-/// Writes the columns of Parquet objects, then `stream`, then the declared columns.
+/// Writes a file with the built-in columns, then `stream`, then the declared columns.
 pub(crate) struct ParquetFile<W: Write + Send> {
-    encoder: Encoder,
-    row: Row,
+    encoder: ParquetEncoder,
+    row: ParquetRow,
     rows: RowGroup,
     writer: SerializedFileWriter<W>,
 }
 
-/// Why there is no file.
+/// The reason why the file cannot be written.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ParquetFileError {
     #[error("the sink has the setting rows, and a Parquet file has one row for each message")]
@@ -53,16 +56,17 @@ impl<W: Write + Send> ParquetFile<W> {
             None => DeclaredColumns::default(),
         };
         fields.extend(declared_fields(&columns));
-        let encoder = Encoder::for_own_schema(fields, &columns, PayloadMode::default());
+        let encoder = ParquetEncoder::for_own_schema(fields, &columns, PayloadMode::default());
         Ok(Self {
-            row: Row::default(),
+            row: ParquetRow::default(),
             rows: encoder.row_group(),
             writer: encoder.writer(out)?,
             encoder,
         })
     }
 
-    /// Adds a message, unless the inner result refuses it. Blocks when a row group is full.
+    /// Adds a message. The inner error refuses only this message, and the outer error ends the
+    /// file. Blocks the thread while it writes a full row group.
     pub(crate) fn write(
         &mut self,
         record: &Record,
@@ -87,10 +91,10 @@ impl<W: Write + Send> ParquetFile<W> {
     }
 }
 
-/// The columns of the table, without those that `builtin` has already.
+/// Returns the columns of the table, without those that `builtin` has already.
 fn additional_columns(
     table: &TableOutline,
-    builtin: &[Field],
+    builtin: &[ParquetField],
 ) -> Result<DeclaredColumns, ParquetFileError> {
     if table.rows.is_some() {
         return Err(ParquetFileError::Items);

@@ -1,7 +1,8 @@
-//! The one implementation of [`TableCatalog`] for the SQL databases.
+//! Describes the existing tables of an SQL database to `jetsink columns` and `jetsink init`, by
+//! implementing [`TableCatalog`].
 
 use super::lifecycle::in_time;
-use super::{ColumnType, SqlSettings, Table, TableColumn, TableSettings};
+use super::{ColumnType, SqlSettings, TableColumn, TableSchema, TableSettings};
 use crate::delivery::BoxFuture;
 use crate::sinks::ReadBackError;
 use crate::sinks::catalog::{
@@ -56,7 +57,7 @@ impl<S: SqlSettings> TableCatalog for SqlCatalog<S> {
     }
 }
 
-fn summarize(name: &str, table: Table) -> ExistingTable {
+fn summarize(name: &str, table: TableSchema) -> ExistingTable {
     let columns = table.columns.iter().map(|column| ExistingColumn {
         name: column.name.clone(),
         content: content(column.column_type.innermost(), &column.type_name),
@@ -70,6 +71,7 @@ fn summarize(name: &str, table: Table) -> ExistingTable {
     }
 }
 
+/// Returns the broad kind of value that a column holds.
 fn content(column_type: &ColumnType, type_name: &str) -> ColumnContent {
     // SQLite has no type for times, so only the declared name shows the purpose of such a column.
     let is_named_time = ["datetime", "timestamp"].contains(&type_name.to_lowercase().as_str());
@@ -92,7 +94,8 @@ fn content(column_type: &ColumnType, type_name: &str) -> ColumnContent {
     }
 }
 
-fn fallback(column: &TableColumn, table: &Table) -> ColumnFallback {
+/// Returns what the database does if an insert gives the column no value.
+fn fallback(column: &TableColumn, table: &TableSchema) -> ColumnFallback {
     if table.generated_columns.contains(&column.name) {
         ColumnFallback::Computed
     } else if column.needs_value {

@@ -1,4 +1,5 @@
-//! The setting `columns` on its own, for sinks that write files instead of SQL.
+//! The setting `columns` for sinks that write files, such as Parquet. It reuses the SQL sinks' code
+//! to extract and convert the values, without the other table settings.
 
 use std::collections::BTreeMap;
 
@@ -6,19 +7,20 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::column_type::ColumnType;
-use super::convert::{Converter, Repertoire, TextRules, Value};
+use super::convert::{ColumnValue, Repertoire, RowConverter, TextRules};
 use super::encoder::RowEncoder;
 use super::epochs::Epochs;
-use super::existing::{Table, TableColumn};
-use super::layout::Layout;
+use super::existing::{TableColumn, TableSchema};
+use super::layout::TableLayout;
 use super::options::{ColumnOptions, ColumnSetting};
-use super::rows::Rows;
+use super::rows::BatchRows;
 use crate::base::value::{Checks, DataType};
 use crate::disposition::Refusal;
 use crate::message::expression::RowExpression;
 use crate::message::record::{FieldPath, PayloadMode, Record};
 
-/// No database stands behind a file, so only the spellings that jetsink knows are valid.
+/// No database validates the values of a file, so only the spellings that jetsink knows are
+/// accepted.
 const TEXT_RULES: TextRules = TextRules {
     repertoire: Repertoire::Utf8,
     validates: false,
@@ -42,7 +44,7 @@ pub(in crate::sinks) struct DeclaredColumn {
 }
 
 impl DeclaredColumn {
-    /// The type with which the column is created.
+    /// Returns the type with which the column is created.
     pub(in crate::sinks) fn data_type(&self) -> DataType {
         let of_path = || match self.from.as_path().map(ToString::to_string).as_deref() {
             Some("stream_sequence") => DataType::Integer,
@@ -70,7 +72,8 @@ impl DeclaredColumn {
         );
     }
 
-    /// Whether the value is the whole payload, which the column can store without reading it.
+    /// Returns whether the value is the whole payload, which the column can store without reading
+    /// it.
     fn is_whole_payload(&self) -> bool {
         let path = self.from.as_path();
         path.is_some_and(|path| !path.is_within_payload())
@@ -91,14 +94,14 @@ impl DeclaredColumns {
         self.0.iter().map(|column| column.name.as_str())
     }
 
-    /// Whether `type`, `unit` or `format` gives this column a type.
+    /// Returns whether `type`, `unit` or `format` gives this column a type.
     #[cfg(feature = "iceberg")]
     pub(in crate::sinks) fn has_type(&self, name: &str) -> bool {
         self.iter()
             .any(|column| column.name == name && column.options.declared_type().is_some())
     }
 
-    /// See [`SinkSettings::keys_reading_body`](crate::sinks::SinkSettings::keys_reading_body).
+    /// Returns the settings that read the content of the payload, as `columns.<name>`.
     pub(in crate::sinks) fn keys_reading_body(&self) -> Vec<String> {
         self.iter()
             .filter(|column| column.from.reads(FieldPath::reads_body) && !column.is_whole_payload())
@@ -169,24 +172,25 @@ impl From<DeclaredColumns> for BTreeMap<String, ColumnSetting> {
 /// Takes the values of the declared columns out of a message, and converts them.
 #[derive(Debug)]
 pub(in crate::sinks) struct ValueReader {
-    layout: Layout,
-    converter: Converter,
+    layout: TableLayout,
+    converter: RowConverter,
     payload_mode: PayloadMode,
 }
 
 /// Holds the text of the values of one message. It is reused for the next message.
 #[derive(Debug, Default)]
-pub(in crate::sinks) struct ValueBuffer(Option<Rows>);
+pub(in crate::sinks) struct ValueBuffer(Option<BatchRows>);
 
 impl ValueReader {
-    /// `storage_of` gives the name of a column's type, and what that type holds.
+    /// Creates a reader for these columns. `storage_of` returns a column's type in the file: its
+    /// name for error messages, and the type to convert to.
     pub(in crate::sinks) fn new(
         columns: &DeclaredColumns,
         payload_mode: PayloadMode,
         storage_of: impl Fn(&DeclaredColumn) -> (String, ColumnType),
     ) -> Self {
         let values = columns.iter();
-        let layout = Layout::of_values(values.map(|column| {
+        let layout = TableLayout::of_values(values.map(|column| {
             let name = column.name.as_str();
             (name, column.from.clone(), column.options.clone())
         }));
@@ -200,18 +204,18 @@ impl ValueReader {
                 needs_value: false,
             }
         });
-        let table = Table {
+        let table = TableSchema {
             columns: stored.collect(),
-            ..Table::default()
+            ..TableSchema::default()
         };
         Self {
-            converter: Converter::new(&layout, &table, TEXT_RULES),
+            converter: RowConverter::new(&layout, &table, TEXT_RULES),
             layout,
             payload_mode,
         }
     }
 
-    /// The values in the order of the columns.
+    /// Returns the values in the order of the columns.
     ///
     /// # Errors
     /// A value does not fit its column, or the message lacks what a column needs.
@@ -219,12 +223,12 @@ impl ValueReader {
         &self,
         record: &Record,
         buffer: &'a mut ValueBuffer,
-    ) -> Result<Vec<Value<'a>>, Refusal> {
+    ) -> Result<Vec<ColumnValue<'a>>, Refusal> {
         let mut values = Vec::with_capacity(self.layout.columns.len());
         if self.layout.columns.is_empty() {
             return Ok(values);
         }
-        let rows = buffer.0.get_or_insert_with(|| Rows::new(&self.layout));
+        let rows = buffer.0.get_or_insert_with(|| BatchRows::new(&self.layout));
         rows.reset(&self.layout);
         RowEncoder::new(&self.layout, self.payload_mode, Epochs::default()).write(record, rows)?;
         self.converter.convert(rows, 0, &mut values)?;

@@ -1,12 +1,13 @@
 //! Deletes in a table with the setting `key`, and the advice that `jetsink check` gives on them.
 //!
 //! A delete clears the values of its row and sets the column `deleted`. After a real `DELETE`, the
-//! redelivery of an old message would bring the row back.
+//! redelivery of an old message would bring the row back. A *marker* is the empty message that the
+//! NATS server leaves when it removes a subject's last message, such as an expired key of a bucket.
 
 use super::column_type::ColumnType;
-use super::existing::{Table, TableColumn};
-use super::layout::{Column, DELETED, Layout, Source};
-use super::requirements::Missing;
+use super::existing::{TableColumn, TableSchema};
+use super::layout::{ColumnSource, DELETED, LayoutColumn, TableLayout};
+use super::requirements::TableProblem;
 use super::settings::TableSettings;
 use super::sql::{Dialect, list, quoted};
 use crate::base::value::DataType;
@@ -22,20 +23,21 @@ const KEPT_SEQUENCES: u64 = 1_000_000;
 pub(in crate::sinks) enum Replacement {
     /// A new row of a key replaces the old one at once.
     Immediate,
-    /// Old rows stay until parts are merged, and would show again when the deleted one is removed.
+    /// Old rows stay until the engine merges them away (ClickHouse). Removing a deleted row before
+    /// that would make them visible again.
     OnMerge,
 }
 
 impl TableSettings {
-    /// Whether the markers that the server leaves for removed messages delete rows.
+    /// Returns whether the markers that the server leaves for removed messages delete rows.
     pub(in crate::sinks) fn takes_markers(&self, stream: &str) -> bool {
-        Layout::new(&self.for_stream(stream)).takes_markers()
+        TableLayout::new(&self.for_stream(stream)).takes_markers()
     }
 }
 
-impl Layout {
-    /// Whether the subject alone gives the key, or the parent key. A deletion marker has no
-    /// payload.
+impl TableLayout {
+    /// Returns whether the subject alone determines the key, or with `parent_key` the parent's key.
+    /// Only then can a marker, which has no payload, find its row.
     pub(super) fn has_key_in_subject(&self) -> bool {
         if let Some(parents) = &self.parents {
             return parents.has_key_in_subject();
@@ -43,16 +45,16 @@ impl Layout {
         let needs_more = |path: &FieldPath| !path.follows_from_subject();
         !self.key.is_empty()
             && self.key_columns().all(|column| match &column.source {
-                Source::Stream => true,
-                Source::Path(path) => !needs_more(path),
-                Source::Computed(value) => !value.reads_item() && !value.reads(needs_more),
-                Source::StreamSequence
-                | Source::Timestamp
-                | Source::StreamCreated
-                | Source::ItemIndex
-                | Source::Deleted
-                | Source::Headers
-                | Source::Payload => false,
+                ColumnSource::Stream => true,
+                ColumnSource::Path(path) => !needs_more(path),
+                ColumnSource::Computed(value) => !value.reads_item() && !value.reads(needs_more),
+                ColumnSource::StreamSequence
+                | ColumnSource::Timestamp
+                | ColumnSource::StreamCreated
+                | ColumnSource::ItemIndex
+                | ColumnSource::Deleted
+                | ColumnSource::Headers
+                | ColumnSource::Payload => false,
             })
     }
 
@@ -60,25 +62,26 @@ impl Layout {
         self.has_deletes && self.has_key_in_subject()
     }
 
-    /// Whether jetsink writes the column `deleted`.
+    /// Returns whether jetsink writes the column `deleted`.
     pub(super) fn marks_deleted(&self) -> bool {
-        self.column_of(&Source::Deleted).is_some()
+        self.column_of(&ColumnSource::Deleted).is_some()
     }
 
-    /// The layout without `deleted`, if the table exists and lacks it. That column is the last, so
-    /// rows of the whole layout still fit. A table with `parent_key` must have it.
-    pub(in crate::sinks) fn for_table(mut self, table: Option<&Table>) -> Self {
+    /// Removes the column `deleted` from the layout if the existing table lacks it, except with
+    /// `parent_key`, which requires the column. It is the last column, so the other values of
+    /// encoded rows keep their positions.
+    pub(in crate::sinks) fn for_table(mut self, table: Option<&TableSchema>) -> Self {
         let lacks_flag = table.is_some_and(|table| !table.columns.iter().any(is_deleted_flag));
         if lacks_flag && self.parents.is_none() {
             self.columns
-                .pop_if(|column| column.source == Source::Deleted);
+                .pop_if(|column| column.source == ColumnSource::Deleted);
         }
         self
     }
 }
 
-/// Whether jetsink can use the column as its flag `deleted`. Another column of this name, such as a
-/// time or a computed value, is left alone.
+/// Returns whether jetsink can use the column as its flag `deleted`. Another column of this name,
+/// such as a time or a computed value, is left alone.
 fn is_deleted_flag(column: &TableColumn) -> bool {
     let holds_flag = |column_type: &ColumnType| {
         matches!(column_type, ColumnType::Boolean | ColumnType::Integer(_))
@@ -87,29 +90,31 @@ fn is_deleted_flag(column: &TableColumn) -> bool {
         || matches!(&column.column_type, ColumnType::Flexible(preferred) if holds_flag(preferred));
     let default = column.default.as_deref().unwrap_or_default().to_lowercase();
     let default = default.trim_start_matches("cast(").split(" as ").next();
-    // Also `b'0'`, `'0'::smallint` and `(0)`.
+    // The default must be false, which databases also spell `b'0'`, `'0'::smallint` or `(0)`.
     let default = default.and_then(|default| default.split("::").next());
     let default = default.map(|default| default.trim_matches(['b', '\'', '(', ')']));
     column.name == DELETED && has_type && matches!(default, Some("" | "false" | "0" | "null"))
 }
 
 impl Dialect<'_> {
-    /// What the operator should know about deletes in the table `name`, which is quoted already.
-    /// `layout` is [for this table](Layout::for_table).
+    /// Returns the warnings and the advice about deletes in the table `name`, which is quoted
+    /// already. `layout` must come from [`TableLayout::for_table`].
     pub(in crate::sinks) fn delete_findings(
         &self,
         name: &str,
-        table: Option<&Table>,
-        layout: &Layout,
+        table: Option<&TableSchema>,
+        layout: &TableLayout,
     ) -> Vec<Finding> {
         let mut findings = Vec::from_iter(bucket_key_finding(layout));
         if layout.has_deletes {
             // With `parent_key`, a NOT NULL column prevents all writes, and is reported as an error
             // elsewhere.
-            let not_null_problem = table
-                .filter(|_| layout.parents.is_none())
-                .and_then(|table| self.not_null_problem(name, table, layout));
-            findings.extend(not_null_problem.map(|missing| missing.finding("run")));
+            if layout.parents.is_none()
+                && let Some(table) = table
+                && let Some(problem) = self.not_null_problem(name, table, layout)
+            {
+                findings.push(problem.finding("run"));
+            }
             findings.extend(if layout.marks_deleted() {
                 self.view_and_cleanup_advice(name, layout).into()
             } else {
@@ -119,14 +124,15 @@ impl Dialect<'_> {
         findings
     }
 
-    /// The columns that would make the database refuse each delete.
+    /// Reports the NOT NULL columns that would make the database refuse every delete, with the SQL
+    /// to change them.
     pub(super) fn not_null_problem(
         &self,
         name: &str,
-        table: &Table,
-        layout: &Layout,
-    ) -> Option<Missing> {
-        let refuses_null = |column: &Column| {
+        table: &TableSchema,
+        layout: &TableLayout,
+    ) -> Option<TableProblem> {
+        let refuses_null = |column: &LayoutColumn| {
             let existing = table.column(&column.name)?;
             // A default does not replace a NULL that a statement names, except in ClickHouse.
             let ignores_default = existing.default.is_some()
@@ -158,11 +164,11 @@ impl Dialect<'_> {
         };
         Some(
             match columns.iter().map(change).collect::<Option<Vec<_>>>() {
-                Some(changes) => Missing {
+                Some(changes) => TableProblem {
                     description,
                     sql: format!("ALTER TABLE {name} {};", changes.join(", ")),
                 },
-                None => Missing {
+                None => TableProblem {
                     description: format!(
                         "{description}; create the table again without NOT NULL there"
                     ),
@@ -172,7 +178,7 @@ impl Dialect<'_> {
         )
     }
 
-    fn missing_flag_finding(&self, name: &str, table: Option<&Table>) -> Finding {
+    fn missing_flag_finding(&self, name: &str, table: Option<&TableSchema>) -> Finding {
         let description = format!(
             "table {name} has no boolean column {DELETED} for jetsink, so a delete only sets the \
              values of its row to NULL"
@@ -190,7 +196,9 @@ impl Dialect<'_> {
         )
     }
 
-    fn view_and_cleanup_advice(&self, name: &str, layout: &Layout) -> [Finding; 2] {
+    /// Returns two suggestions with their SQL: a view that hides deleted rows, and a statement that
+    /// removes old deleted rows.
+    fn view_and_cleanup_advice(&self, name: &str, layout: &TableLayout) -> [Finding; 2] {
         let (modifier, merge) = match self.replacement {
             Replacement::Immediate => ("", String::new()),
             Replacement::OnMerge => (" FINAL", format!("OPTIMIZE TABLE {name} FINAL; ")),
@@ -230,7 +238,7 @@ impl Dialect<'_> {
 }
 
 /// Warns if the table's key cannot mirror the deletes of a key-value bucket.
-pub(super) fn bucket_key_finding(layout: &Layout) -> Option<Finding> {
+pub(super) fn bucket_key_finding(layout: &TableLayout) -> Option<Finding> {
     if !layout.is_of_bucket || layout.key.is_empty() {
         return None;
     }

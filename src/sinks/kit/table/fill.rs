@@ -1,13 +1,18 @@
 //! `jetsink audit --fill`: gives a new column its values in the rows that were stored before it
 //! existed (docs/guides/tables.md#when-the-messages-change). The messages are read again, and each
 //! row gets an `UPDATE` that matches only if that message has written the row.
+//!
+//! A sequence alone does not prove that, since a stream repeats sequences after it is recreated or
+//! has lost messages. The row's timestamp tells such messages apart. A table with the setting `key`
+//! may lack a timestamp, and then its column `stream_created` does; the rows that share a value
+//! there are an *epoch*.
 
-use super::convert::{Converter, Value};
+use super::convert::{ColumnValue, RowConverter};
 use super::encoder::RowEncoder;
-use super::epochs::{Epoch, EpochQuery, Epochs, MAX_STEPS, Step};
-use super::layout::{Layout, STREAM_CREATED, Source, original_of};
+use super::epochs::{Epoch, EpochQuery, Epochs, MAX_STEPS, StepBack};
+use super::layout::{ColumnSource, STREAM_CREATED, TableLayout, original_of};
 use super::read_back::{IntegerRow, next_in_time};
-use super::rows::Rows;
+use super::rows::BatchRows;
 use super::settings::TableSettings;
 use super::sql::quoted;
 use super::sql_settings::SqlSettings;
@@ -32,13 +37,13 @@ pub(in crate::sinks) struct Update {
     /// The stream sequence of the message.
     sequence: u64,
     /// The column to set and its value; then the columns that identify the row, and their values.
-    pub(in crate::sinks) values: Row,
+    pub(in crate::sinks) values: NamedValues,
     /// A further SQL condition, with its `AND`.
     condition: String,
 }
 
 impl Update {
-    /// The statement. `literals` has the SQL for each of the values.
+    /// Returns the `UPDATE`. `literals` has the SQL literal for each member of `values`.
     pub(in crate::sinks) fn sql(&self, table: &str, literals: &[String]) -> String {
         let columns = self.values.iter().map(|(column, _)| quoted(column));
         let mut sql = String::new();
@@ -59,33 +64,34 @@ pub(super) struct TableFill<S> {
     column: String,
     /// The earliest time at which the stream is known to have existed.
     stream_existed_at: Timestamp,
-    tables: Vec<Target>,
+    tables: Vec<TableToFill>,
 }
 
 /// One table to fill.
-struct Target {
+struct TableToFill {
     settings: TableSettings,
-    /// The column to fill, and those that identify a row. Other columns cannot refuse a message.
-    with_column: Columns,
+    /// The column to fill, and the columns that identify a row. Other columns are not evaluated, so
+    /// that they cannot refuse a message.
+    with_column: ColumnSubset,
     /// Only the columns that identify a row.
-    identity: Columns,
+    identity: ColumnSubset,
     /// The filter for a table with `key` and without a timestamp. Only `stream_created` tells two
     /// messages with the same sequence apart there.
     epoch_filter: Option<EpochFilter>,
     /// With `key`: the SQL condition, with its `AND`, for the rows of earlier streams.
-    of_earlier_streams: Option<String>,
+    earlier_streams_condition: Option<String>,
     updater: Box<dyn Updater>,
 }
 
-/// Some columns of a table.
-struct Columns {
+/// Extracts and converts the values for some columns of a table.
+struct ColumnSubset {
     /// The columns, and where their values come from.
-    layout: Layout,
-    converter: Converter,
+    layout: TableLayout,
+    converter: RowConverter,
 }
 
 /// The values of a row, each with the name of its column.
-type Row = Vec<(String, Value<'static>)>;
+type NamedValues = Vec<(String, ColumnValue<'static>)>;
 
 /// The values of `stream_created` that the rows of the present stream have.
 struct EpochFilter {
@@ -94,11 +100,12 @@ struct EpochFilter {
     earliest: Timestamp,
     latest: Timestamp,
     /// Where the server has lost writes and reused their sequences, with a later `stream_created`.
-    steps: Vec<Step>,
+    steps: Vec<StepBack>,
 }
 
 impl<S: SqlSettings> TableFill<S> {
-    /// `tables` has the settings for each table of `database`.
+    /// Connects to each table, and checks that the column can be filled. `tables` has the settings
+    /// for each table of `database`.
     pub(super) async fn open(
         database: S,
         tables: Vec<S>,
@@ -108,7 +115,7 @@ impl<S: SqlSettings> TableFill<S> {
     ) -> Result<Self, ReadBackError> {
         let mut targets = Vec::new();
         for table in tables {
-            targets.push(Target::open(&table, column, scope, stream).await?);
+            targets.push(TableToFill::open(&table, column, scope, stream).await?);
         }
         Ok(Self {
             database,
@@ -155,7 +162,7 @@ impl<S: SqlSettings> ColumnFill for TableFill<S> {
             let mut nulls = 0;
             let mut visit = |[count, ..]: IntegerRow| nulls += count.map_or(0, i64::unsigned_abs);
             for name in self.database.table().table_names() {
-                let table = <S as super::Select>::table(name);
+                let table = <S as super::ReadOnlyDatabase>::table(name);
                 let sql = format!("SELECT count(*) FROM {table} WHERE {column} IS NULL");
                 self.database.select(name, sql, &mut visit).await?;
             }
@@ -164,7 +171,7 @@ impl<S: SqlSettings> ColumnFill for TableFill<S> {
     }
 }
 
-impl Target {
+impl TableToFill {
     async fn open<S: SqlSettings>(
         database: &S,
         column: &str,
@@ -174,11 +181,12 @@ impl Target {
         let settings = database.table();
         let name = &settings.table;
         check_column(settings, column)?;
-        let updater = next_in_time(name, database.open_updater(&Layout::new(settings))).await??;
+        let updater =
+            next_in_time(name, database.open_updater(&TableLayout::new(settings))).await??;
         let (table, text) = next_in_time(name, database.describe(settings)).await??;
         let absent = || ReadBackError::Unavailable(format!("table {name} does not exist"));
         let table = table.ok_or_else(absent)?;
-        let layout = Layout::new(settings).for_table(Some(&table));
+        let layout = TableLayout::new(settings).for_table(Some(&table));
         if let Some(absent) = layout.names().find(|name| table.column(name).is_none()) {
             return Err(ReadBackError::Unavailable(format!(
                 "table {name} has no column {absent}; start the daemon with this configuration first"
@@ -188,21 +196,21 @@ impl Target {
         if !layout.key.is_empty() && layout.timestamp().is_none() {
             epoch_filter = Some(EpochFilter::read(database, &layout, scope, stream).await?);
         }
-        let of_earlier_streams = (!layout.key.is_empty()).then(|| {
+        let earlier_streams_condition = (!layout.key.is_empty()).then(|| {
             let created = S::microseconds(&quoted(STREAM_CREATED));
             format!(
                 " AND {created} < {}",
                 scope.stream_existed_at.0.div_euclid(1000)
             )
         });
-        let identity = identity(&layout);
+        let identity = identity_columns(&layout);
         let subset = |names: &[&str]| {
             let mut layout = layout.clone();
             layout
                 .columns
                 .retain(|candidate| names.contains(&&*candidate.name));
-            Columns {
-                converter: Converter::new(&layout, &table, text),
+            ColumnSubset {
+                converter: RowConverter::new(&layout, &table, text),
                 layout,
             }
         };
@@ -212,11 +220,11 @@ impl Target {
             identity: subset(&identity),
             settings: settings.clone(),
             epoch_filter,
-            of_earlier_streams,
+            earlier_streams_condition,
         })
     }
 
-    /// One update for each row of the message that has a value for the column.
+    /// Returns an update for each row of the message that has a value for the column.
     fn updates(
         &self,
         record: &Record,
@@ -244,7 +252,7 @@ impl Target {
         let mut updates = Vec::new();
         for mut values in rows {
             values.sort_by_key(|(name, _)| name != column);
-            if values.iter().all(|(_, value)| *value != Value::Null) {
+            if values.iter().all(|(_, value)| *value != ColumnValue::Null) {
                 updates.push(Update {
                     sequence: record.stream_sequence,
                     values,
@@ -262,19 +270,20 @@ impl Target {
         Ok(updates)
     }
 
-    /// The same update for a row in which a restored message ranks as its original. The timestamp of
-    /// that row can be that of either message.
+    /// Returns a variant of the update for a message from `jetsink restore`, whose row can have the
+    /// sequence of its original in an earlier stream. The variant ignores the timestamp, which can
+    /// be that of either message.
     fn for_original(&self, update: &Update, original: Identity) -> Option<Update> {
-        let of_earlier_streams = self.of_earlier_streams.as_ref()?;
+        let earlier_streams_condition = self.earlier_streams_condition.as_ref()?;
         let layout = &self.identity.layout;
-        let sequence = layout.column_of(&Source::StreamSequence)?;
+        let sequence = layout.column_of(&ColumnSource::StreamSequence)?;
         let mut values = update.values.clone();
         values.retain(|(name, _)| name != sequence && layout.timestamp() != Some(name.as_str()));
         Some(Update {
             sequence: update.sequence,
             values,
             condition: format!(
-                " AND {} = {}{of_earlier_streams}",
+                " AND {} = {}{earlier_streams_condition}",
                 quoted(sequence),
                 original.sequence
             ),
@@ -303,16 +312,16 @@ impl Target {
     }
 }
 
-impl Columns {
-    fn rows(&self, record: &Record, mode: PayloadMode) -> Result<Vec<Row>, Refusal> {
-        let mut rows = Rows::new(&self.layout);
+impl ColumnSubset {
+    fn rows(&self, record: &Record, mode: PayloadMode) -> Result<Vec<NamedValues>, Refusal> {
+        let mut rows = BatchRows::new(&self.layout);
         RowEncoder::new(&self.layout, mode, Epochs::default()).write(record, &mut rows)?;
         let convert = |row| {
             let mut values = Vec::new();
             self.converter.convert(&rows, row, &mut values)?;
             let names = self.layout.names().map(str::to_owned);
             Ok(names
-                .zip(values.into_iter().map(Value::into_owned))
+                .zip(values.into_iter().map(ColumnValue::into_owned))
                 .collect())
         };
         (0..rows.len()).map(convert).collect()
@@ -322,17 +331,21 @@ impl Columns {
 impl EpochFilter {
     async fn read<S: SqlSettings>(
         database: &S,
-        layout: &Layout,
+        layout: &TableLayout,
         scope: &ReadScope,
         stream: &str,
     ) -> Result<Self, ReadBackError> {
         let name = &database.table().table;
         let query = EpochQuery::new(layout, stream, S::microseconds);
-        let sql = query.sql(&<S as super::Select>::table(name));
+        let sql = query.sql(&<S as super::ReadOnlyDatabase>::table(name));
         let mut in_table = Vec::new();
         let mut visit = |row: IntegerRow| in_table.extend(Epoch::read(&row));
         database.select(name, sql, &mut visit).await?;
-        let created = quoted(layout.column_of(&Source::StreamCreated).unwrap_or_default());
+        let created = quoted(
+            layout
+                .column_of(&ColumnSource::StreamCreated)
+                .unwrap_or_default(),
+        );
         Ok(Self::new(S::microseconds(&created), &in_table, scope))
     }
 
@@ -355,8 +368,8 @@ impl EpochFilter {
         }
     }
 
-    /// The SQL condition that excludes the rows of earlier streams, and of messages that the stream
-    /// has lost.
+    /// Returns the SQL condition that excludes the rows of earlier streams, and of messages that
+    /// the stream has lost.
     fn condition(&self, sequence: u64) -> String {
         let steps = self.steps.iter();
         let passed = steps.filter(|step| step.first_sequence <= sequence);
@@ -366,21 +379,22 @@ impl EpochFilter {
     }
 }
 
-/// The columns that together say which message, and which of its items, has written a row.
-fn identity(layout: &Layout) -> Vec<&str> {
+/// Returns the columns that together say which message, and which of its items, has written a row.
+fn identity_columns(layout: &TableLayout) -> Vec<&str> {
     let sources = [
-        Source::Stream,
-        Source::StreamSequence,
-        Source::Timestamp,
-        Source::ItemIndex,
+        ColumnSource::Stream,
+        ColumnSource::StreamSequence,
+        ColumnSource::Timestamp,
+        ColumnSource::ItemIndex,
     ];
     let of_message = sources.iter().filter_map(|source| layout.column_of(source));
     of_message.chain(layout.unique()).collect()
 }
 
+/// Fails unless the column is configured and does not identify rows.
 fn check_column(settings: &TableSettings, column: &str) -> Result<(), ReadBackError> {
-    let layout = Layout::new(settings);
-    let identity = identity(&layout);
+    let layout = TableLayout::new(settings);
+    let identity = identity_columns(&layout);
     let configured = settings.values().into_keys();
     let fillable: Vec<_> = configured
         .filter(|name| !identity.contains(&name.as_str()))

@@ -1,5 +1,5 @@
-//! Which columns jetsink writes, and where their values come from. A [`Layout`] has the configured
-//! columns, and those that jetsink adds to recognize a redelivery.
+//! Decides which columns jetsink writes, and where their values come from. A [`TableLayout`] has
+//! the configured columns, and those that jetsink adds to recognize a redelivery.
 //!
 //! Without the setting `key`, each message has its own row. With `key`, the newest message of each
 //! key has the row. With `rows`, each item of an array in the message has a row.
@@ -39,12 +39,12 @@ pub(in crate::sinks) const ITEM_INDEX: &str = "item_index";
 /// In a table with deletes, this column is true for a deleted key.
 pub(super) const DELETED: &str = "deleted";
 
-/// The columns that jetsink writes.
+/// The columns that jetsink writes, and the settings that decide which rows a message gets.
 #[derive(Clone, Debug, Default)]
-pub(in crate::sinks) struct Layout {
+pub(in crate::sinks) struct TableLayout {
     /// No columns are configured, so the table has the [`BUILTIN`] columns.
     pub(super) is_builtin: bool,
-    pub(super) columns: Vec<Column>,
+    pub(super) columns: Vec<LayoutColumn>,
     /// The columns that tell rows apart, if a newer message replaces the row of an older one.
     /// Otherwise empty.
     pub(in crate::sinks) key: Vec<String>,
@@ -58,21 +58,22 @@ pub(in crate::sinks) struct Layout {
     /// With the setting `parent_key`: the layout of a second table, which has a row for each parent
     /// of items, such as the order of order lines.
     pub(super) parents: Option<Box<Self>>,
-    /// With the setting `ledger`: the layout of the ledger.
+    /// With the setting `ledger`: the layout of the separate table that records the applied
+    /// messages.
     pub(super) ledger: Option<Box<Self>>,
 }
 
 /// A column that jetsink writes.
 #[derive(Clone, Debug)]
-pub(super) struct Column {
+pub(super) struct LayoutColumn {
     pub(super) name: String,
-    pub(super) source: Source,
+    pub(super) source: ColumnSource,
     pub(super) options: ColumnOptions,
 }
 
 /// Where the value of a column comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Source {
+pub(super) enum ColumnSource {
     Stream,
     StreamSequence,
     Timestamp,
@@ -89,15 +90,15 @@ pub(super) enum Source {
 
 /// The ranges that select the rows of some messages of one stream.
 #[derive(Clone, Debug)]
-pub(in crate::sinks) struct Scope<'a> {
+pub(in crate::sinks) struct MessageRanges<'a> {
     pub(in crate::sinks) stream: &'a str,
     pub(in crate::sinks) created: RangeInclusive<Timestamp>,
     pub(in crate::sinks) sequences: RangeInclusive<u64>,
     pub(in crate::sinks) stored_at: RangeInclusive<Timestamp>,
 }
 
-impl Source {
-    /// Whether jetsink compares this value to recognize a message, or the newer of two.
+impl ColumnSource {
+    /// Returns whether jetsink compares this value to recognize a message, or the newer of two.
     pub(super) const fn identifies_message(&self) -> bool {
         matches!(
             self,
@@ -105,29 +106,29 @@ impl Source {
         )
     }
 
-    /// Whether the value is configured, and reads a field path for which `test` holds.
+    /// Returns whether the value is configured, and reads a field path for which `test` holds.
     pub(super) fn reads(&self, test: fn(&FieldPath) -> bool) -> bool {
         matches!(self, Self::Path(path) if test(path))
             || matches!(self, Self::Computed(value) if value.reads(test))
     }
 
-    /// Whether the value comes from the payload, or from an item.
+    /// Returns whether the value comes from the payload, or from an item.
     pub(super) fn reads_content(&self) -> bool {
         *self == Self::Payload
             || self.reads(FieldPath::reads_body)
             || matches!(self, Self::Computed(value) if value.reads_item())
     }
 
-    /// Whether the rows of one message can have different values.
+    /// Returns whether the rows of one message can have different values.
     pub(super) fn differs_by_item(&self) -> bool {
         matches!(self, Self::ItemIndex | Self::Deleted)
             || matches!(self, Self::Computed(value) if value.reads_item())
     }
 }
 
-impl Column {
-    /// A column that jetsink adds.
-    pub(super) fn added(name: &str, source: Source, data_type: Option<DataType>) -> Self {
+impl LayoutColumn {
+    /// Creates a column that jetsink adds to the configured columns.
+    pub(super) fn added(name: &str, source: ColumnSource, data_type: Option<DataType>) -> Self {
         Self {
             name: name.to_owned(),
             source,
@@ -138,20 +139,22 @@ impl Column {
         }
     }
 
+    /// Creates a column for a line of the setting `columns`.
     fn configured(name: &str, value: RowExpression, options: ColumnOptions) -> Self {
         if let Some(path) = value.as_path() {
             return Self::new(name, path, options);
         }
         if name == ITEM_INDEX && value.as_item_path().is_some_and(ItemPath::is_index) {
-            return Self::added(name, Source::ItemIndex, None);
+            return Self::added(name, ColumnSource::ItemIndex, None);
         }
         Self {
             name: name.to_owned(),
-            source: Source::Computed(value),
+            source: ColumnSource::Computed(value),
             options,
         }
     }
 
+    /// Creates a column whose value is a field path.
     fn new(name: &str, path: &FieldPath, options: ColumnOptions) -> Self {
         // In another type, such as a date, the value no longer identifies the message.
         let has_type = |data_type| {
@@ -160,12 +163,12 @@ impl Column {
                 .is_none_or(|declared| declared == data_type)
         };
         let source = match path.to_string().as_str() {
-            "stream" if has_type(DataType::Text) => Source::Stream,
-            "stream_sequence" if has_type(DataType::Integer) => Source::StreamSequence,
-            "timestamp" if has_type(DataType::Timestamp) => Source::Timestamp,
-            "headers" => Source::Headers,
-            "payload" => Source::Payload,
-            _ => Source::Path(path.clone()),
+            "stream" if has_type(DataType::Text) => ColumnSource::Stream,
+            "stream_sequence" if has_type(DataType::Integer) => ColumnSource::StreamSequence,
+            "timestamp" if has_type(DataType::Timestamp) => ColumnSource::Timestamp,
+            "headers" => ColumnSource::Headers,
+            "payload" => ColumnSource::Payload,
+            _ => ColumnSource::Path(path.clone()),
         };
         Self {
             name: name.to_owned(),
@@ -175,7 +178,7 @@ impl Column {
     }
 }
 
-impl Layout {
+impl TableLayout {
     pub(in crate::sinks) fn new(settings: &TableSettings) -> Self {
         if settings.ledger().is_some() {
             return Self::with_ledger(settings);
@@ -188,10 +191,12 @@ impl Layout {
         }
     }
 
+    /// Builds the layout of a single table: the configured columns, followed by the columns that
+    /// jetsink needs for redeliveries, items and deletes.
     pub(super) fn without_parents(settings: &TableSettings) -> Self {
         let configured = settings.values().into_iter().map(|(name, value)| {
             let options = settings.column_options.get(&name).cloned();
-            Column::configured(&name, value, options.unwrap_or_default())
+            LayoutColumn::configured(&name, value, options.unwrap_or_default())
         });
         let mut columns: Vec<_> = configured.collect();
         let is_builtin = columns.is_empty();
@@ -213,13 +218,17 @@ impl Layout {
             let Ok(path) = FieldPath::parse(name) else {
                 continue;
             };
-            let column = Column::new(name, &path, ColumnOptions::default());
+            let column = LayoutColumn::new(name, &path, ColumnOptions::default());
             if !columns.iter().any(|other| other.source == column.source) {
                 columns.push(column);
             }
         }
         if is_upsert {
-            columns.push(Column::added(STREAM_CREATED, Source::StreamCreated, None));
+            columns.push(LayoutColumn::added(
+                STREAM_CREATED,
+                ColumnSource::StreamCreated,
+                None,
+            ));
         }
         let mapping = &settings.mapping;
         let mut layout = Self {
@@ -233,8 +242,8 @@ impl Layout {
             parents: None,
             ledger: None,
         };
-        if layout.has_items() && layout.column_of(&Source::ItemIndex).is_none() {
-            let column = Column::added(ITEM_INDEX, Source::ItemIndex, None);
+        if layout.has_items() && layout.column_of(&ColumnSource::ItemIndex).is_none() {
+            let column = LayoutColumn::added(ITEM_INDEX, ColumnSource::ItemIndex, None);
             layout.columns.push(column);
         }
         let configures_deletes = mapping.delete_when.is_some()
@@ -247,21 +256,25 @@ impl Layout {
                 .names()
                 .any(|name| name.eq_ignore_ascii_case(DELETED))
         {
-            let column = Column::added(DELETED, Source::Deleted, Some(DataType::Boolean));
+            let column =
+                LayoutColumn::added(DELETED, ColumnSource::Deleted, Some(DataType::Boolean));
             layout.columns.push(column);
         }
         layout
     }
 
-    /// Only these columns, each with its name. None of them identifies the message.
+    /// Builds a layout with exactly these columns. Even a sequence or a timestamp is an ordinary
+    /// value there, and does not identify the message.
     pub(super) fn of_values<'a>(
         values: impl Iterator<Item = (&'a str, RowExpression, ColumnOptions)>,
     ) -> Self {
         let columns = values.map(|(name, value, options)| {
             let path = value.as_path().cloned();
-            let mut column = Column::configured(name, value, options);
-            if let Some(path) = path.filter(|_| column.source.identifies_message()) {
-                column.source = Source::Path(path);
+            let mut column = LayoutColumn::configured(name, value, options);
+            if let Some(path) = path
+                && column.source.identifies_message()
+            {
+                column.source = ColumnSource::Path(path);
             }
             column
         });
@@ -271,47 +284,49 @@ impl Layout {
         }
     }
 
-    /// Whether jetsink knows enough about the columns to create the table.
+    /// Returns whether jetsink knows enough about the columns to create the table.
     pub(in crate::sinks) fn is_creatable(&self) -> bool {
         self.is_builtin
             || self.columns.iter().any(|column| {
-                column.options.data_type.is_some() && column.source != Source::Deleted
+                column.options.data_type.is_some() && column.source != ColumnSource::Deleted
             })
     }
 
-    /// Whether a missing value in this column gets the column's default.
+    /// Returns whether a missing value in this column gets the column's default.
     pub(in crate::sinks) fn uses_default(&self, name: &str) -> bool {
         self.columns
             .iter()
             .any(|column| column.name == name && column.options.use_default)
     }
 
-    /// Whether a message has a row for each item of an array.
+    /// Returns whether a message has a row for each item of an array.
     pub(in crate::sinks) const fn has_items(&self) -> bool {
         self.rows.is_some()
     }
 
-    /// Whether the rows of a message can be far larger than the message.
+    /// Returns whether the rows of a message can be far larger than the message.
     pub(super) fn can_expand(&self) -> bool {
         let mut columns = self.columns.iter();
-        self.has_items() || columns.any(|column| matches!(column.source, Source::Computed(_)))
+        self.has_items() || columns.any(|column| matches!(column.source, ColumnSource::Computed(_)))
     }
 
-    /// Whether the rows of one message can differ in this column, and so are told apart by it.
+    /// Returns whether the rows of one message can differ in this column, and so are told apart by
+    /// it.
     pub(super) fn differs_by_item(&self, name: &str) -> bool {
         self.columns.iter().any(|column| {
             column.name.eq_ignore_ascii_case(name)
                 && column.source.differs_by_item()
-                && column.source != Source::Deleted
+                && column.source != ColumnSource::Deleted
         })
     }
 
-    pub(super) fn key_columns(&self) -> impl Iterator<Item = &Column> {
+    pub(super) fn key_columns(&self) -> impl Iterator<Item = &LayoutColumn> {
         let columns = self.columns.iter();
         columns.filter(|column| self.key.contains(&column.name))
     }
 
-    /// Whether the key reads a field in `before` or `after`, as an event of Debezium has them.
+    /// Returns whether the key reads a field in `before` or `after`, as an event of Debezium has
+    /// them.
     pub(super) fn reads_change_event(&self) -> bool {
         let is_in_event = |path: &FieldPath| {
             let is_side = |step: &PathStep| matches!(step, PathStep::Field(name) if name == "before" || name == "after");
@@ -322,19 +337,20 @@ impl Layout {
         key.any(|column| column.source.reads(is_in_event))
     }
 
-    /// Whether the column is NULL in a deleted row.
-    pub(super) fn delete_clears(&self, column: &Column) -> bool {
+    /// Returns whether the column is NULL in a deleted row.
+    pub(super) fn delete_clears(&self, column: &LayoutColumn) -> bool {
         self.has_deletes && column.source.reads_content() && !self.key.contains(&column.name)
     }
 
-    /// The names of the columns.
+    /// Returns the names of the columns.
     pub(in crate::sinks) fn names(&self) -> impl Iterator<Item = &str> {
         self.columns.iter().map(|column| column.name.as_str())
     }
 
-    /// The column with this value. Of several it is the first by name, so that reordering the
-    /// configuration does not change which columns identify a message.
-    pub(super) fn column_of(&self, source: &Source) -> Option<&str> {
+    /// Returns the name of the column with this source. If there are several, it is the first in
+    /// alphabetical order, so that reordering the configuration does not change which columns
+    /// identify a message.
+    pub(super) fn column_of(&self, source: &ColumnSource) -> Option<&str> {
         let columns = self
             .columns
             .iter()
@@ -342,14 +358,14 @@ impl Layout {
         columns.map(|column| column.name.as_str()).min()
     }
 
-    /// The columns that no two rows may share.
+    /// Returns the columns that no two rows may share.
     pub(in crate::sinks) fn unique(&self) -> Vec<&str> {
         if self.key.is_empty() {
             let identity = [
-                Source::Stream,
-                Source::StreamSequence,
-                Source::Timestamp,
-                Source::ItemIndex,
+                ColumnSource::Stream,
+                ColumnSource::StreamSequence,
+                ColumnSource::Timestamp,
+                ColumnSource::ItemIndex,
             ];
             identity
                 .iter()
@@ -360,92 +376,95 @@ impl Layout {
         }
     }
 
-    /// How many of the [unique](Self::unique) columns can hold long values.
+    /// Returns how many of the [unique](Self::unique) columns can hold long values.
     pub(in crate::sinks) fn long_key_columns(&self) -> usize {
         self.key.len().max(1)
     }
 
-    /// The columns that say which of two messages is newer, for tables with a `key`.
+    /// Returns the columns that say which of two messages is newer, for tables with a `key`.
     pub(in crate::sinks) fn version(&self) -> Vec<&str> {
-        [Source::StreamCreated, Source::StreamSequence]
+        [ColumnSource::StreamCreated, ColumnSource::StreamSequence]
             .iter()
             .filter_map(|source| self.column_of(source))
             .collect()
     }
 
-    /// The columns that say which of two rows of a key wins: the newer message, then the later
-    /// item.
+    /// Returns the columns that say which of two rows of a key wins: the newer message, then the
+    /// later item.
     pub(in crate::sinks) fn precedence(&self) -> Vec<&str> {
         let mut columns = self.version();
-        columns.extend(self.column_of(&Source::ItemIndex));
+        columns.extend(self.column_of(&ColumnSource::ItemIndex));
         columns
     }
 
-    /// The column with the time at which the stream stored a message.
+    /// Returns the column with the time at which the stream stored a message.
     pub(in crate::sinks) fn timestamp(&self) -> Option<&str> {
-        self.column_of(&Source::Timestamp)
+        self.column_of(&ColumnSource::Timestamp)
     }
 
-    /// The positions of stream, sequence and time among the columns, if these tell the rows apart.
+    /// Returns the positions of stream, sequence and time among the columns, if these tell the rows
+    /// apart.
     pub(in crate::sinks) fn identity(&self) -> Option<[usize; 3]> {
         let position = |source| {
             let wanted = self.column_of(&source)?;
             self.names().position(|name| name == wanted)
         };
         let positions = [
-            position(Source::Stream)?,
-            position(Source::StreamSequence)?,
-            position(Source::Timestamp)?,
+            position(ColumnSource::Stream)?,
+            position(ColumnSource::StreamSequence)?,
+            position(ColumnSource::Timestamp)?,
         ];
         self.key.is_empty().then_some(positions)
     }
 
-    /// The SQL condition for the rows of these messages. `time`: how the database reads a time.
+    /// Returns the SQL condition for the rows within these ranges. `time` turns an RFC 3339 time
+    /// into an SQL literal.
     pub(in crate::sinks) fn condition(
         &self,
-        scope: &Scope<'_>,
+        scope: &MessageRanges<'_>,
         time: fn(&str) -> String,
     ) -> String {
         let timestamp = |time_of: Timestamp| time(&time_text(time_of));
         let parts = self.columns.iter().filter_map(|column| {
             let value = match column.source {
-                Source::Stream => format!("= {}", literal(scope.stream)),
-                Source::StreamCreated => {
+                ColumnSource::Stream => format!("= {}", literal(scope.stream)),
+                ColumnSource::StreamCreated => {
                     format!(
                         "BETWEEN {} AND {}",
                         timestamp(*scope.created.start()),
                         timestamp(*scope.created.end())
                     )
                 }
-                Source::StreamSequence => {
+                ColumnSource::StreamSequence => {
                     format!(
                         "BETWEEN '{}' AND '{}'",
                         scope.sequences.start(),
                         scope.sequences.end()
                     )
                 }
-                Source::Timestamp => {
+                ColumnSource::Timestamp => {
                     format!(
                         "BETWEEN {} AND {}",
                         timestamp(*scope.stored_at.start()),
                         timestamp(*scope.stored_at.end())
                     )
                 }
-                Source::Headers
-                | Source::Payload
-                | Source::Path(_)
-                | Source::Computed(_)
-                | Source::ItemIndex
-                | Source::Deleted => return None,
+                ColumnSource::Headers
+                | ColumnSource::Payload
+                | ColumnSource::Path(_)
+                | ColumnSource::Computed(_)
+                | ColumnSource::ItemIndex
+                | ColumnSource::Deleted => return None,
             };
             Some(format!("{} {value}", quoted(&column.name)))
         });
         parts.collect::<Vec<_>>().join(" AND ")
     }
 
-    /// The version of a message: the creation time of its stream, and its sequence. With `key`, the
-    /// higher version wins. A redriven message has the version of its original, so that an old
-    /// value does not replace a newer value. Forged headers can only make their own message older.
+    /// Returns the version of a message: the creation time of its stream, and its sequence. With
+    /// `key`, the higher version wins. A redriven message has the version of its original, so that
+    /// an old value does not replace a newer value. Forged headers can only make their own message
+    /// older.
     ///
     /// # Errors
     /// The original came from an earlier stream of the same name, so jetsink cannot tell whether
@@ -469,8 +488,9 @@ impl Layout {
         }
     }
 
-    /// The SQL condition for the rows of the streams that had this name before the time `created`.
-    pub(super) fn of_earlier_streams(
+    /// Returns the SQL condition for the rows of the streams that had this name before the time
+    /// `created`.
+    pub(super) fn earlier_streams_condition(
         &self,
         stream: &str,
         created: Timestamp,
@@ -480,8 +500,8 @@ impl Layout {
         self.of_stream(stream, is_earlier)
     }
 
-    /// The query for the sequences in the rows of the stream that was created at this time. It ends
-    /// with `ORDER BY` and its column.
+    /// Returns the query for the sequences in the rows of the stream that was created at this time.
+    /// It ends with `ORDER BY` and its column.
     pub(super) fn select_sequences_since(
         &self,
         table: &str,
@@ -489,7 +509,10 @@ impl Layout {
         created: Timestamp,
         time: fn(&str) -> String,
     ) -> String {
-        let sequence = quoted(self.column_of(&Source::StreamSequence).unwrap_or_default());
+        let sequence = quoted(
+            self.column_of(&ColumnSource::StreamSequence)
+                .unwrap_or_default(),
+        );
         let is_present = format!(
             "{} >= {}",
             quoted(STREAM_CREATED),
@@ -501,14 +524,14 @@ impl Layout {
 
     /// Limits an SQL condition to the rows of this stream, if a column names it.
     fn of_stream(&self, stream: &str, condition: String) -> String {
-        match self.column_of(&Source::Stream) {
+        match self.column_of(&ColumnSource::Stream) {
             Some(column) => format!("{} = {} AND {condition}", quoted(column), literal(stream)),
             None => condition,
         }
     }
 }
 
-/// The original message, if this message is a redriven dead letter or a repair.
+/// Returns the original message, if this message is a redriven dead letter or a repair.
 pub(super) fn original_of(envelope: &Envelope) -> Option<Identity> {
     let origin = Origin::of_redriven(&envelope.headers, &envelope.source.stream);
     let redriven = origin.map(|origin| Identity {
@@ -540,7 +563,7 @@ mod tests {
 
     #[test]
     fn a_table_of_the_operator_gets_its_columns_and_those_that_tell_messages_apart() {
-        let layout = |text: &str| Layout::new(&toml::from_str(text).unwrap());
+        let layout = |text: &str| TableLayout::new(&toml::from_str(text).unwrap());
         let message_version =
             layout("columns = { id = \"payload.id\", seq = \"stream_sequence\" }");
         assert_eq!(
@@ -557,7 +580,7 @@ mod tests {
             (newest.unique(), newest.version()),
             (vec!["id"], vec!["stream_created", "stream_sequence"])
         );
-        let scope = Scope {
+        let scope = MessageRanges {
             stream: "O'S",
             created: Timestamp(0)..=Timestamp(0),
             sequences: 1..=2,

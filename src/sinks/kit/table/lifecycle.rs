@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::{Dialect, Layout, Table, TableSettings, qualified};
+use super::{Dialect, TableLayout, TableSchema, TableSettings, qualified};
 use crate::diagnostics::Finding;
 use crate::disposition::Fault;
 use crate::jetstream::preflight::DestinationHistory;
@@ -15,20 +15,20 @@ use crate::sinks::DestinationCheck;
 const INSPECTION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A connection, and what it has last read about one table.
-pub(in crate::sinks) trait Inspect: Send {
+pub(in crate::sinks) trait TableInspector: Send {
     fn settings(&self) -> &TableSettings;
 
     fn dialect(&self) -> Dialect<'static>;
 
-    /// The URL or the path of the database, without secrets.
+    /// Returns the URL or the path of the database, without secrets.
     fn location(&self) -> String;
 
-    /// The name of the table in SQL.
+    /// Returns the name of the table in SQL.
     fn name(&self) -> String {
         qualified(&self.settings().table)
     }
 
-    /// A statement as an operator's client needs it.
+    /// Rewrites a statement so that an operator can paste it into the database's own client.
     fn for_operator(sql: String) -> String {
         sql
     }
@@ -36,17 +36,17 @@ pub(in crate::sinks) trait Inspect: Send {
     /// Reads the table from the catalog.
     fn read(&mut self) -> impl Future<Output = Result<(), Fault>> + Send;
 
-    /// `None` if the table does not exist.
-    fn table(&self) -> Option<&Table>;
+    /// Returns the table as it was last read, or `None` if it does not exist.
+    fn table(&self) -> Option<&TableSchema>;
 
-    fn table_mut(&mut self) -> Option<&mut Table>;
+    fn table_mut(&mut self) -> Option<&mut TableSchema>;
 
-    /// The columns that jetsink writes into this table.
-    fn layout(&self) -> Layout {
-        Layout::new(self.settings()).for_table(self.table())
+    /// Returns the columns that jetsink writes into this table.
+    fn layout(&self) -> TableLayout {
+        TableLayout::new(self.settings()).for_table(self.table())
     }
 
-    /// Whether the table does not exist, and jetsink can create it.
+    /// Returns whether the table does not exist, and jetsink can create it.
     fn can_create(&self) -> bool {
         self.table().is_none() && self.layout().is_creatable()
     }
@@ -56,10 +56,10 @@ pub(in crate::sinks) trait Inspect: Send {
     /// Runs a statement that changes the table.
     fn alter(&mut self, sql: &str) -> impl Future<Output = Result<(), Fault>> + Send;
 
-    /// Whether a query gives true, or a number other than 0.
+    /// Returns whether a query gives true, or a number other than 0.
     fn is_true(&mut self, sql: &str) -> impl Future<Output = Result<bool, Fault>> + Send;
 
-    /// What keeps jetsink from writing.
+    /// Returns the problem that keeps jetsink from writing, if there is one.
     fn missing(&self) -> Option<Finding>;
 
     /// Tries the privileges that the catalog does not show.
@@ -67,13 +67,14 @@ pub(in crate::sinks) trait Inspect: Send {
         std::future::ready(Ok(()))
     }
 
-    /// What can lose, double or refuse rows in this kind of database, although jetsink can write.
+    /// Returns this database's own warnings about a writable table that can still lose, duplicate
+    /// or refuse rows.
     fn warnings(&mut self) -> impl Future<Output = Result<Vec<Finding>, Fault>> + Send;
 }
 
 /// Compares the table with the settings, and changes nothing.
 pub(in crate::sinks) async fn inspect(
-    database: &mut impl Inspect,
+    database: &mut impl TableInspector,
     stream: &str,
 ) -> Result<DestinationCheck, Fault> {
     in_time(database.location(), compare(database, stream)).await
@@ -82,7 +83,7 @@ pub(in crate::sinks) async fn inspect(
 /// Reads the table, and fails unless jetsink can write to it. With `may_change`, it first creates
 /// the table or adds columns. Returns whether it has created the table.
 pub(in crate::sinks) async fn prepare(
-    database: &mut impl Inspect,
+    database: &mut impl TableInspector,
     may_change: bool,
 ) -> Result<bool, Fault> {
     in_time(database.location(), async {
@@ -100,7 +101,7 @@ pub(in crate::sinks) async fn prepare(
     .await
 }
 
-/// Gives a step the deadline after which the database at this location counts as down.
+/// Runs a step with [`INSPECTION_TIMEOUT`], after which the database at `location` counts as down.
 pub(in crate::sinks) fn in_time<T>(
     location: String,
     step: impl Future<Output = Result<T, Fault>> + Send,
@@ -115,7 +116,11 @@ pub(in crate::sinks) fn in_time<T>(
     }
 }
 
-async fn compare<D: Inspect>(database: &mut D, stream: &str) -> Result<DestinationCheck, Fault> {
+/// Collects the findings about the table, and whether it already has rows of this stream.
+async fn compare<D: TableInspector>(
+    database: &mut D,
+    stream: &str,
+) -> Result<DestinationCheck, Fault> {
     let for_operator = |finding: Finding| Finding {
         remedy: D::for_operator(finding.remedy),
         ..finding
@@ -160,8 +165,9 @@ async fn compare<D: Inspect>(database: &mut D, stream: &str) -> Result<Destinati
     Ok(check)
 }
 
-/// Returns whether this call has created the table.
-async fn create(database: &mut impl Inspect) -> Result<bool, Fault> {
+/// Creates the table if it is missing and jetsink can create it. Returns whether this call has
+/// created the table.
+async fn create(database: &mut impl TableInspector) -> Result<bool, Fault> {
     if !database.can_create() {
         return Ok(false);
     }
@@ -175,7 +181,7 @@ async fn create(database: &mut impl Inspect) -> Result<bool, Fault> {
     }
 }
 
-async fn add_columns<D: Inspect>(database: &mut D) -> Result<(), Fault> {
+async fn add_columns<D: TableInspector>(database: &mut D) -> Result<(), Fault> {
     let dialect = database.dialect();
     let additions = dialect.additions(&database.name(), database.table(), database.settings());
     for mut addition in additions {

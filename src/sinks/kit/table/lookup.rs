@@ -1,23 +1,27 @@
-//! The queries that find out which messages a table has already. They use the same unique index as
-//! the insert, and run no trigger.
+//! Builds the queries that find out which messages of a batch a table has already. They use the
+//! same unique index as the insert, but run no trigger.
+//!
+//! A message's *position* is its index in the batch. With the setting `key`, a row's [`RowVersion`]
+//! says which message has written it, and a message also counts as stored if its row is newer.
 
 use std::ops::Range;
 
 use rustc_hash::FxHashMap;
 
-use super::convert::{Converter, Value};
-use super::existing::Table;
-use super::layout::{Layout, Source, time_text};
-use super::rows::Rows;
+use super::convert::{ColumnValue, RowConverter};
+use super::existing::TableSchema;
+use super::layout::{ColumnSource, TableLayout, time_text};
+use super::rows::BatchRows;
 use super::sink::{Database, IntegerRows};
 use super::sql::{list, literal, quoted};
-use super::version::Version;
+use super::version::RowVersion;
 use crate::base::clock::Timestamp;
 
 const SEQUENCES_PER_QUERY: usize = 1000;
 /// Each condition is a `SELECT` of a union, and SQLite allows 500 of those.
 const CONDITIONS_PER_QUERY: usize = 100;
-/// No index holds a longer key, and this bounds the statements.
+/// The longest SQL condition for one row. No index holds a longer key, and the limit bounds the
+/// size of a query.
 pub(super) const MAX_CONDITION_BYTES: usize = 8 << 10;
 
 /// A message that would change nothing, since the table has all its rows. With `key`, those rows
@@ -25,13 +29,13 @@ pub(super) const MAX_CONDITION_BYTES: usize = 8 << 10;
 pub(in crate::sinks) struct StoredMessage {
     pub(super) position: usize,
     /// With `key`: the versions of the stored rows.
-    pub(super) versions: Vec<Version>,
+    pub(super) versions: Vec<RowVersion>,
 }
 
 /// Plans lookups in one table, as the table was when it was read.
 pub(in crate::sinks) struct Lookup {
     table: String,
-    layout: Layout,
+    layout: TableLayout,
     /// The position and the quoted name of each column of the unique index.
     index: Vec<(usize, String)>,
     time: fn(&str) -> String,
@@ -39,16 +43,17 @@ pub(in crate::sinks) struct Lookup {
 }
 
 /// One lookup in progress. The caller runs each [query](Self::next_query) and notes its result.
-pub(in crate::sinks) struct Queries<'a> {
+pub(in crate::sinks) struct LookupQueries<'a> {
     lookup: &'a Lookup,
-    rows: &'a Rows,
-    wanted: Wanted<'a>,
+    rows: &'a BatchRows,
+    wanted: LookupTargets<'a>,
     /// A stack of the parts of `wanted` that still need a query.
     parts: Vec<Range<usize>>,
     found: IntegerRows,
 }
 
-enum Wanted<'a> {
+/// The messages or rows to look for.
+enum LookupTargets<'a> {
     /// The index has only jetsink's columns, so a list of sequences finds the rows.
     Messages(Vec<WantedMessage<'a>>),
     /// The index has values of the messages. Each row has its number and its SQL condition.
@@ -63,11 +68,11 @@ struct WantedMessage<'a> {
 }
 
 impl Lookup {
-    /// `table` is quoted already.
+    /// Prepares lookups in `table`, whose name is quoted already.
     pub(in crate::sinks) fn new<D: Database>(
         table: &str,
-        layout: &Layout,
-        existing: &Table,
+        layout: &TableLayout,
+        existing: &TableSchema,
     ) -> Self {
         let indexed = existing.index_for(layout).unwrap_or_default();
         let is_indexed = |name: &str| indexed.iter().any(|other| other.eq_ignore_ascii_case(name));
@@ -84,34 +89,35 @@ impl Lookup {
         }
     }
 
-    /// Begins the lookup of the messages at these ascending positions. `has_value` gives the SQL
-    /// condition that the column with a position and a quoted name has a value, or `None` if the
-    /// column cannot hold the value.
+    /// Begins the lookup of the messages at these ascending positions.
+    ///
+    /// `has_value(position, quoted_name, value)` returns the SQL condition that a column equals the
+    /// value, or `None` if the column cannot hold that value.
     pub(in crate::sinks) fn begin<'a>(
         &'a self,
-        rows: &'a Rows,
+        rows: &'a BatchRows,
         positions: &[usize],
-        converter: &Converter,
-        has_value: impl Fn(usize, &str, &Value<'_>) -> Option<String>,
-    ) -> Queries<'a> {
+        converter: &RowConverter,
+        has_value: impl Fn(usize, &str, &ColumnValue<'_>) -> Option<String>,
+    ) -> LookupQueries<'a> {
         let positions = positions.iter().copied();
         let has_plain_index = self.index.len() == self.layout.unique().len();
-        let wanted = match self.layout.identity().filter(|_| has_plain_index) {
-            Some(columns) => {
+        let wanted = match self.layout.identity() {
+            Some(columns) if has_plain_index => {
                 let message = |position| WantedMessage::read(rows, position, columns);
-                Wanted::Messages(positions.filter_map(message).collect())
+                LookupTargets::Messages(positions.filter_map(message).collect())
             }
-            None => {
+            Some(_) | None => {
                 let mut values = Vec::new();
                 let with_condition = |row| {
                     converter.convert(rows, row, &mut values).ok()?;
                     Some((row, self.condition(&values, &has_value)?))
                 };
                 let numbers = positions.flat_map(|position| rows.of_message(position));
-                Wanted::Rows(numbers.filter_map(with_condition).collect())
+                LookupTargets::Rows(numbers.filter_map(with_condition).collect())
             }
         };
-        Queries {
+        LookupQueries {
             lookup: self,
             rows,
             parts: wanted.parts(),
@@ -120,15 +126,17 @@ impl Lookup {
         }
     }
 
+    /// Returns the SQL condition that finds a row with these values by the unique index, or `None`
+    /// if no stored row can have them.
     fn condition(
         &self,
-        values: &[Value<'_>],
-        has_value: impl Fn(usize, &str, &Value<'_>) -> Option<String>,
+        values: &[ColumnValue<'_>],
+        has_value: impl Fn(usize, &str, &ColumnValue<'_>) -> Option<String>,
     ) -> Option<String> {
         let mut conditions = Vec::new();
         for (column, name) in &self.index {
             let value = values.get(*column)?;
-            if *value != Value::Null {
+            if *value != ColumnValue::Null {
                 conditions.push(has_value(*column, name, value)?);
             } else if !self.layout.key.is_empty() {
                 // Without `key`, the other columns still identify the message.
@@ -138,12 +146,12 @@ impl Lookup {
         Some(conditions.join(" AND ")).filter(|sql| sql.len() <= MAX_CONDITION_BYTES)
     }
 
-    /// Each row of the result has the sequence and the time of a stored row.
+    /// Returns a query that gives the sequence and the time of each stored row of these messages.
     fn query_for_messages(&self, messages: &[WantedMessage<'_>]) -> Option<String> {
         let column = |source| list(self.layout.column_of(&source));
-        let stream = column(Source::Stream);
-        let sequence = column(Source::StreamSequence);
-        let time = column(Source::Timestamp);
+        let stream = column(ColumnSource::Stream);
+        let sequence = column(ColumnSource::StreamSequence);
+        let time = column(ColumnSource::Timestamp);
         // With only the list, PostgreSQL can choose to read the whole index.
         let sequences = messages.iter().map(|message| message.sequence);
         let lowest = sequences.clone().min()?;
@@ -163,7 +171,8 @@ impl Lookup {
         ))
     }
 
-    /// Each row of the result has the number of a wanted row, and then the stored version.
+    /// Returns a query that gives the number and the stored version of each of these rows that
+    /// exists.
     fn query_for_rows(&self, rows: &[(usize, String)]) -> String {
         let version = self.layout.version_in_sql(self.microseconds);
         let selects = rows.iter().map(|(row, condition)| {
@@ -176,13 +185,15 @@ impl Lookup {
     }
 }
 
-impl Queries<'_> {
-    /// `None` at the end.
+impl LookupQueries<'_> {
+    /// Returns the query to run next, or `None` when the lookup is complete.
     pub(in crate::sinks) fn next_query(&self) -> Option<String> {
         let part = self.parts.last()?.clone();
         match &self.wanted {
-            Wanted::Messages(messages) => self.lookup.query_for_messages(messages.get(part)?),
-            Wanted::Rows(rows) => Some(self.lookup.query_for_rows(rows.get(part)?)),
+            LookupTargets::Messages(messages) => {
+                self.lookup.query_for_messages(messages.get(part)?)
+            }
+            LookupTargets::Rows(rows) => Some(self.lookup.query_for_rows(rows.get(part)?)),
         }
     }
 
@@ -200,14 +211,16 @@ impl Queries<'_> {
         }
     }
 
-    /// The stored messages, in the order of their positions.
+    /// Returns the stored messages, in the order of their positions.
     pub(in crate::sinks) fn finish(self) -> Vec<StoredMessage> {
         match &self.wanted {
-            Wanted::Messages(messages) => self.stored_by_identity(messages),
-            Wanted::Rows(rows) => self.stored_by_condition(rows),
+            LookupTargets::Messages(messages) => self.stored_by_identity(messages),
+            LookupTargets::Rows(rows) => self.stored_by_condition(rows),
         }
     }
 
+    /// Returns the messages for whose sequence and time the table has at least as many rows as they
+    /// would write.
     fn stored_by_identity(&self, messages: &[WantedMessage<'_>]) -> Vec<StoredMessage> {
         let mut counts = FxHashMap::<&[Option<i64>], usize>::default();
         for identity in &self.found {
@@ -224,6 +237,8 @@ impl Queries<'_> {
         messages.iter().filter_map(stored).collect()
     }
 
+    /// Returns the messages whose rows were all found, with `key` in at least the message's
+    /// version.
     fn stored_by_condition(&self, wanted: &[(usize, String)]) -> Vec<StoredMessage> {
         let layout = &self.lookup.layout;
         let found = self.found.iter().filter_map(|row| {
@@ -237,7 +252,8 @@ impl Queries<'_> {
                 let version = found.get(&row)?;
                 if !layout.key.is_empty() {
                     let rank = layout.rank_of(self.rows, row)?;
-                    versions.push(Version::read(version).filter(|stored| stored.rank() >= rank)?);
+                    versions
+                        .push(RowVersion::read(version).filter(|stored| stored.rank() >= rank)?);
                 }
             }
             Some(StoredMessage { position, versions })
@@ -249,8 +265,8 @@ impl Queries<'_> {
     }
 }
 
-impl Wanted<'_> {
-    /// The ranges that each get one query.
+impl LookupTargets<'_> {
+    /// Returns the ranges that each get one query.
     fn parts(&self) -> Vec<Range<usize>> {
         let (count, size) = match self {
             Self::Messages(messages) => (messages.len(), SEQUENCES_PER_QUERY),
@@ -262,8 +278,9 @@ impl Wanted<'_> {
 }
 
 impl<'a> WantedMessage<'a> {
-    /// `columns` are those of [`Layout::identity`].
-    fn read(rows: &'a Rows, position: usize, columns: [usize; 3]) -> Option<Self> {
+    /// Reads a message's identity from its first row. `columns` has the positions of stream,
+    /// sequence and time.
+    fn read(rows: &'a BatchRows, position: usize, columns: [usize; 3]) -> Option<Self> {
         let row = rows.of_message(position).next()?;
         let [stream, sequence, time] = columns.map(|column| rows.text(row, column));
         Some(Self {

@@ -1,8 +1,9 @@
-//! The settings with which a message becomes more than one plain row, and their checks.
+//! The table settings that go beyond copying fields into one row, and their checks: computed
+//! columns, a row for each *item* of an array, several tables, and deletes.
 
 use std::collections::BTreeMap;
 
-use super::layout::{DELETED, ITEM_INDEX, Layout};
+use super::layout::{DELETED, ITEM_INDEX, TableLayout};
 use super::ledger::LedgerKeys;
 use crate::base::value::Checks;
 use crate::message::expression::RowExpression;
@@ -30,7 +31,7 @@ pub struct RowMapping {
 
 impl RowMapping {
     /// Finds settings that contradict each other, or that would drop items.
-    pub(super) fn check(&self, layout: &Layout, checks: &mut Checks<'_>) {
+    pub(super) fn check(&self, layout: &TableLayout, checks: &mut Checks<'_>) {
         match &self.rows {
             Some(rows) => check_rows(rows, layout, checks),
             None => self.refuse_items(checks),
@@ -39,7 +40,7 @@ impl RowMapping {
             checks.require(
                 !layout.key.is_empty(),
                 &["delete_when"],
-                "a delete needs a key that says which row it ends",
+                "a delete needs a key to find its row",
                 "set key",
             );
         }
@@ -53,6 +54,7 @@ impl RowMapping {
         }
     }
 
+    /// Refuses each expression that reads `item`, for settings without `rows`.
     fn refuse_items(&self, checks: &mut Checks<'_>) {
         let columns = self.computed.iter();
         let columns = columns.map(|(name, value)| (format!("columns.{name}"), value));
@@ -68,7 +70,8 @@ impl RowMapping {
     }
 }
 
-fn check_rows(rows: &RowExpression, layout: &Layout, checks: &mut Checks<'_>) {
+/// Checks that the items of a message get distinct rows.
+fn check_rows(rows: &RowExpression, layout: &TableLayout, checks: &mut Checks<'_>) {
     checks.require(
         !rows.reads_item(),
         &["rows"],

@@ -1,11 +1,17 @@
-//! What the SQL sinks have in common (docs/guides/tables.md).
+//! The code that the SQL sinks share (docs/guides/tables.md).
 //!
-//! `settings` gives a `layout`, the columns to write. `lifecycle` compares it with the `existing`
-//! table. For each batch, `sink` lets the `encoder` fill `rows`, and passes them to a `Database`,
-//! which uses `convert` for its types. With `key`, `version`, `epochs` and `history` decide which
-//! message is newer. `lookup` finds the messages that a table has already. `read_back` and `fill`
-//! serve `jetsink audit`. `ledger` writes into tables that have no columns of jetsink. `catalog`
-//! describes tables to `jetsink columns` and `jetsink init`.
+//! | modules | job |
+//! |---|---|
+//! | `settings`, `layout` | derive the columns to write from the configuration |
+//! | `lifecycle`, `existing`, `requirements` | compare those columns with the table, or create it |
+//! | `sink` | writes each batch through the `Database` trait, which each SQL sink implements |
+//! | `encoder`, `rows` | extract the values of the columns from the messages |
+//! | `convert` | converts those values to the types of the database |
+//! | `version`, `epochs`, `history` | with the setting `key`, decide which message is newer |
+//! | `lookup` | finds the messages that a table has already |
+//! | `ledger` | writes into an application's tables, which have no columns of jetsink |
+//! | `read_back`, `fill` | serve `jetsink audit` |
+//! | `catalog` | describes tables to `jetsink columns` and `jetsink init` |
 
 #![cfg_attr(
     not(all(
@@ -61,22 +67,24 @@ pub use settings::TableSettings;
 
 pub(in crate::sinks) use column_type::{ColumnType, DurationKind, Elements, IntegerRange};
 pub(in crate::sinks) use convert::time::{TimeLimits, TimeReader};
-pub(in crate::sinks) use convert::{Converter, Repertoire, TextRules, Value, WarnedColumns};
+pub(in crate::sinks) use convert::{
+    ColumnValue, Repertoire, RowConverter, TextRules, WarnedColumns,
+};
 #[cfg(feature = "object_store")]
 pub(in crate::sinks) use declared::{DeclaredColumn, ValueBuffer, ValueReader};
 pub(in crate::sinks) use deletes::Replacement;
-pub(in crate::sinks) use existing::{Table, TableColumn};
+pub(in crate::sinks) use existing::{TableColumn, TableSchema};
 pub(in crate::sinks) use fill::{Update, Updater};
-pub(in crate::sinks) use layout::{ITEM_INDEX, Layout};
-pub(in crate::sinks) use lookup::{Lookup, Queries, StoredMessage};
+pub(in crate::sinks) use layout::{ITEM_INDEX, TableLayout};
+pub(in crate::sinks) use lookup::{Lookup, LookupQueries, StoredMessage};
 pub(in crate::sinks) use normal_form::{KeySyntax, NormalForm, PADDED_NUMBER};
 pub(in crate::sinks) use parents::{Literals, ParentVersion};
-pub(in crate::sinks) use read_back::{IntegerRow, Select, TableReader, next_in_time};
-pub(in crate::sinks) use requirements::{Missing, nullable_warning};
+pub(in crate::sinks) use read_back::{IntegerRow, ReadOnlyDatabase, TableReader, next_in_time};
+pub(in crate::sinks) use requirements::{TableProblem, nullable_warning};
 pub(in crate::sinks) use row_key::TimePrecision;
-pub(in crate::sinks) use rows::{Field, Rows};
-pub(in crate::sinks) use search::Search;
+pub(in crate::sinks) use rows::{BatchRows, MessageValue};
+pub(in crate::sinks) use search::RefusalSearch;
 pub(in crate::sinks) use sink::{Database, IntegerRows, TableSink, TestRow};
 pub(in crate::sinks) use sql::{Dialect, Syntax, list, literal, qualified, quoted};
 pub(in crate::sinks) use sql_settings::SqlSettings;
-pub(in crate::sinks) use version::Version;
+pub(in crate::sinks) use version::RowVersion;

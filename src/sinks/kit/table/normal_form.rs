@@ -1,15 +1,16 @@
-//! One spelling (a normal form) for UUIDs and numbers in a key that is stored as text, and the SQL
-//! that migrates an older table to it (docs/internals/guarantees.md#keys-in-text-columns).
+//! Gives UUIDs and numbers one spelling (a *normal form*) in a key that is stored as text, so that
+//! `1.0` and `1` share a row. Also builds the SQL that migrates an older table to that spelling
+//! (docs/internals/guarantees.md#keys-in-text-columns).
 //!
-//! In a table whose rows have other spellings, a normal form would give their keys a second row. So
-//! jetsink uses a form only in a table that has its mark: a constraint or index with a known name.
-//! The rows could not tell, since reading all of them can take too long, and one foreign row would
-//! switch the form off.
+//! In a table whose rows have other spellings, normalizing would give their keys a second row. So
+//! jetsink uses a form only in a table that has the form's *mark*: a constraint or index with a
+//! known name. Inspecting the rows instead could take too long, and a single row from another
+//! writer would switch the form off.
 
 use super::column_type::ColumnType;
 use super::deletes::Replacement;
-use super::existing::Table;
-use super::layout::{Column, Layout, Source};
+use super::existing::TableSchema;
+use super::layout::{ColumnSource, LayoutColumn, TableLayout};
 use super::sql::{Dialect, list, quoted};
 use crate::base::value::DataType;
 use crate::diagnostics::{Code, Finding};
@@ -34,7 +35,7 @@ pub(in crate::sinks) enum NormalForm {
 pub(in crate::sinks) struct KeySyntax {
     /// The condition that a column matches [`PADDED_NUMBER`].
     pub(in crate::sinks) is_padded: fn(&str) -> String,
-    /// The column without the zeros at its end, and then without a point there.
+    /// The SQL that strips trailing zeros from a column, and then a trailing decimal point.
     pub(in crate::sinks) without_padding: fn(&str) -> String,
     pub(in crate::sinks) concat: fn(&[String]) -> String,
     /// A constraint that always holds, and has the mark in its text.
@@ -63,8 +64,8 @@ impl KeySyntax {
         can_add_constraints: true,
     };
 
-    /// The value of a column in the normal form.
-    fn normal(&self, form: NormalForm, column: &str) -> String {
+    /// Returns the SQL expression for the column's value in the normal form.
+    fn normalizing_sql(&self, form: NormalForm, column: &str) -> String {
         let column = quoted(column);
         let (condition, value) = match form {
             NormalForm::Numbers => ((self.is_padded)(&column), (self.without_padding)(&column)),
@@ -88,7 +89,7 @@ impl KeySyntax {
 impl NormalForm {
     const ALL: [Self; 2] = [Self::Uuids, Self::Numbers];
 
-    /// The forms whose marks are in this SQL, which defines a table.
+    /// Returns the forms whose marks are in this SQL, which defines a table.
     pub(in crate::sinks) fn marked_in(definition: &str) -> Vec<Self> {
         let forms = Self::ALL.into_iter();
         forms
@@ -103,14 +104,14 @@ impl NormalForm {
         }
     }
 
-    /// The form that a column of the key needs, if it has the type `type_name`, which holds
-    /// `storage`.
-    pub(super) fn of(column: &Column, type_name: &str, storage: &ColumnType) -> Option<Self> {
+    /// Returns the form that a key column needs, if any. `type_name` and `storage` describe its
+    /// type in the database.
+    pub(super) fn of(column: &LayoutColumn, type_name: &str, storage: &ColumnType) -> Option<Self> {
         if *storage != ColumnType::Text {
             return None;
         }
-        let can_be_json_number = matches!(column.source, Source::Computed(_))
-            || (matches!(column.source, Source::Path(_)) && column.source.reads_content());
+        let can_be_json_number = matches!(column.source, ColumnSource::Computed(_))
+            || (matches!(column.source, ColumnSource::Path(_)) && column.source.reads_content());
         match column.options.declared_type() {
             Some(DataType::Uuid) if holds_hyphenated_uuid(type_name) => Some(Self::Uuids),
             Some(DataType::Decimal(None) | DataType::Float) => Some(Self::Numbers),
@@ -120,7 +121,7 @@ impl NormalForm {
     }
 }
 
-/// Whether a text type is long enough for a UUID in its normal form.
+/// Returns whether a text type is long enough for a UUID in its normal form.
 pub(super) fn holds_hyphenated_uuid(type_name: &str) -> bool {
     let mut parts = type_name.split(['(', ')']);
     let length = parts.find_map(|part| part.parse::<usize>().ok());
@@ -128,14 +129,14 @@ pub(super) fn holds_hyphenated_uuid(type_name: &str) -> bool {
 }
 
 impl Dialect<'_> {
-    /// The marks of a new table, each with a comma before it. `type_name_of` gives the type of a
-    /// column.
+    /// Returns the constraints that mark a new table, each with a comma before it. `type_name_of`
+    /// gives the type of a column.
     pub(super) fn marks(
         &self,
-        layout: &Layout,
-        type_name_of: impl Fn(&Column) -> String,
+        layout: &TableLayout,
+        type_name_of: impl Fn(&LayoutColumn) -> String,
     ) -> String {
-        let form_of = |column: &Column| {
+        let form_of = |column: &LayoutColumn| {
             let type_name = type_name_of(column);
             let storage = if type_name == self.syntax.text {
                 ColumnType::Text
@@ -156,23 +157,23 @@ impl Dialect<'_> {
         marks
     }
 
-    /// A check for each form that the key needs and the table `name` lacks. `name` is quoted
-    /// already.
+    /// Returns a check for each form that the key needs and the table `name` lacks. `name` is
+    /// quoted already.
     pub(in crate::sinks) fn spelling_checks(
         &self,
         name: &str,
-        table: Option<&Table>,
-        layout: &Layout,
+        table: Option<&TableSchema>,
+        layout: &TableLayout,
     ) -> Vec<SpellingCheck> {
         let check = |form| {
             let table = table.filter(|table| !table.normal_forms.contains(&form))?;
-            let needs_form = |column: &&Column| {
+            let needs_form = |column: &&LayoutColumn| {
                 let found = table.column(&column.name);
                 found.and_then(|found| NormalForm::of(column, &found.type_name, &found.column_type))
                     == Some(form)
             };
             let columns = layout.key_columns().filter(needs_form);
-            let migration = Migration {
+            let migration = KeyMigration {
                 dialect: self,
                 name,
                 layout,
@@ -189,20 +190,21 @@ impl Dialect<'_> {
 }
 
 /// The change of an existing table to one normal form.
-struct Migration<'a> {
+struct KeyMigration<'a> {
     dialect: &'a Dialect<'a>,
     name: &'a str,
-    layout: &'a Layout,
+    layout: &'a TableLayout,
     form: NormalForm,
     /// The columns of the key that need the form.
     columns: Vec<&'a str>,
 }
 
-impl Migration<'_> {
+impl KeyMigration<'_> {
+    /// Returns the query that counts the keys with other spellings, in a sample of the rows.
     fn query(&self) -> String {
         let key = list(self.layout.unique());
         let found = match self.form {
-            NormalForm::Uuids => format!("WHERE {}", self.differs()),
+            NormalForm::Uuids => format!("WHERE {}", self.other_spelling_condition()),
             // `1.0` alone can be a string. Beside `1` it is probably a number.
             NormalForm::Numbers => format!("GROUP BY {} HAVING count(*) > 1", self.normal_key()),
         };
@@ -235,9 +237,11 @@ impl Migration<'_> {
         )
     }
 
+    /// Returns the statements that keep the newest row of each key, normalize its spelling, and
+    /// mark the table.
     fn sql(&self) -> String {
         let name = self.name;
-        let differs = self.differs();
+        let differs = self.other_spelling_condition();
         let mark = self.mark();
         if matches!(self.dialect.replacement, Replacement::OnMerge) {
             // A column of the sorting key cannot be updated. The engine keeps the newest row.
@@ -266,7 +270,7 @@ impl Migration<'_> {
         )
     }
 
-    /// The statement that marks the table.
+    /// Returns the statement that marks the table.
     fn mark(&self) -> String {
         let name = self.name;
         let syntax = &self.dialect.syntax.keys;
@@ -279,17 +283,17 @@ impl Migration<'_> {
         format!("CREATE INDEX {index} ON {name} ({key}) WHERE 0")
     }
 
-    /// The condition that a row has another spelling.
-    fn differs(&self) -> String {
+    /// Returns the condition that a row has another spelling.
+    fn other_spelling_condition(&self) -> String {
         self.map_columns(|column, normal| format!("{column} <> {normal}"))
             .join(" OR ")
     }
 
-    /// The whole key in the normal form.
+    /// Returns the whole key in the normal form.
     fn normal_key(&self) -> String {
         let values = self.layout.unique().into_iter().map(|column| {
             if self.columns.contains(&column) {
-                self.dialect.syntax.keys.normal(self.form, column)
+                self.dialect.syntax.keys.normalizing_sql(self.form, column)
             } else {
                 quoted(column)
             }
@@ -302,7 +306,7 @@ impl Migration<'_> {
         let syntax = &self.dialect.syntax.keys;
         let columns = self.columns.iter();
         columns
-            .map(|column| write(&quoted(column), &syntax.normal(self.form, column)))
+            .map(|column| write(&quoted(column), &syntax.normalizing_sql(self.form, column)))
             .collect()
     }
 }

@@ -59,22 +59,26 @@ impl ColumnOptions {
         Self { data_type, ..self }
     }
 
-    /// Whether bytes come in base64.
+    /// Returns whether bytes come in base64.
     pub(super) fn is_base64(&self) -> bool {
         self.format.as_deref() == Some(BASE64)
     }
 
-    /// The format of a time.
+    /// Returns the format of a time.
     pub(super) fn time_format(&self) -> Option<&str> {
-        self.format.as_deref().filter(|_| !self.is_base64())
+        if self.is_base64() {
+            None
+        } else {
+            self.format.as_deref()
+        }
     }
 
-    /// Whether `unit` or `format` says that the value is a time.
+    /// Returns whether `unit` or `format` says that the value is a time.
     pub(super) fn describes_time(&self) -> bool {
         self.unit.is_some() || self.time_format().is_some()
     }
 
-    /// The type that `type` names, or else the one that `unit` or `format` implies.
+    /// Returns the type that `type` names, or else the one that `unit` or `format` implies.
     pub(super) fn declared_type(&self) -> Option<DataType> {
         self.data_type
             .clone()
@@ -103,7 +107,7 @@ impl ColumnOptions {
         checks.require(
             is_time || !self.describes_time(),
             &[&key("unit"), &key("format")],
-            "describes a time, and the type is not one",
+            "describes a time, but the column has another type",
             "write type = \"timestamp\" or \"date\"",
         );
         checks.require(

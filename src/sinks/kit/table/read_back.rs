@@ -9,9 +9,9 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::convert::TextRules;
-use super::epochs::{Epoch, EpochQuery, MAX_STEPS, Step};
-use super::existing::Table;
-use super::layout::{Layout, Source};
+use super::epochs::{Epoch, EpochQuery, MAX_STEPS, StepBack};
+use super::existing::TableSchema;
+use super::layout::{ColumnSource, TableLayout};
 use super::row_key::{KeyMaker, TimePrecision};
 use super::settings::TableSettings;
 use super::sql::{literal, quoted};
@@ -23,7 +23,7 @@ use crate::sinks::{
     StoredRecord,
 };
 
-/// How long a query may send nothing. It can have to scan a large table first.
+/// The longest wait for the next row of a query, which may have to scan a large table first.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A row of the query: sequence, timestamp in microseconds, number of items, number of rows.
@@ -31,7 +31,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 pub(in crate::sinks) type IntegerRow = [Option<i64>; 4];
 
 /// Runs queries without changing the database.
-pub(in crate::sinks) trait Select: Send + Sync {
+pub(in crate::sinks) trait ReadOnlyDatabase: Send + Sync {
     /// The type of `CAST` for an integer of 64 bits.
     const INTEGER: &'static str = "bigint";
 
@@ -43,17 +43,18 @@ pub(in crate::sinks) trait Select: Send + Sync {
         rounds: false,
     };
 
-    /// The SQL that converts the expression `time` to microseconds since 1970.
+    /// Returns the SQL that converts the expression `time` to microseconds since 1970.
     fn microseconds(time: &str) -> String;
 
-    /// The name of a table in SQL.
+    /// Returns the name of a table in SQL.
     fn table(name: &str) -> String;
 
-    /// The one table of these settings as it is, and what the database does with text.
+    /// Reads the schema of the table that these settings name, which is `None` if the table does
+    /// not exist. Also returns the database's rules for text.
     fn describe<'a>(
         &'a self,
         settings: &'a TableSettings,
-    ) -> BoxFuture<'a, Result<(Option<Table>, TextRules), ReadBackError>>;
+    ) -> BoxFuture<'a, Result<(Option<TableSchema>, TextRules), ReadBackError>>;
 
     /// Calls `visit` for each row as it arrives. All rows come from one snapshot of the table, so
     /// a row that the daemon replaces meanwhile appears exactly once.
@@ -69,19 +70,19 @@ pub(in crate::sinks) trait Select: Send + Sync {
 pub(in crate::sinks) struct TableReader<D> {
     database: D,
     settings: TableSettings,
-    layout: Layout,
+    layout: TableLayout,
     stream: String,
     /// The maker of row keys for each table, once the audit has asked for keys.
     key_makers: Vec<KeyMaker>,
 }
 
-impl<D: Select> TableReader<D> {
+impl<D: ReadOnlyDatabase> TableReader<D> {
     pub(in crate::sinks) fn new(
         database: D,
         settings: &TableSettings,
         stream: &str,
     ) -> Result<Self, ReadBackError> {
-        let layout = Layout::new(settings);
+        let layout = TableLayout::new(settings);
         if layout.has_items() && !layout.key.is_empty() {
             return Err(ReadBackError::Refused(
                 "a table with both rows and key cannot be audited: it does not show which items of a \
@@ -98,13 +99,13 @@ impl<D: Select> TableReader<D> {
         })
     }
 
-    fn column(&self, source: &Source) -> Option<String> {
+    fn column(&self, source: &ColumnSource) -> Option<String> {
         self.layout.column_of(source).map(quoted)
     }
 
-    /// Reads the steps back from the table. A table with timestamps does not need them to tell the
-    /// rows of lost messages from others.
-    async fn steps(&self, table: &str, scope: &ReadScope) -> Result<Vec<Step>, ReadBackError> {
+    /// Reads the stream's steps back from the table. Returns none if the table has timestamps,
+    /// which already tell the rows of lost messages from others.
+    async fn steps(&self, table: &str, scope: &ReadScope) -> Result<Vec<StepBack>, ReadBackError> {
         if self.layout.key.is_empty() || self.layout.timestamp().is_some() {
             return Ok(Vec::new());
         }
@@ -119,21 +120,23 @@ impl<D: Select> TableReader<D> {
         Ok(steps)
     }
 
-    /// The query that gives an [`IntegerRow`] for each stored message in the scope.
-    fn query(&self, table: &str, scope: &ReadScope, steps: &[Step]) -> String {
-        let sequence = self.column(&Source::StreamSequence).unwrap_or_default();
+    /// Returns the query that gives an [`IntegerRow`] for each stored message in the scope.
+    fn query(&self, table: &str, scope: &ReadScope, steps: &[StepBack]) -> String {
+        let sequence = self
+            .column(&ColumnSource::StreamSequence)
+            .unwrap_or_default();
         let [first, last] = [scope.sequences.start(), scope.sequences.end()]
             .map(|bound| i64::try_from(*bound).unwrap_or(i64::MAX));
-        let of_stream = self.column(&Source::Stream).map_or_else(
+        let of_stream = self.column(&ColumnSource::Stream).map_or_else(
             || "1 = 1".to_owned(),
             |column| format!("{column} = {}", literal(&self.stream)),
         );
         let rows = format!("FROM {table} WHERE {of_stream}");
         let in_scope = format!("{rows} AND {sequence} BETWEEN {first} AND {last}");
         let select = format!("SELECT CAST({sequence} AS {})", D::INTEGER);
-        if let Some(created) = self.column(&Source::StreamCreated) {
+        if let Some(created) = self.column(&ColumnSource::StreamCreated) {
             let created = D::microseconds(&created);
-            let mut is_current = is_of_present_stream(&created, &rows, scope);
+            let mut is_current = present_stream_condition(&created, &rows, scope);
             for step in steps {
                 is_current.push_str(&format!(
                     " AND ({created} >= {} OR {sequence} < {})",
@@ -141,13 +144,13 @@ impl<D: Select> TableReader<D> {
                     step.first_sequence
                 ));
             }
-            let time = self.column(&Source::Timestamp);
+            let time = self.column(&ColumnSource::Timestamp);
             let time = time.map_or_else(|| "NULL".to_owned(), |time| D::microseconds(&time));
             return format!("{select}, {time}, 1, 1 {in_scope} AND {is_current}");
         }
-        let time = self.column(&Source::Timestamp).unwrap_or_default();
+        let time = self.column(&ColumnSource::Timestamp).unwrap_or_default();
         let select = format!("{select}, {}", D::microseconds(&time));
-        match self.column(&Source::ItemIndex) {
+        match self.column(&ColumnSource::ItemIndex) {
             Some(item) => format!(
                 "{select}, count(DISTINCT {item}), count(*) {in_scope} GROUP BY {sequence}, {time}"
             ),
@@ -156,7 +159,7 @@ impl<D: Select> TableReader<D> {
     }
 }
 
-impl<D: Select> ReadBack for TableReader<D> {
+impl<D: ReadOnlyDatabase> ReadBack for TableReader<D> {
     fn shape(&self) -> RecordShape {
         if self.layout.has_items() {
             RecordShape::OnePerItem
@@ -221,12 +224,13 @@ impl<D: Select> ReadBack for TableReader<D> {
     }
 }
 
-/// The SQL condition that a row with a key comes from the present stream. `created` is the SQL for
-/// its `stream_created`, `rows` the FROM clause for all rows of the stream's name.
+/// Returns the SQL condition that a row of a table with `key` comes from the present stream.
+/// `created` is the SQL for its `stream_created`, and `rows` is the FROM clause for the rows of all
+/// streams of this name.
 ///
-/// If the server has moved the creation time, the stream's rows begin with the last time before it
-/// is known to have existed (`epochs.rs`).
-fn is_of_present_stream(created: &str, rows: &str, scope: &ReadScope) -> String {
+/// Some servers report a creation time that is too late. The stream's rows then begin at the latest
+/// `stream_created` that is not after `scope.stream_existed_at`.
+fn present_stream_condition(created: &str, rows: &str, scope: &ReadScope) -> String {
     let stated = microseconds(scope.stream_created);
     let latest = stated + MAX_STEPS;
     let existed_at = microseconds(scope.stream_existed_at);
@@ -242,7 +246,7 @@ const fn microseconds(Timestamp(time): Timestamp) -> i64 {
     time.div_euclid(1000)
 }
 
-/// `None` for a row that jetsink has not written.
+/// Parses a row of the query. Returns `None` for a row that jetsink has not written.
 fn record_of([sequence, time, items, rows]: IntegerRow, has_key: bool) -> Option<StoredRecord> {
     let stored_at = if has_key {
         time.map_or(RecordTime::Unrecorded, RecordTime::NotEarlier)

@@ -1,12 +1,12 @@
-//! Compares an existing table with the configuration, for what works but stores less than it seems
-//! to.
+//! Warns where a writable table stores less than the configuration suggests: columns that round or
+//! refuse declared values, and built-in columns that are no longer written.
 
 use std::sync::Arc;
 
 use super::column_type::ColumnType;
-use super::convert::Converter;
-use super::existing::{Table, TableColumn};
-use super::layout::{BUILTIN, Column, Layout, Source};
+use super::convert::RowConverter;
+use super::existing::{TableColumn, TableSchema};
+use super::layout::{BUILTIN, ColumnSource, LayoutColumn, TableLayout};
 use super::normal_form::holds_hyphenated_uuid;
 use super::settings::TableSettings;
 use super::sql::{Dialect, quoted};
@@ -21,11 +21,11 @@ impl Dialect<'_> {
     pub(in crate::sinks) fn review(
         &self,
         name: &str,
-        table: Option<&Table>,
+        table: Option<&TableSchema>,
         settings: &TableSettings,
         check: &mut DestinationCheck,
     ) {
-        let layout = Layout::new(settings).for_table(table);
+        let layout = TableLayout::new(settings).for_table(table);
         let Some(table) = table else {
             return self.add_row_check(&self.declared_table(&layout), layout, settings, check);
         };
@@ -43,7 +43,12 @@ impl Dialect<'_> {
     }
 
     /// Warns of columns whose types do not hold what the configuration declares.
-    pub(super) fn type_findings(&self, name: &str, table: &Table, layout: &Layout) -> Vec<Finding> {
+    pub(super) fn type_findings(
+        &self,
+        name: &str,
+        table: &TableSchema,
+        layout: &TableLayout,
+    ) -> Vec<Finding> {
         let columns = layout.columns.iter();
         let narrow = columns.filter_map(|column| self.narrow_column(name, table, column));
         let key = layout.key_columns();
@@ -51,14 +56,16 @@ impl Dialect<'_> {
         narrow.chain(short_uuids).collect()
     }
 
+    /// Gives `check` a function that converts a sample message for this table and returns its
+    /// warnings.
     fn add_row_check(
         &self,
-        table: &Table,
-        layout: Layout,
+        table: &TableSchema,
+        layout: TableLayout,
         settings: &TableSettings,
         check: &mut DestinationCheck,
     ) {
-        let converter = Converter::new(&layout, table, self.text);
+        let converter = RowConverter::new(&layout, table, self.text);
         let table_settings = settings.clone();
         let try_record = move |record: &Record| {
             let rows = table_settings.rows(&layout, record)?;
@@ -74,7 +81,12 @@ impl Dialect<'_> {
     }
 
     /// Warns if the column's type in the database holds less than its configured type.
-    fn narrow_column(&self, name: &str, table: &Table, column: &Column) -> Option<Finding> {
+    fn narrow_column(
+        &self,
+        name: &str,
+        table: &TableSchema,
+        column: &LayoutColumn,
+    ) -> Option<Finding> {
         // `unit` and `format` alone fit a date as well as a timestamp.
         let declared = column.options.data_type.clone()?;
         let existing = table.column(&column.name)?;
@@ -92,12 +104,12 @@ impl Dialect<'_> {
             || table.partitioned_by.contains(&existing.name);
         let remedy = if self.can_change_types && !is_fixed && is_widening(existing, &declared) {
             format!(
-                "correct type, or run: ALTER TABLE {name} ALTER COLUMN {} TYPE {wanted};",
+                "correct the type in columns, or run: ALTER TABLE {name} ALTER COLUMN {} TYPE {wanted};",
                 quoted(&existing.name)
             )
         } else {
             format!(
-                "correct type, or change the column to {wanted} if that holds its present values"
+                "correct the type in columns, or change the column to {wanted} if that holds its present values"
             )
         };
         Some(Finding::warning(Code::SinkTable, description, remedy))
@@ -107,12 +119,12 @@ impl Dialect<'_> {
 /// Notes a UUID key in a column such as `char(32)`. jetsink cannot respell those keys itself,
 /// since the table may have rows in the messages' spelling. Messages without hyphens work there, so
 /// the finding does not change the exit code.
-fn short_uuid_key(name: &str, table: &Table, column: &Column) -> Option<Finding> {
+fn short_uuid_key(name: &str, table: &TableSchema, column: &LayoutColumn) -> Option<Finding> {
     let existing = table.column(&column.name)?;
     let is_short = column.options.data_type == Some(DataType::Uuid)
         && existing.column_type == ColumnType::Text
         && !holds_hyphenated_uuid(&existing.type_name);
-    (is_short && matches!(column.source, Source::Path(_))).then(|| {
+    (is_short && matches!(column.source, ColumnSource::Path(_))).then(|| {
         let seen = format!(
             "column {} of table {name} has the type {}, for UUIDs without hyphens. jetsink keeps \
              the spelling of each message there, so a key with hyphens does not find its row",
@@ -127,7 +139,8 @@ fn short_uuid_key(name: &str, table: &Table, column: &Column) -> Option<Finding>
     })
 }
 
-/// What a column does to the values of a declared type that it cannot hold.
+/// Describes what happens to values of the `declared` type in a column of the type `storage`.
+/// Returns `None` if no loss is known.
 fn loss(declared: &DataType, storage: &ColumnType) -> Option<&'static str> {
     const ROUNDED: &str = "values are rounded";
     match (declared, storage) {
@@ -158,7 +171,8 @@ const fn whole_digits(digits: Digits) -> u8 {
     digits.precision.saturating_sub(digits.scale)
 }
 
-/// Whether the declared type holds every value of the column, so that changing it loses nothing.
+/// Returns whether the declared type holds every value of the column, so that changing it loses
+/// nothing.
 const fn is_widening(existing: &TableColumn, declared: &DataType) -> bool {
     match (&existing.column_type, declared) {
         (ColumnType::Decimal(Some(actual)), DataType::Decimal(Some(wanted))) => {
@@ -170,7 +184,7 @@ const fn is_widening(existing: &TableColumn, declared: &DataType) -> bool {
 }
 
 /// Warns of built-in columns that the table has, but that the setting `columns` now leaves out.
-fn unwritten_columns(name: &str, layout: &Layout) -> Option<Finding> {
+fn unwritten_columns(name: &str, layout: &TableLayout) -> Option<Finding> {
     let is_written = |builtin: &&str| {
         layout
             .names()

@@ -15,13 +15,14 @@ const MAX_TABLES: usize = 32;
 
 /// The template of `table`, and the names that it may give.
 #[derive(Debug)]
-pub(super) struct Router {
+pub(super) struct TableRouter {
     template: Template,
     tables: Vec<String>,
 }
 
-impl Router {
-    /// `None` without `tables`: braces in the name of the one table are then text.
+impl TableRouter {
+    /// Returns `None` without the setting `tables`. `table` is then a plain name, even if it has
+    /// braces.
     pub(super) fn new(settings: &TableSettings) -> Option<Self> {
         let tables = &settings.mapping.tables;
         (!tables.is_empty()).then(|| Self {
@@ -31,7 +32,7 @@ impl Router {
         })
     }
 
-    /// The position in `tables` of the table for this message.
+    /// Returns the position in `tables` of the table for this message.
     ///
     /// # Errors
     /// The message lacks a value of the template, or names another table.
@@ -52,19 +53,21 @@ impl Router {
 }
 
 impl TableSettings {
-    /// How messages to the operator name the table.
+    /// Returns the table's name for messages to the operator.
     pub(in crate::sinks) fn describe(&self) -> String {
         format!("table {}", self.table)
     }
 
-    /// The table, or with `sql` the ledger, which is then the only table that jetsink knows.
-    pub(in crate::sinks) fn shown_name(&self) -> &String {
-        self.ledger()
-            .filter(|_| self.has_sql())
-            .unwrap_or(&self.table)
+    /// Returns the name of the table. With the setting `sql`, the user's statements name the
+    /// tables, so this is the name of the ledger, which records the applied messages.
+    pub(in crate::sinks) const fn shown_name(&self) -> &String {
+        match self.ledger() {
+            Some(ledger) if self.has_sql() => ledger,
+            Some(_) | None => &self.table,
+        }
     }
 
-    /// The name of each table, in the order of [`Router::route`].
+    /// Returns the name of each table, in the order of [`TableRouter::route`].
     pub(in crate::sinks) fn table_names(&self) -> &[String] {
         match self.mapping.tables.as_slice() {
             [] => std::slice::from_ref(self.shown_name()),
@@ -72,14 +75,14 @@ impl TableSettings {
         }
     }
 
-    /// The settings with what follows from the name of the stream.
+    /// Returns a copy of the settings that knows whether the stream is a key-value bucket.
     pub(super) fn for_stream(&self, stream: &str) -> Self {
         let mut settings = self.clone();
         settings.mapping.is_bucket = bucket_of(stream).is_some();
         settings
     }
 
-    /// For each table, the settings of a sink that writes this stream only there.
+    /// Splits the settings into one copy for each table, without routing.
     pub(super) fn each_table(&self, stream: &str) -> Vec<Self> {
         let mut shared = self.for_stream(stream);
         shared.mapping.tables.clear();

@@ -1,24 +1,24 @@
-//! The key of a message as its table compares it, for `jetsink audit`. The types are those that the
-//! table has, and not those that the configuration declares.
+//! Computes the row key of a message as its table compares it, so that `jetsink audit` knows which
+//! messages share a row. It uses the table's actual column types, not the declared types.
 
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 
 use super::column_type::ColumnType;
 use super::convert::time::TimeReader;
-use super::convert::{Converter, TextRules, Value};
-use super::existing::{Table, TableColumn};
-use super::layout::Layout;
+use super::convert::{ColumnValue, RowConverter, TextRules};
+use super::existing::{TableColumn, TableSchema};
+use super::layout::TableLayout;
 use super::settings::TableSettings;
 use crate::message::record::Record;
 use crate::sinks::RowKey;
 
 const NANOSECOND_DIGITS: u32 = 9;
 
-/// What a database does with the digits of a second that a column has no room for.
+/// A database's treatment of fractional seconds.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::sinks) struct TimePrecision {
-    /// The digits of a type that names none.
+    /// The fractional digits of a time type that is declared without a precision.
     pub(in crate::sinks) default_digits: u32,
     /// Whether the database rounds further digits, instead of cutting them off.
     pub(in crate::sinks) rounds: bool,
@@ -28,22 +28,22 @@ pub(in crate::sinks) struct TimePrecision {
 pub(super) struct KeyMaker {
     /// The settings of a sink that has only this table.
     settings: TableSettings,
-    layout: Layout,
-    converter: Converter,
-    table: Table,
+    layout: TableLayout,
+    converter: RowConverter,
+    table: TableSchema,
     precision: TimePrecision,
 }
 
 impl KeyMaker {
     pub(super) fn new(
         settings: TableSettings,
-        table: Table,
+        table: TableSchema,
         text: TextRules,
         precision: TimePrecision,
     ) -> Self {
-        let layout = Layout::new(&settings).for_table(Some(&table));
+        let layout = TableLayout::new(&settings).for_table(Some(&table));
         Self {
-            converter: Converter::new(&layout, &table, text),
+            converter: RowConverter::new(&layout, &table, text),
             settings,
             layout,
             table,
@@ -55,8 +55,8 @@ impl KeyMaker {
         &self.settings.table
     }
 
-    /// The key in two forms: exact, and folded as a lenient collation would compare it. `None` if
-    /// the message gives no row.
+    /// Returns the key in two forms: exact, and folded as a lenient collation would compare it.
+    /// `None` if the message gives no row.
     pub(super) fn key(&self, record: &Record) -> Option<RowKey> {
         let rows = self.settings.rows(&self.layout, record).ok()?;
         let mut values = Vec::new();
@@ -82,25 +82,39 @@ fn append(key: &mut Vec<u8>, part: &[u8]) {
     key.extend_from_slice(part);
 }
 
-/// One spelling for all values that the column holds as the same. `None`: only the database can
-/// read this value. Ledgers store hashes of these spellings, so they must not change.
+/// Returns a canonical spelling, which is equal for all values that the column stores as equal.
+/// Returns `None` if only the database can read the value. Ledger tables store hashes of these
+/// spellings, so the spellings must not change.
 pub(super) fn comparable(
-    value: &Value<'_>,
+    value: &ColumnValue<'_>,
     column: &TableColumn,
     precision: TimePrecision,
 ) -> Option<Vec<u8>> {
     let text = match (value, &column.column_type) {
-        (Value::Unchecked(_), _) => return None,
-        (Value::Number(number), ColumnType::Float32) => number.parse::<f32>().ok()?.to_string(),
-        (Value::Number(number), ColumnType::Float64) => number.parse::<f64>().ok()?.to_string(),
-        (Value::Number(number), _) => exact_number(number)?,
-        (Value::Text(uuid), ColumnType::Uuid) => uuid.replace('-', "").to_ascii_lowercase(),
-        (Value::Text(time), ColumnType::Timestamp(limits)) if limits.reader != TimeReader::None => {
+        (ColumnValue::Unchecked(_), _) => return None,
+        (ColumnValue::Number(number), ColumnType::Float32) => {
+            number.parse::<f32>().ok()?.to_string()
+        }
+        (ColumnValue::Number(number), ColumnType::Float64) => {
+            number.parse::<f64>().ok()?.to_string()
+        }
+        (ColumnValue::Number(number), _) => exact_number(number)?,
+        (ColumnValue::Text(uuid), ColumnType::Uuid) => uuid.replace('-', "").to_ascii_lowercase(),
+        (ColumnValue::Text(time), ColumnType::Timestamp(limits))
+            if limits.reader != TimeReader::None =>
+        {
             stored_time(time, &column.type_name, precision)?.to_string()
         }
-        (Value::Text(text), _) => text.to_string(),
-        (Value::Bytes(bytes), _) => return Some(bytes.to_vec()),
-        (Value::Null | Value::Boolean(_) | Value::Json(_) | Value::Array(_) | Value::Map(_), _) => {
+        (ColumnValue::Text(text), _) => text.to_string(),
+        (ColumnValue::Bytes(bytes), _) => return Some(bytes.to_vec()),
+        (
+            ColumnValue::Null
+            | ColumnValue::Boolean(_)
+            | ColumnValue::Json(_)
+            | ColumnValue::Array(_)
+            | ColumnValue::Map(_),
+            _,
+        ) => {
             return Some(value.to_json());
         }
     };
@@ -133,7 +147,8 @@ fn fold(value: &[u8], column_type: &ColumnType) -> Vec<u8> {
     }
 }
 
-/// A number of JSON as its significant digits and an exponent: `1.50` and `15e-1` give the same.
+/// Rewrites a JSON number as its significant digits and an exponent, so that `1.50` and `15e-1`
+/// become equal.
 fn exact_number(number: &str) -> Option<String> {
     let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
@@ -149,7 +164,7 @@ fn exact_number(number: &str) -> Option<String> {
     Some(format!("{sign}{significant}e{exponent}"))
 }
 
-/// The time since 1970, in the smallest unit that a column of this type holds.
+/// Returns the time since 1970, in the smallest unit that a column of this type holds.
 fn stored_time(text: &str, type_name: &str, precision: TimePrecision) -> Option<i128> {
     let time = text.parse::<jiff::Timestamp>().ok().or_else(|| {
         let without_offset = text.parse::<DateTime>().ok()?;
@@ -177,7 +192,7 @@ mod tests {
     /// The key of a JSON value in a column whose type the configuration does not declare.
     fn key(column_type: &ColumnType, type_name: &str, value: &str) -> RowKey {
         let settings = "table = 't'\nkey = ['id']\ncolumns = { id = 'payload.id' }";
-        let table = Table {
+        let table = TableSchema {
             columns: vec![TableColumn {
                 name: "id".into(),
                 type_name: type_name.into(),
@@ -185,7 +200,7 @@ mod tests {
                 default: None,
                 needs_value: false,
             }],
-            ..Table::default()
+            ..TableSchema::default()
         };
         let text = TextRules {
             repertoire: Repertoire::Utf8,

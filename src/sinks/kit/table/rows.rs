@@ -2,27 +2,28 @@
 //! column types, so they stay valid if the table changes before they are stored.
 //!
 //! A "position" counts the messages of the batch. A message can have no row or several. The
-//! `Layout` lists the columns. A parent groups the items of an array, as an order groups its lines.
+//! `TableLayout` lists the columns. A parent groups the items of an array, as an order groups its
+//! lines.
 
 use std::fmt;
 use std::ops::Range;
 
-use super::layout::{Layout, Source, time_text};
+use super::layout::{ColumnSource, TableLayout, time_text};
 use crate::base::clock::Timestamp;
 use crate::disposition::{Fault, Refusal};
 
-/// jetsink keeps no larger row for [`Rows::as_test_row`].
+/// The size limit for the result of [`BatchRows::as_test_row`].
 const MAX_TEST_ROW_BYTES: usize = 64 << 10;
-/// A stream sequence that no message has, and that is newer than all.
+/// A stream sequence that is higher than that of any message.
 const UNUSED_SEQUENCE: &[u8] = b"9223372036854775807";
 
 /// The rows of a batch.
 #[derive(Clone)]
-pub(in crate::sinks) struct Rows {
+pub(in crate::sinks) struct BatchRows {
     /// The bytes of all values, without separators. The value that is being written is at the end.
     pub(super) bytes: Vec<u8>,
     /// The end and the kind of each value, row by row.
-    cells: Vec<Cell>,
+    cells: Vec<ValueBoundary>,
     columns: usize,
     /// Where the rows of each message end. `None` if each message has exactly one row.
     message_ends: Option<Vec<usize>>,
@@ -38,25 +39,27 @@ pub(in crate::sinks) struct Rows {
     pub(super) parents: Option<Box<Self>>,
 }
 
-/// Whether the schema of a Debezium event has converted the values of a row.
+/// Says how far the values of a row from a Debezium change event are decoded.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum DebeziumRow {
+    /// The event's schema was used to decode the values.
     Converted,
+    /// The event had no schema, so values can still be in Debezium's encodings.
     Unconverted,
     /// The columns read an event without `decode`, and its schema has decimals in base64.
     EncodedDecimals,
 }
 
-/// A value ends here in the buffer, and begins where the one before ends.
+/// The end and the kind of one value in the buffer. The value begins where the previous value ends.
 #[derive(Clone, Copy)]
-struct Cell {
+struct ValueBoundary {
     end: usize,
-    kind: Kind,
+    kind: MessageValueKind,
 }
 
-/// Which [`Field`] some bytes are.
+/// The variant of [`MessageValue`] as which some bytes of the buffer are read.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum MessageValueKind {
     Missing,
     /// Text without a JSON type, such as a subject or a header.
     Text,
@@ -71,7 +74,7 @@ pub(super) enum Kind {
 
 /// A value as the message has it.
 #[derive(Clone, Copy)]
-pub(in crate::sinks) enum Field<'a> {
+pub(in crate::sinks) enum MessageValue<'a> {
     Missing,
     /// Text without a JSON type, such as a subject or a header.
     Text(&'a str),
@@ -87,8 +90,8 @@ pub(in crate::sinks) enum Field<'a> {
     },
 }
 
-impl Rows {
-    pub(in crate::sinks) fn new(layout: &Layout) -> Self {
+impl BatchRows {
+    pub(in crate::sinks) fn new(layout: &TableLayout) -> Self {
         Self {
             bytes: Vec::new(),
             cells: Vec::new(),
@@ -107,9 +110,9 @@ impl Rows {
         }
     }
 
-    /// As [`new`](Self::new), but keeps the memory.
+    /// Removes all rows, but keeps the allocated memory.
     #[cfg(feature = "object_store")]
-    pub(super) fn reset(&mut self, layout: &Layout) {
+    pub(super) fn reset(&mut self, layout: &TableLayout) {
         self.bytes.clear();
         self.cells.clear();
         *self = Self {
@@ -119,23 +122,23 @@ impl Rows {
         };
     }
 
-    /// How many complete rows there are.
+    /// Returns the number of complete rows.
     pub(in crate::sinks) fn len(&self) -> usize {
         self.cells.len() / self.columns.max(1)
     }
 
-    /// The memory that the rows take.
+    /// Returns the memory that the rows take.
     pub(super) fn size(&self) -> usize {
         let parents = self.parents.as_deref().map_or(0, Self::size);
-        self.bytes.len() + self.cells.len() * size_of::<Cell>() + parents
+        self.bytes.len() + self.cells.len() * size_of::<ValueBoundary>() + parents
     }
 
-    /// The rows of the message at this position.
+    /// Returns the rows of the message at this position.
     pub(in crate::sinks) fn of_message(&self, position: usize) -> Range<usize> {
         self.of_messages(position..position + 1)
     }
 
-    /// The rows of the messages at these positions.
+    /// Returns the rows of the messages at these positions.
     pub(in crate::sinks) fn of_messages(&self, positions: Range<usize>) -> Range<usize> {
         let Some(ends) = &self.message_ends else {
             return positions;
@@ -147,18 +150,18 @@ impl Rows {
         start_of(positions.start)..start_of(positions.end)
     }
 
-    /// The position of the message that has this row.
+    /// Returns the position of the message that has this row.
     pub(in crate::sinks) fn message_of(&self, row: usize) -> usize {
         let ends = self.message_ends.as_ref();
         ends.map_or(row, |ends| ends.partition_point(|end| *end <= row))
     }
 
-    /// The index of the item that has this row.
+    /// Returns the index of the item that has this row.
     pub(in crate::sinks) fn item_of(&self, row: usize) -> usize {
         row.saturating_sub(self.of_message(self.message_of(row)).start)
     }
 
-    /// The refusal of a row as that of its message: with `rows` it names the item.
+    /// Prefixes the refusal of a row with the index of its item, if the rows are items of an array.
     pub(in crate::sinks) fn refusal_of(&self, row: usize, mut refusal: Refusal) -> Refusal {
         if self.has_items {
             refusal.detail = format!("item {}: {}", self.item_of(row), refusal.detail);
@@ -166,7 +169,7 @@ impl Rows {
         refusal
     }
 
-    /// As [`refusal_of`](Self::refusal_of), if the fault is a refusal.
+    /// Applies [`refusal_of`](Self::refusal_of) if the fault is a refusal.
     pub(in crate::sinks) fn fault_of(&self, row: usize, fault: Fault) -> Fault {
         if let Fault::Refused(refusal) = fault {
             Fault::Refused(self.refusal_of(row, refusal))
@@ -175,12 +178,12 @@ impl Rows {
         }
     }
 
-    /// Whether a message was delivered before, so that the table can have its row already.
+    /// Returns whether a message was delivered before, so that the table can have its row already.
     pub(in crate::sinks) const fn may_be_stored(&self) -> bool {
         self.may_be_stored
     }
 
-    /// Whether a transaction may go on without a message that has this fault.
+    /// Returns whether a transaction may go on without a message that has this fault.
     pub(in crate::sinks) const fn can_leave_out(&self, fault: &Fault) -> bool {
         let waits_alone = matches!(
             fault,
@@ -189,11 +192,11 @@ impl Rows {
         matches!(fault, Fault::Refused(_)) || (waits_alone && !self.is_strict)
     }
 
-    /// Whether one of these rows can lack the value of a column that then gets its default.
+    /// Returns whether one of these rows can lack the value of a column that then gets its default.
     pub(in crate::sinks) fn may_need_defaults(
         &self,
         mut numbers: Range<usize>,
-        layout: &Layout,
+        layout: &TableLayout,
     ) -> bool {
         let uses_default = || {
             layout
@@ -203,40 +206,45 @@ impl Rows {
         };
         // A whole payload can be `null`.
         let may_be_missing = |((kind, _), uses_default)| {
-            uses_default && matches!(kind, Kind::Missing | Kind::Body { .. })
+            uses_default
+                && matches!(
+                    kind,
+                    MessageValueKind::Missing | MessageValueKind::Body { .. }
+                )
         };
         uses_default().any(|uses| uses)
             && numbers.any(|row| self.cells(row).zip(uses_default()).any(may_be_missing))
     }
 
-    /// The values of a row, in the order of the columns.
-    pub(in crate::sinks) fn row(&self, number: usize) -> impl Iterator<Item = Field<'_>> {
+    /// Returns the values of a row, in the order of the columns.
+    pub(in crate::sinks) fn row(&self, number: usize) -> impl Iterator<Item = MessageValue<'_>> {
         self.cells(number).map(|(kind, bytes)| {
             let text = || std::str::from_utf8(bytes).unwrap_or_default();
             match kind {
-                Kind::Missing => Field::Missing,
-                Kind::Text => Field::Text(text()),
-                Kind::String => Field::String(text()),
-                Kind::Json => Field::Json(text()),
-                Kind::Body { is_json } => Field::Body { bytes, is_json },
+                MessageValueKind::Missing => MessageValue::Missing,
+                MessageValueKind::Text => MessageValue::Text(text()),
+                MessageValueKind::String => MessageValue::String(text()),
+                MessageValueKind::Json => MessageValue::Json(text()),
+                MessageValueKind::Body { is_json } => MessageValue::Body { bytes, is_json },
             }
         })
     }
 
-    /// One value of a row, if it is a [`Field::Text`].
+    /// Returns one value of a row, if it is a [`MessageValue::Text`].
     pub(super) fn text(&self, row: usize, column: usize) -> Option<&str> {
         let (kind, bytes) = self.cells(row).nth(column)?;
-        std::str::from_utf8(bytes)
-            .ok()
-            .filter(|_| kind == Kind::Text)
+        if kind != MessageValueKind::Text {
+            return None;
+        }
+        std::str::from_utf8(bytes).ok()
     }
 
-    /// A copy of one row with an unused sequence, to test whether the table still accepts rows.
-    /// `None` if the row is large.
-    pub(super) fn as_test_row(&self, number: usize, layout: &Layout) -> Option<Self> {
+    /// Returns a copy of one row with an unused sequence, to test whether the table still accepts
+    /// rows. `None` if the row is large.
+    pub(super) fn as_test_row(&self, number: usize, layout: &TableLayout) -> Option<Self> {
         let mut test_row = Self::new(layout);
         for ((kind, bytes), column) in self.cells(number).zip(&layout.columns) {
-            let is_sequence = column.source == Source::StreamSequence;
+            let is_sequence = column.source == ColumnSource::StreamSequence;
             test_row
                 .bytes
                 .extend_from_slice(if is_sequence { UNUSED_SEQUENCE } else { bytes });
@@ -246,10 +254,10 @@ impl Rows {
         (test_row.bytes.len() <= MAX_TEST_ROW_BYTES).then_some(test_row)
     }
 
-    /// A copy in which the messages at these positions have another `stream_created`.
+    /// Returns a copy in which the messages at these positions have another `stream_created`.
     pub(super) fn with_stream_created(
         &self,
-        layout: &Layout,
+        layout: &TableLayout,
         messages: &[(usize, Timestamp)],
     ) -> Self {
         let mut copy = self.clone();
@@ -257,7 +265,8 @@ impl Rows {
         copy.parents =
             parents.map(|(rows, layout)| Box::new(rows.with_stream_created(layout, messages)));
         let mut columns = layout.columns.iter();
-        let Some(column) = columns.position(|column| column.source == Source::StreamCreated) else {
+        let Some(column) = columns.position(|column| column.source == ColumnSource::StreamCreated)
+        else {
             return copy;
         };
         for &(position, created) in messages {
@@ -274,7 +283,7 @@ impl Rows {
         copy
     }
 
-    /// A copy in which only the messages at these ascending positions have rows.
+    /// Returns a copy in which only the messages at these ascending positions have rows.
     pub(super) fn only_messages(&self, positions: impl Iterator<Item = usize>) -> Self {
         let mut copy = self.without_messages();
         let mut positions = positions.peekable();
@@ -296,8 +305,9 @@ impl Rows {
         copy
     }
 
-    /// For each row of a parent, a deleted item that has only the values of that row.
-    pub(super) fn as_deleted_items(&self, parents: &Layout, items: &Layout) -> Self {
+    /// Turns these parent rows into rows of the `items` layout, with `deleted` set and no values
+    /// but the parent's. Converting them shows how the item table spells a parent's key.
+    pub(super) fn as_deleted_items(&self, parents: &TableLayout, items: &TableLayout) -> Self {
         let mut deleted = Self {
             columns: items.columns.len(),
             message_ends: None,
@@ -308,8 +318,10 @@ impl Rows {
                 let of_parent = parents.names().position(|name| name == column.name);
                 deleted.push_value(match of_parent.and_then(|at| self.cells(row).nth(at)) {
                     Some(cell) => cell,
-                    None if column.source == Source::Deleted => (Kind::Json, b"true".as_slice()),
-                    None => (Kind::Missing, b"".as_slice()),
+                    None if column.source == ColumnSource::Deleted => {
+                        (MessageValueKind::Json, b"true".as_slice())
+                    }
+                    None => (MessageValueKind::Missing, b"".as_slice()),
                 });
             }
         }
@@ -330,7 +342,7 @@ impl Rows {
         }
     }
 
-    fn push_value(&mut self, (kind, bytes): (Kind, &[u8])) {
+    fn push_value(&mut self, (kind, bytes): (MessageValueKind, &[u8])) {
         self.bytes.extend_from_slice(bytes);
         self.end_value(kind);
     }
@@ -341,7 +353,7 @@ impl Rows {
         self.debezium.extend(rows.map(|row| (row, origin)));
     }
 
-    /// `None` unless the row comes from an event of Debezium.
+    /// Returns how far the row is decoded, or `None` unless it comes from a Debezium event.
     pub(super) fn debezium_row(&self, row: usize) -> Option<DebeziumRow> {
         let found = self.debezium.binary_search_by_key(&row, |(row, _)| *row);
         self.debezium.get(found.ok()?).map(|(_, origin)| *origin)
@@ -349,8 +361,8 @@ impl Rows {
 
     /// Ends a value, which has the bytes appended since the previous value. Only a payload may be
     /// other than UTF-8.
-    pub(super) fn end_value(&mut self, kind: Kind) {
-        self.cells.push(Cell {
+    pub(super) fn end_value(&mut self, kind: MessageValueKind) {
+        self.cells.push(ValueBoundary {
             end: self.bytes.len(),
             kind,
         });
@@ -360,7 +372,7 @@ impl Rows {
     pub(super) fn repeat_value(&mut self, row: usize) {
         let index = row * self.columns + self.cells.len() % self.columns.max(1);
         let Some(cell) = self.cells.get(index).copied() else {
-            return self.end_value(Kind::Missing);
+            return self.end_value(MessageValueKind::Missing);
         };
         let before = index.checked_sub(1).and_then(|index| self.cells.get(index));
         let start = before.map_or(0, |before| before.end);
@@ -392,7 +404,7 @@ impl Rows {
         }
     }
 
-    fn cells(&self, row: usize) -> impl Iterator<Item = (Kind, &[u8])> {
+    fn cells(&self, row: usize) -> impl Iterator<Item = (MessageValueKind, &[u8])> {
         let first = row * self.columns;
         let before = first
             .checked_sub(1)
@@ -410,10 +422,10 @@ impl Rows {
 }
 
 /// Shows no values.
-impl fmt::Debug for Rows {
+impl fmt::Debug for BatchRows {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter
-            .debug_struct("Rows")
+            .debug_struct("BatchRows")
             .field("len", &self.len())
             .finish_non_exhaustive()
     }

@@ -136,8 +136,8 @@ fn the_algorithm_is_compared_after_trimming_and_folding() {
     }
 }
 
-/// A redriven message needs a new id because of the duplicate window of the stream. The signature covers the original
-/// id.
+/// A redriven message needs a new id because of the duplicate window of the stream. The signature
+/// covers the original id.
 #[test]
 fn a_redriven_message_is_as_authentic_as_its_original() {
     for algorithm in BOTH {
@@ -266,7 +266,7 @@ fn a_signed_field_that_cannot_be_read_is_rejected_for_its_own_fault() {
     let message = Message::new("a", b"").signed_by(&key, "k1", &fields);
     let judge = |message: &Message, reason| {
         let envelope = message.envelope();
-        let reading = Reading {
+        let reading = ParsedMetadata {
             malformed: Some(fault(reason)),
             ..reading_of(&envelope)
         };
@@ -284,7 +284,7 @@ fn a_signed_field_that_cannot_be_read_is_rejected_for_its_own_fault() {
     assert_eq!(rejection.reason, ReasonCode::SignatureHeaderMissing);
 }
 
-fn reading_of(envelope: &Envelope) -> Reading {
+fn reading_of(envelope: &Envelope) -> ParsedMetadata {
     MetadataReader::new(MetadataSettings::default()).read(envelope)
 }
 

@@ -1,4 +1,5 @@
-//! Why a body cannot be decoded. No text here quotes a value.
+//! The errors of decoding a payload. A [`DecodeCause`] says what is wrong, a [`DecodeFailure`] adds
+//! the position, and a [`DecodeError`] adds the encoding. No error quotes a value of the payload.
 
 use std::fmt;
 
@@ -7,7 +8,8 @@ use super::debezium::EventError;
 use crate::base::json::{self, MAX_DEPTH};
 use crate::base::position::Position;
 
-/// Such a body begins with a zero byte and the id of its schema, which is far below 2²⁴.
+/// Completes "the payload looks like …" for a payload that begins with a zero byte and a four-byte
+/// schema id. Ids are far below 2²⁴, so the second byte is zero too.
 const SCHEMA_REGISTRY: &str = "one with the header of a schema registry, which jetsink does not \
     read; publish it with a serializer that uses no registry";
 
@@ -21,13 +23,13 @@ pub(crate) enum DecodeError {
     #[error("{encoding}: {failure}")]
     Invalid {
         encoding: Encoding,
-        failure: Failure,
+        failure: DecodeFailure,
     },
     /// The usual mistake: `decode` does not name what the producer sends.
     #[error("{encoding}: {failure}; the payload looks like {actual}")]
     OtherEncoding {
         encoding: Encoding,
-        failure: Failure,
+        failure: DecodeFailure,
         actual: &'static str,
     },
     #[error("debezium: {0}")]
@@ -45,8 +47,15 @@ impl DecodeError {
         }
     }
 
-    pub(super) fn new(encoding: Encoding, input: &[u8], limit: usize, failure: Failure) -> Self {
-        if failure.cause == Cause::TooLarge {
+    /// Creates the error for a failed step. If the first bytes of `input` suggest another encoding,
+    /// the error names that encoding.
+    pub(super) fn new(
+        encoding: Encoding,
+        input: &[u8],
+        limit: usize,
+        failure: DecodeFailure,
+    ) -> Self {
+        if failure.cause == DecodeCause::TooLarge {
             return Self::TooLarge { encoding, limit };
         }
         let actual = match input {
@@ -67,15 +76,15 @@ impl DecodeError {
 
 /// A cause and its position in the input of a step.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Failure {
-    pub(super) cause: Cause,
+pub(crate) struct DecodeFailure {
+    pub(super) cause: DecodeCause,
     /// The number of bytes before the item.
     pub(super) offset: usize,
     /// The full name of a Protobuf field, from the schema.
     pub(super) field: Option<String>,
 }
 
-impl fmt::Display for Failure {
+impl fmt::Display for DecodeFailure {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{} at offset {}", self.cause, self.offset)?;
         match &self.field {
@@ -86,7 +95,7 @@ impl fmt::Display for Failure {
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Cause {
+pub(super) enum DecodeCause {
     #[error("too much output")]
     TooLarge,
     #[error("more than {MAX_DEPTH} levels of nesting")]
@@ -130,9 +139,9 @@ pub(super) enum Cause {
     UnknownAnyType,
 }
 
-impl Cause {
-    pub(super) const fn at(self, offset: usize) -> Failure {
-        Failure {
+impl DecodeCause {
+    pub(super) const fn at(self, offset: usize) -> DecodeFailure {
+        DecodeFailure {
             cause: self,
             offset,
             field: None,

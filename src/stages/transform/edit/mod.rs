@@ -1,7 +1,9 @@
-//! Edits JSON as text, so that whatever a path does not name keeps its order and spelling.
+//! Sets, replaces and removes values in JSON. The edits work on the text, so that all other values
+//! keep their order and spelling. A *member* is a field of an object or an item of an array.
 //!
 //! The input is [strict](crate::base::json::strict) JSON without white space around it. Each edit
-//! is one pass, which copies the text and splices the changes in.
+//! is one pass, which copies the text and splices the changes in. A parameter `start` is the offset
+//! of a nested value in the whole document.
 
 mod only;
 
@@ -17,24 +19,25 @@ use crate::message::record::PathStep;
 
 /// One step of a path into a document.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum EditStep {
     Field(String),
     Item(usize),
     /// `[*]`
     EveryItem,
-    Search(Search),
+    Search(KeySearch),
 }
 
-/// A step that can name several fields: `..name`, `.~name` or `..~name`.
+/// A step that can match several fields: `..name` at any depth, `.~name` in upper or lower case,
+/// and `..~name` both.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Search {
+pub(super) struct KeySearch {
     pub(super) name: String,
     /// Only the last step of a path can have this.
     pub(super) at_any_depth: bool,
     pub(super) in_any_case: bool,
 }
 
-impl Search {
+impl KeySearch {
     fn finds(&self, name: &str) -> bool {
         if !self.in_any_case {
             return name == self.name;
@@ -44,7 +47,7 @@ impl Search {
     }
 }
 
-impl From<PathStep> for Step {
+impl From<PathStep> for EditStep {
     fn from(step: PathStep) -> Self {
         match step {
             PathStep::Field(name) => Self::Field(name),
@@ -56,7 +59,8 @@ impl From<PathStep> for Step {
 /// Why a document cannot be edited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum EditError {
-    /// The value that the path means could be anywhere in what was found.
+    /// A value on the path has the wrong type. Ignoring it could leave data unmasked, such as JSON
+    /// within a string.
     #[error("the payload has {found} where the path needs {needed}")]
     Mismatch {
         found: &'static str,
@@ -71,14 +75,14 @@ pub(super) enum EditError {
 pub(super) struct Edited {
     /// `None` if nothing has changed.
     pub(super) json: Option<String>,
-    /// How many values the path has named.
+    /// The number of values that the path has matched.
     pub(super) matches: usize,
 }
 
 /// Replaces each value at the path by the JSON that `replacement` gives for it. `null` stays.
 pub(super) fn replace<Text: AsRef<str>>(
     json: &str,
-    path: &[Step],
+    path: &[EditStep],
     max_bytes: usize,
     replacement: impl Fn(&str) -> Text,
 ) -> Result<Edited, EditError> {
@@ -95,7 +99,7 @@ pub(super) fn replace<Text: AsRef<str>>(
 }
 
 /// Removes each member at the path.
-pub(super) fn remove(json: &str, path: &[Step]) -> Result<Edited, EditError> {
+pub(super) fn remove(json: &str, path: &[EditStep]) -> Result<Edited, EditError> {
     let mut splicer = Splicer::new(json, usize::MAX);
     let mut matches = 0;
     if let Some((last, parents)) = path.split_last() {
@@ -103,7 +107,7 @@ pub(super) fn remove(json: &str, path: &[Step]) -> Result<Edited, EditError> {
             if !last.leads_into(parent)? {
                 return Ok(());
             }
-            if matches!(last, Step::Search(_)) {
+            if matches!(last, EditStep::Search(_)) {
                 matches += remove_found(parent, start, last, &mut splicer)?;
                 return Ok(());
             }
@@ -133,7 +137,7 @@ pub(super) fn set(
 
 /// Whether the field to which the names lead exists, and is not `null`.
 pub(super) fn has_value(json: &str, names: &[String]) -> Result<bool, EditError> {
-    let path: Vec<_> = names.iter().cloned().map(Step::Field).collect();
+    let path: Vec<_> = names.iter().cloned().map(EditStep::Field).collect();
     let mut has_value = false;
     visit(json, 0, &path, &mut |value, _| {
         has_value |= value != "null";
@@ -146,7 +150,7 @@ pub(super) fn has_value(json: &str, names: &[String]) -> Result<bool, EditError>
 fn visit(
     json: &str,
     start: usize,
-    path: &[Step],
+    path: &[EditStep],
     found: &mut dyn FnMut(&str, usize) -> Result<(), EditError>,
 ) -> Result<(), EditError> {
     let Some((step, rest)) = path.split_first() else {
@@ -158,7 +162,7 @@ fn visit(
     for (index, member) in Members::of(json).enumerate() {
         if step.selects(index, &member) {
             visit(member.value, start + member.value_start(), rest, found)?;
-            if matches!(step, Step::Field(_) | Step::Item(_)) {
+            if matches!(step, EditStep::Field(_) | EditStep::Item(_)) {
                 break;
             }
         } else if step.descends_into(&member) {
@@ -172,7 +176,7 @@ fn visit(
 fn remove_found(
     container: &str,
     start: usize,
-    search: &Step,
+    search: &EditStep,
     splicer: &mut Splicer<'_>,
 ) -> Result<usize, EditError> {
     let mut removed = 0;
@@ -181,7 +185,8 @@ fn remove_found(
     let mut members = Members::of(container).enumerate().peekable();
     while let Some((index, member)) = members.next() {
         if search.selects(index, &member) {
-            // One comma goes with the member: that before it, once an earlier member stays.
+            // Remove one comma too: the preceding comma if an earlier member stays, else the
+            // following.
             let span = match members.peek() {
                 _ if has_kept_one => previous_end..member.span.end,
                 Some((_, next)) => member.span.start..next.span.start,
@@ -201,9 +206,10 @@ fn remove_found(
     Ok(removed)
 }
 
-/// The text of the members that the step names, with one comma if others stay; and their number.
-fn removed_span(parent: &str, step: &Step) -> Option<(Range<usize>, usize)> {
-    if *step == Step::EveryItem {
+/// Returns the byte range in `parent` of the members that `step` selects, and their number. The
+/// range includes one comma if other members stay.
+fn removed_span(parent: &str, step: &EditStep) -> Option<(Range<usize>, usize)> {
+    if *step == EditStep::EveryItem {
         let items = Members::of(parent).count();
         return (items > 0).then(|| (1..parent.len() - 1, items));
     }
@@ -223,7 +229,7 @@ fn removed_span(parent: &str, step: &Step) -> Option<(Range<usize>, usize)> {
     None
 }
 
-/// The text that [`set`] replaces, and its replacement. `json` begins at `start`.
+/// Returns the byte range that [`set`] must replace, and the replacement.
 fn assignment(
     json: &str,
     start: usize,
@@ -253,7 +259,7 @@ fn assignment(
     Ok((end..end, field))
 }
 
-/// The value within one new object for each name.
+/// Wraps `value` in one object for each name: `a` and `b` give `{"a":{"b":value}}`.
 fn nested<'a>(names: &[String], value: &'a str) -> Cow<'a, str> {
     names.iter().rev().fold(value.into(), |inner, name| {
         format!("{{{}:{inner}}}", json::quoted(name)).into()
@@ -271,18 +277,18 @@ fn mismatch(json: &str, needed: &'static str) -> EditError {
     EditError::Mismatch { found, needed }
 }
 
-impl Step {
+impl EditStep {
     pub(super) const fn is_at_any_depth(&self) -> bool {
         matches!(
             self,
-            Self::Search(Search {
+            Self::Search(KeySearch {
                 at_any_depth: true,
                 ..
             })
         )
     }
 
-    /// Whether this names every member of a container that the other step names.
+    /// Returns whether this step selects every member that `other` selects.
     pub(super) fn includes(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::EveryItem, Self::Item(_)) => true,

@@ -1,21 +1,24 @@
-//! The step `decode`.
+//! The step `decode` of a transform rule: replaces the message's body by the decompressed or
+//! decoded body, and turns a decoding error into a rejection.
 
 use std::borrow::Cow;
 
 use tracing::warn;
 
-use super::{Draft, RuleRun};
+use super::{MessageDraft, RuleRun};
 use crate::base::reason::ReasonCode;
 use crate::delivery::Rejection;
 use crate::stages::transform::changes;
-use crate::stages::transform::decode::{DecodeError, Decoder, Event};
+use crate::stages::transform::decode::{DebeziumEvent, DecodeError, PayloadDecoder};
 use crate::stages::transform::edit::EditError;
 
 impl RuleRun<'_> {
-    /// Returns how many Protobuf fields the new body lacks. `None` for a tombstone of Debezium.
+    /// Decodes the body of `draft` in place. Returns the number of Protobuf fields that were
+    /// dropped because the schema lacks them. Returns `None` if the message must be skipped because
+    /// it is a Debezium tombstone, which only repeats the delete before it.
     pub(super) fn decode(
         &mut self,
-        draft: &mut Draft<'_>,
+        draft: &mut MessageDraft<'_>,
     ) -> Result<Option<usize>, Box<Rejection>> {
         let Some(decoder) = &self.rule.decoder else {
             return Ok(Some(0));
@@ -33,7 +36,7 @@ impl RuleRun<'_> {
         }
         let decoded = decoder.decode(&draft.record.payload);
         let decoded = decoded.map_err(|error| self.decode_rejection(&error))?;
-        if decoded.body.len() > self.shared.max_payload_bytes {
+        if decoded.body.len() > self.context.max_payload_bytes {
             return Err(self.edit_rejection("decode", EditError::TooLarge));
         }
         self.trace.note("decode", decoder, decoded.display());
@@ -50,14 +53,15 @@ impl RuleRun<'_> {
         Ok(Some(unknown.count))
     }
 
-    /// Makes the row of a Debezium event the body. Returns whether the event has one.
+    /// Replaces the body by the row of a Debezium event. Returns `false` for a tombstone, which has
+    /// no row.
     fn take_row(
         &mut self,
-        decoder: &Decoder,
-        event: Event,
-        draft: &mut Draft<'_>,
+        decoder: &PayloadDecoder,
+        event: DebeziumEvent,
+        draft: &mut MessageDraft<'_>,
     ) -> Result<bool, Box<Rejection>> {
-        let Event::Row {
+        let DebeziumEvent::Row {
             json,
             operation,
             change,
@@ -67,7 +71,7 @@ impl RuleRun<'_> {
                 .note("decode", decoder, "a tombstone, which is skipped");
             return Ok(false);
         };
-        if json.len() > self.shared.max_payload_bytes {
+        if json.len() > self.context.max_payload_bytes {
             return Err(self.edit_rejection("decode", EditError::TooLarge));
         }
         let row = str::from_utf8(&json).unwrap_or_default();

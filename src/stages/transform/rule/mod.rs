@@ -1,5 +1,11 @@
-//! Applies the steps of one rule to one message, always in the same order.
-//! A *delete* ends the row of its key. It comes empty from a key-value bucket, or a step makes it.
+//! Applies one transform rule to one message. The steps are named after their settings, and run in
+//! this order: `when`, `decode`, `where`, `keep`, `payload`, `set`, `only`, `set_headers`, and then
+//! `hash`, `mask` and `remove`.
+//!
+//! A *delete* is a message that removes the sink's row with its key. A delete from a key-value
+//! bucket has no payload (`Record::is_delete`). `decode` and `keep` can also turn a message into a
+//! delete, which keeps its body (`RuleRun::has_made_delete`). The steps tolerate missing values in
+//! both kinds, because dropping a delete would leave its row in the sink.
 
 mod decoding;
 mod redaction;
@@ -16,24 +22,24 @@ pub(super) use self::rejection::expression_rejection;
 use self::reshaping::expects_deletes;
 use super::TransformError;
 use super::changes::{self, Otherwise};
-use super::decode::Decoder;
+use super::counters::RuleCounters;
+use super::decode::PayloadDecoder;
 use super::edit::{self, EditError};
 use super::filter::WhereFilter;
 use super::hash::HashKey;
-use super::probes::RuleProbes;
-use super::settings::{Assignment, RuleSettings};
-use super::trace::Trace;
+use super::settings::{FieldAssignment, RuleSettings};
+use super::trace::StepTrace;
 use crate::base::subject::SubjectPattern;
 use crate::delivery::{Effect, Rejection};
 use crate::message::envelope::Envelope;
 use crate::message::expression::{Expression, Failure};
 use crate::message::record::{Change, Content, PathStep, Record, Spelling, follow};
-use crate::stages::watch::{PathProbes, Weight};
+use crate::stages::watch::{PathCounters, SampleWeight};
 
-/// What all rules of a transform use.
+/// The settings and the key that all rules share.
 #[derive(Debug)]
-pub(super) struct Shared {
-    /// Without it `hash` masks. The daemon has it if a rule needs it.
+pub(super) struct TransformContext {
+    /// The key of `hash`. Commands that read no key leave it out, and `hash` then acts like `mask`.
     pub(super) hash_key: Option<HashKey>,
     pub(super) filter: Option<WhereFilter>,
     pub(super) max_payload_bytes: usize,
@@ -41,26 +47,30 @@ pub(super) struct Shared {
 }
 
 #[derive(Debug)]
-pub(super) struct Rule {
+pub(super) struct TransformRule {
     /// Such as `transform.rules[0]`.
     pub(super) key: String,
     settings: RuleSettings,
-    decoder: Option<Decoder>,
+    decoder: Option<PayloadDecoder>,
     unknown_fields_warning: Once,
     /// Count how often the rule's paths and condition match, to warn of those that never do.
-    pub(super) probes: RuleProbes,
+    pub(super) counters: RuleCounters,
 }
 
-impl Rule {
+impl TransformRule {
     pub(super) fn open(index: usize, settings: RuleSettings) -> Result<Self, TransformError> {
-        let decoder = settings.decode.as_ref().map(Decoder::open).transpose();
+        let decoder = settings
+            .decode
+            .as_ref()
+            .map(PayloadDecoder::open)
+            .transpose();
         let decoder = decoder.map_err(|error| TransformError::Protobuf {
             rule: index,
             cause: error.into(),
         })?;
         let key = format!("transform.rules[{index}]");
         Ok(Self {
-            probes: RuleProbes::new(&key, &settings),
+            counters: RuleCounters::new(&key, &settings),
             key,
             settings,
             decoder,
@@ -76,6 +86,7 @@ impl Rule {
         self.settings.redacts_body()
     }
 
+    /// Returns whether the rule can be slow enough to belong on the blocking thread pool.
     pub(super) fn is_heavy(&self) -> bool {
         self.decoder.is_some() || self.settings.expressions().any(Expression::is_heavy)
     }
@@ -84,26 +95,26 @@ impl Rule {
         self.settings.when.is_some()
     }
 
-    /// Returns `None` if the rule's condition is false. A condition that fails rejects the message,
-    /// since the next rule might store what this rule hides.
+    /// Applies the rule, or returns `None` if its `when` is false. A `when` that cannot be
+    /// evaluated rejects the message, since the next rule might store what this rule hides.
     pub(super) fn apply(
         &self,
         record: Cow<'_, Record>,
-        shared: &Shared,
-        trace: &mut Trace,
+        context: &TransformContext,
+        trace: &mut StepTrace,
     ) -> Option<Result<Effect, Box<Rejection>>> {
         let run = RuleRun {
             rule: self,
-            shared,
+            context,
             trace,
-            weight: self.probes.sampler.weight(record.stream_sequence),
+            weight: self.counters.sampler.weight(record.stream_sequence),
             has_added_nesting: false,
             change: None,
         };
         if let Some(condition) = &self.settings.when {
             let holds = condition.holds(&record);
-            if let (Some(probe), Ok(is_true)) = (&self.probes.when, &holds) {
-                probe.note(usize::from(*is_true), run.weight);
+            if let (Some(counter), Ok(is_true)) = (&self.counters.when, &holds) {
+                counter.note(usize::from(*is_true), run.weight);
             }
             match holds {
                 Ok(true) => run.trace.note("when", condition, true),
@@ -114,19 +125,20 @@ impl Rule {
         Some(self.run_steps(run, record))
     }
 
+    /// Runs all steps after `when`, and returns their combined effect.
     fn run_steps(
         &self,
         mut run: RuleRun<'_>,
         record: Cow<'_, Record>,
     ) -> Result<Effect, Box<Rejection>> {
-        let mut draft = Draft {
+        let mut draft = MessageDraft {
             record,
             has_new_body: false,
         };
         let Some(unknown_fields) = run.decode(&mut draft)? else {
             return Ok(Effect::Skipped);
         };
-        if let Some(filter) = &run.shared.filter {
+        if let Some(filter) = &run.context.filter {
             let is_delete = run.has_made_delete() || draft.record.is_delete();
             if !filter.passes(&draft.record, is_delete, run.trace)? {
                 return Ok(Effect::Skipped);
@@ -170,12 +182,12 @@ impl Rule {
 }
 
 /// The message as the expressions of the next step see it.
-struct Draft<'a> {
+struct MessageDraft<'a> {
     record: Cow<'a, Record>,
     has_new_body: bool,
 }
 
-impl Draft<'_> {
+impl MessageDraft<'_> {
     fn replace_body(&mut self, payload: Bytes) {
         self.record = Cow::Owned(Record::new(Envelope {
             payload,
@@ -185,15 +197,18 @@ impl Draft<'_> {
     }
 }
 
-/// One rule at work on one message.
+/// The state of applying one rule to one message. Its methods are the steps.
 struct RuleRun<'a> {
-    rule: &'a Rule,
-    shared: &'a Shared,
-    trace: &'a mut Trace,
-    /// `None` if the probes do not examine this message.
-    weight: Option<Weight>,
-    /// Edits keep JSON strict, unless `set` nests it too deeply.
+    rule: &'a TransformRule,
+    context: &'a TransformContext,
+    trace: &'a mut StepTrace,
+    /// The number of messages that this message stands for in the match counts. `None` if it is not
+    /// sampled.
+    weight: Option<SampleWeight>,
+    /// `set` may have exceeded the nesting limit of strict JSON, so the result must be validated
+    /// again.
     has_added_nesting: bool,
+    /// Set if a step has made the message the change of a row: a Debezium event, or a delete.
     change: Option<Box<Change>>,
 }
 
@@ -216,6 +231,7 @@ impl RuleRun<'_> {
         }));
     }
 
+    /// Evaluates `keep`, and returns whether the message is kept.
     fn keep(&mut self, record: &Record) -> Result<bool, Box<Rejection>> {
         let Some(condition) = &self.rule.settings.keep else {
             return Ok(true);
@@ -225,32 +241,29 @@ impl RuleRun<'_> {
             self.trace.note("keep", condition, is_kept);
             return Ok(is_kept);
         }
-        self.count_matches(&self.rule.probes.keep_paths, record);
+        self.count_matches(&self.rule.counters.keep_paths, record);
         let is_kept = match condition.holds(record) {
             // A table may have the row that this message deletes.
             Err(_) if record.is_delete() && condition.reads_body() => true,
             result => result.map_err(|failure| self.step_rejection("keep", &failure, record))?,
         };
         // A delete that passes would hide a condition that is false for every value.
-        if let Some(probe) = self
-            .rule
-            .probes
-            .keep
-            .as_ref()
-            .filter(|_| !record.is_delete())
+        if let Some(counter) = &self.rule.counters.keep
+            && !record.is_delete()
         {
-            probe.note(usize::from(is_kept), self.weight);
+            counter.note(usize::from(is_kept), self.weight);
         }
         self.trace.note("keep", condition, is_kept);
         Ok(is_kept)
     }
 
-    fn payload(&mut self, draft: &mut Draft<'_>) -> Result<(), Box<Rejection>> {
+    /// Replaces the body of `draft` by the result of the expression `payload`.
+    fn payload(&mut self, draft: &mut MessageDraft<'_>) -> Result<(), Box<Rejection>> {
         let Some(expression) = &self.rule.settings.payload else {
             return Ok(());
         };
         let record = &*draft.record;
-        self.count_matches(&self.rule.probes.payload_paths, record);
+        self.count_matches(&self.rule.counters.payload_paths, record);
         let json = expression.json(record);
         let is_delete = record.is_delete();
         if is_delete && !(matches!(json, Ok(Some(_))) && expects_deletes(expression)) {
@@ -267,7 +280,7 @@ impl RuleRun<'_> {
         let json = json
             .and_then(|json| json.ok_or_else(|| Failure::Missing(expression.to_string())))
             .map_err(|failure| self.step_rejection("payload", &failure, record))?;
-        if json.len() > self.shared.max_payload_bytes {
+        if json.len() > self.context.max_payload_bytes {
             return Err(self.edit_rejection("payload", EditError::TooLarge));
         }
         self.trace.note("payload", expression, &json);
@@ -283,13 +296,14 @@ impl RuleRun<'_> {
         Ok(())
     }
 
-    /// Gives the edited body. Each expression sees the body as it was before `set`.
+    /// Applies `set`, and returns the edited body, or `None` if no field was set. Each expression
+    /// sees the body as it was before `set`.
     fn set(&mut self, record: &Record) -> Result<Option<String>, Box<Rejection>> {
         // A delete has no body to add a field to.
         if !self.rule.settings.set.is_empty() && record.is_delete() {
             return Ok(None);
         }
-        self.count_matches(&self.rule.probes.set_paths, record);
+        self.count_matches(&self.rule.counters.set_paths, record);
         let mut edited: Option<String> = None;
         for assignment in &self.rule.settings.set {
             let step = format_args!("set.{}", assignment.key);
@@ -318,7 +332,12 @@ impl RuleRun<'_> {
             let json = self.current_json(step, record, edited.as_deref())?;
             let text = value.as_deref().unwrap_or("null");
             self.has_added_nesting |= assignment.names.len() > 1 || text.starts_with(['{', '[']);
-            let json = edit::set(json, &assignment.names, text, self.shared.max_payload_bytes);
+            let json = edit::set(
+                json,
+                &assignment.names,
+                text,
+                self.context.max_payload_bytes,
+            );
             edited = Some(json.map_err(|error| self.edit_rejection(step, error))?);
             self.trace.note(
                 "set",
@@ -329,19 +348,20 @@ impl RuleRun<'_> {
         Ok(edited)
     }
 
-    /// A parent of the wrong type is rejected as for `mask`, because it may contain the value.
+    /// Returns whether the assigned field exists and is not `null`. A parent of the wrong type
+    /// rejects the message, because that parent may contain the value that the rule should replace.
     fn has_value_to_replace(
         &self,
         step: impl Display + Copy,
-        assignment: &Assignment,
+        assignment: &FieldAssignment,
         record: &Record,
     ) -> Result<bool, Box<Rejection>> {
         let json = self.current_json(step, record, None)?;
         edit::has_value(json, &assignment.names).map_err(|error| self.edit_rejection(step, error))
     }
 
-    /// Whether the rule renames a field to this one, and the producer sends the new name itself.
-    fn is_renamed_already(&self, assignment: &Assignment, record: &Record) -> bool {
+    /// Returns whether the assignment renames a field, and the payload has the new name already.
+    fn is_renamed_already(&self, assignment: &FieldAssignment, record: &Record) -> bool {
         if !self.rule.settings.renames(assignment) {
             return false;
         }
@@ -356,13 +376,15 @@ impl RuleRun<'_> {
             .is_some_and(|json| follow(json, &steps).is_some())
     }
 
-    fn count_matches(&self, paths: &PathProbes, record: &Record) {
-        if let Some(weight) = self.weight.filter(|_| !self.has_made_delete()) {
+    fn count_matches(&self, paths: &PathCounters, record: &Record) {
+        if let Some(weight) = self.weight
+            && !self.has_made_delete()
+        {
             paths.examine(record, None, weight);
         }
     }
 
-    /// The JSON that the next edit changes.
+    /// Returns the edited body, or else the record's body. Rejects a body that is not JSON.
     fn current_json<'json>(
         &self,
         step: impl Display,
@@ -375,7 +397,7 @@ impl RuleRun<'_> {
     }
 }
 
-/// Gives spare capacity back, since the byte budgets count only the length.
+/// Converts a body and frees its spare capacity, since the memory limits count only its length.
 fn into_bytes(json: String) -> Bytes {
     json.into_bytes().into_boxed_slice().into()
 }

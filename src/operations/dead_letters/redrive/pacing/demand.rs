@@ -1,4 +1,5 @@
-//! Counts what a redrive is going to send.
+//! Estimates the number and size of the *copies*, the messages that a redrive is going to publish.
+//! The redrive compares this with the limits of the stream, to decide whether it must slow down.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -7,27 +8,27 @@ use roaring::RoaringTreemap;
 
 use super::room::Amount;
 use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::previewed::Previewed;
-use crate::operations::dead_letters::reader::Letters;
-use crate::operations::dead_letters::redrive::Request;
-use crate::operations::dead_letters::selection::{Chosen, Selection};
-use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::previewed::PreviewedLetters;
+use crate::operations::dead_letters::reader::LetterReader;
+use crate::operations::dead_letters::redrive::RedriveRequest;
+use crate::operations::dead_letters::selection::{ChosenLetters, LetterSelection};
+use crate::operations::dead_letters::session::DlqSession;
 
 /// An estimate for the subject and the headers of a copy.
 const HEADER_BYTES: u64 = 400;
-/// A further subject counts as if all copies had it.
+/// The most subjects that are counted separately. Any further subject is assumed to get all copies.
 pub(super) const MAX_SUBJECTS: usize = 500_000;
 
-/// The remaining dead letters of one source stream.
+/// The copies for the remaining dead letters of one source stream.
 #[derive(Debug, Default)]
-pub(crate) struct Demand {
+pub(crate) struct CopyDemand {
     pub(super) copies: Amount,
     by_subject: HashMap<String, u64>,
     /// The durables whose dead letters the copies replace.
     pub(crate) durables: BTreeSet<String>,
 }
 
-impl Demand {
+impl CopyDemand {
     pub(crate) fn add_copy(&mut self, subject: &str, bytes: u64) {
         self.copies = self.copies.plus(Amount { messages: 1, bytes });
         if let Some(count) = self.by_subject.get_mut(subject) {
@@ -45,24 +46,27 @@ impl Demand {
             .unwrap_or(self.copies.messages)
     }
 
-    /// `to` is the subject of all copies, if the operator has named one.
+    /// Reads the chosen letters from the stream `source`, and adds up their copies. Letters of the
+    /// same original share one copy. `to` is the subject of all copies, if the operator has named
+    /// one.
     pub(super) async fn count(
-        session: &mut Session,
-        request: &Request,
+        session: &mut DlqSession,
+        request: &RedriveRequest,
         source: Option<&String>,
         to: Option<&str>,
         has_several_consumers: bool,
     ) -> Result<Self, DlqError> {
         let chosen = match &request.chosen {
-            // The redrive may have deleted some of them already.
-            Chosen::Sequences(named) => {
-                Chosen::Previewed(Arc::new(Previewed::named(&Vec::from_iter(named.clone()))))
-            }
-            chosen @ (Chosen::Selected(_) | Chosen::Previewed(_)) => chosen.clone(),
+            // The redrive may have deleted some letters already. `Previewed` skips those, whereas
+            // `Sequences` would fail.
+            ChosenLetters::Sequences(named) => ChosenLetters::Previewed(Arc::new(
+                PreviewedLetters::named(&Vec::from_iter(named.clone())),
+            )),
+            chosen @ (ChosenLetters::Selected(_) | ChosenLetters::Previewed(_)) => chosen.clone(),
         };
         let mut demand = Self::default();
         let mut originals = RoaringTreemap::new();
-        let mut letters = Letters::chosen(&chosen, session).await?;
+        let mut letters = LetterReader::chosen(&chosen, session).await?;
         while demand.copies.messages < request.limit
             && let Some((letter, _)) = letters.next(session).await?
         {
@@ -79,8 +83,9 @@ impl Demand {
                 demand.add_copy(to.unwrap_or(&summary.subject), bytes);
             }
         }
+        // A copy also replaces the unselected letters of its original, so their durables count too.
         if has_several_consumers && request.replaces_unselected() {
-            let mut letters = Letters::selected(&Selection::default(), session).await?;
+            let mut letters = LetterReader::selected(&LetterSelection::default(), session).await?;
             while let Some((letter, _)) = letters.next(session).await? {
                 let summary = letter.summary;
                 if summary.stream.as_ref() == source

@@ -1,6 +1,9 @@
-//! Keeps a redrive from outrunning the consumers of a stream with limits. A copy is often all that
-//! is left of its message, so no limit may remove it, or any other unread message, because of the
-//! redrive.
+//! Keeps a redrive from outrunning the consumers of a stream with limits.
+//!
+//! A redrive publishes a *copy* of each rejected message and deletes its dead letter, so the copy
+//! is often all that is left. The redrive must not make a limit remove that copy, or any other
+//! unread message. This file measures the stream and waits; [`CopyBudget`] decides whether there is
+//! room.
 
 pub(super) mod budget;
 pub(super) mod demand;
@@ -15,25 +18,26 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use self::budget::{CopyBudget, LackOfRoom};
-use self::demand::Demand;
+use self::demand::CopyDemand;
 use self::room::{Amount, MAX_OVERHEAD_BYTES};
 use self::tail::UnreadTail;
 use self::usage::{StreamUsage, measure_tail};
-use super::pass::Pass;
+use super::pass::RedrivePass;
 use crate::base::text::{counted, on_one_line};
 use crate::dead_letter::Summary;
 use crate::jetstream::api::StreamInfo;
 use crate::nats::StreamPages;
 use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::session::Session;
-use crate::operations::message::Message;
+use crate::operations::dead_letters::session::DlqSession;
+use crate::operations::message::OperationMessage;
 
+/// The redrive gives up if the awaited consumer makes no progress for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Producers fill the stream too, so its room is measured again after this time.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The pace of a redrive at one stream.
+/// Paces the copies for one stream.
 #[derive(Debug)]
 pub(super) struct Pacing {
     pages: StreamPages,
@@ -42,10 +46,11 @@ pub(super) struct Pacing {
 }
 
 impl Pacing {
-    /// `None` if the stream has no limit that matters. `letter` is the first for this stream, and
-    /// `to` is the subject that the operator has named.
+    /// Measures the stream and counts the copies to send. Returns `None` if no limit can remove an
+    /// unread message. `letter` is the first letter for this stream, and `to` is the subject that
+    /// the operator has named.
     pub(super) async fn open(
-        pass: &mut Pass<'_>,
+        pass: &mut RedrivePass<'_>,
         stream: &StreamInfo,
         letter: &Summary,
         to: Option<&str>,
@@ -63,7 +68,7 @@ impl Pacing {
         let source = letter.stream.as_ref();
         let has_several_consumers = stream.state.consumer_count > 1;
         let mut demand =
-            Demand::count(session, pass.request, source, to, has_several_consumers).await?;
+            CopyDemand::count(session, pass.request, source, to, has_several_consumers).await?;
         if source != Some(name) {
             demand.durables.clear();
         }
@@ -89,12 +94,13 @@ impl Pacing {
         self.budget.follows(durable)
     }
 
-    /// Takes the room for a copy, if that needs no request.
-    pub(super) fn try_reserve(&mut self, copy: &Message) -> bool {
+    /// Reserves the room for a copy if a recent measurement shows enough. Otherwise returns false,
+    /// and the caller must use [`Self::reserve`].
+    pub(super) fn try_reserve(&mut self, copy: &OperationMessage) -> bool {
         self.measured_at.elapsed() < REFRESH_INTERVAL && self.take(copy).is_ok()
     }
 
-    fn take(&mut self, copy: &Message) -> Result<(), LackOfRoom> {
+    fn take(&mut self, copy: &OperationMessage) -> Result<(), LackOfRoom> {
         let bytes = (copy.subject.len() + copy.wire_bytes()) as u64 + MAX_OVERHEAD_BYTES;
         self.budget.take(&copy.subject, bytes, Instant::now())
     }
@@ -102,9 +108,10 @@ impl Pacing {
     /// Waits for the room for a copy, and takes it. All earlier copies must be confirmed.
     pub(super) async fn reserve(
         &mut self,
-        session: &Session,
-        copy: &Message,
+        session: &DlqSession,
+        copy: &OperationMessage,
     ) -> Result<(), DlqError> {
+        // Only a new low in the backlog of an awaited consumer counts as progress.
         let mut smallest_backlogs = BTreeMap::new();
         let mut progress_at = Instant::now();
         loop {
@@ -134,7 +141,7 @@ impl Pacing {
                 return Err(self.stalled(&lack, backlog));
             }
             if !self.budget.usage.stream.config.keeps_what_is_settled() {
-                // Acknowledgements remove messages from the middle of the tail.
+                // This stream deletes acknowledged messages, so the measured sizes are out of date.
                 self.budget.tail = UnreadTail::default();
             }
             session.reporter.stall("waiting for the consumers");
@@ -142,8 +149,9 @@ impl Pacing {
         }
     }
 
-    /// Reads messages as far as the totals of the stream show too little room.
-    async fn measure_messages(&mut self, session: &Session) {
+    /// Reads the sizes and subjects of single messages if the stream's totals show too little room.
+    /// The totals give only an upper bound for the unread messages.
+    async fn measure_messages(&mut self, session: &DlqSession) {
         let budget = &mut self.budget;
         if budget.needs_sizes() && !budget.tail.is_in_use() {
             let first_unread = *budget.unread_sequences().start();
@@ -160,6 +168,7 @@ impl Pacing {
         }
     }
 
+    /// Returns the error for a redrive that has waited in vain.
     fn stalled(&self, lack: &LackOfRoom, backlog: u64) -> DlqError {
         let cause = match &lack.consumer {
             Some(name) if backlog > 0 => format!(

@@ -1,16 +1,22 @@
 //! Awaits the confirmations of published copies, and decides which dead letters may be deleted.
+//!
+//! A *copy* is a rejected message that a redrive publishes again. Its dead letter may be deleted if
+//! the expected stream has stored the copy. If the stream reports a duplicate instead, the earlier
+//! message must prove to be the same copy.
 
-use super::{InFlight, Publisher};
+use super::{CopyPublisher, UnconfirmedCopy};
 use crate::base::text::on_one_line;
 use crate::dead_letter::Summary;
 use crate::nats::{Answer, Confirmed, Refused, Stored, WrongStream};
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::redrive::copies::KnownCopy;
-use crate::operations::dead_letters::redrive::destinations::{Addressed, Unconfirmed};
-use crate::operations::dead_letters::redrive::message::COUNT;
-use crate::operations::dead_letters::redrive::pass::{Pass, Redriven};
+use crate::operations::dead_letters::redrive::destinations::{
+    AddressedMessage, InvalidConfirmation,
+};
+use crate::operations::dead_letters::redrive::message::COUNT_HEADER;
+use crate::operations::dead_letters::redrive::pass::{RedrivePass, RedrivenLetter};
 use crate::operations::dead_letters::redrive::verdicts::Verdicts;
-use crate::operations::message::Message;
+use crate::operations::message::OperationMessage;
 
 /// After this many refusals in a row jetsink stops: the cause is not a single dead letter.
 const MAX_REFUSALS_IN_A_ROW: u32 = 20;
@@ -22,27 +28,29 @@ const WRONG_LAST_SEQUENCE_CONSTANT: u64 = 10164;
 enum PublishFailure {
     /// The cause is this dead letter or its subject. jetsink goes on with the others.
     OfThisLetter(String),
-    /// The cause may concern all dead letters. jetsink stops after `MAX_REFUSALS_IN_A_ROW` of these.
+    /// The cause may concern all dead letters. jetsink stops after `MAX_REFUSALS_IN_A_ROW` of
+    /// these.
     Other(String),
 }
 
-impl Publisher {
+impl CopyPublisher {
     /// Awaits all confirmations, and deletes the dead letters whose messages are confirmed.
     pub(in crate::operations::dead_letters::redrive) async fn confirm(
         &mut self,
-        pass: &mut Pass<'_>,
+        pass: &mut RedrivePass<'_>,
     ) -> Result<(), DlqError> {
         let (mut responses, ended) = pass.session.responses(&mut pass.requests).await;
         let mut ended = ended.map_err(DlqError::from);
+        // Begin with the letters whose copy was already confirmed for another letter.
         let mut confirmed = std::mem::take(&mut self.sharing);
         self.bytes = 0;
         self.earlier_copies
             .plan(responses.values().filter_map(Answer::duplicate_of));
         for sent in std::mem::take(&mut self.sent) {
-            let InFlight {
+            let UnconfirmedCopy {
                 ticket,
-                taken,
-                addressed: Addressed { message, stream },
+                pending,
+                addressed: AddressedMessage { message, stream },
                 original,
             } = sent;
             let Some(Answer::Published(response)) = responses.remove(&ticket) else {
@@ -52,7 +60,7 @@ impl Publisher {
             match self
                 .classify(
                     pass,
-                    &taken.letter.summary,
+                    &pending.letter.summary,
                     &message,
                     stream.as_deref(),
                     response,
@@ -64,24 +72,27 @@ impl Publisher {
                         verdicts
                             .sent(
                                 pass.session,
-                                &taken.letter,
+                                &pending.letter,
                                 &message.subject,
                                 &stored,
                                 false,
                             )
                             .await;
                     }
-                    // Whether the copy of an earlier redrive serves a letter is decided for each letter.
-                    if let Some(original) = original.filter(|_| !stored.is_duplicate()) {
+                    // Later letters of this original can share a new copy. A duplicate is not
+                    // remembered, because each letter's durable may have missed that earlier copy.
+                    if let Some(original) = original
+                        && !stored.is_duplicate()
+                    {
                         self.copies
                             .insert(original, KnownCopy::Confirmed(stored.clone()));
                     }
                     pass.overwrites.note_copy(&stored);
-                    confirmed.push(Redriven::published(taken, &stored));
+                    confirmed.push(RedrivenLetter::published(pending, &stored));
                 }
-                Err(PublishFailure::OfThisLetter(why)) => pass.keep(&taken.letter, &why),
+                Err(PublishFailure::OfThisLetter(why)) => pass.keep(&pending.letter, &why),
                 Err(PublishFailure::Other(why)) => {
-                    pass.keep(&taken.letter, &format!("{}: {why}", message.subject));
+                    pass.keep(&pending.letter, &format!("{}: {why}", message.subject));
                     self.refusals += 1;
                     if self.refusals >= MAX_REFUSALS_IN_A_ROW {
                         ended = Err(DlqError::refused(format!(
@@ -102,7 +113,7 @@ impl Publisher {
     /// With `--wait`: waits until the pipeline has accepted or rejected what was sent.
     pub(in crate::operations::dead_letters::redrive) async fn await_verdicts(
         &mut self,
-        pass: &mut Pass<'_>,
+        pass: &mut RedrivePass<'_>,
     ) -> Result<(), DlqError> {
         let Some(verdicts) = &mut self.verdicts else {
             return Ok(());
@@ -112,12 +123,13 @@ impl Publisher {
         decided
     }
 
-    /// Where the message is stored, if its dead letter may be deleted.
+    /// Checks the server's response to one publish. Returns where the copy is stored if the dead
+    /// letter may be deleted. `expected` is the stream that has to confirm.
     async fn classify(
         &mut self,
-        pass: &Pass<'_>,
+        pass: &RedrivePass<'_>,
         letter: &Summary,
-        message: &Message,
+        message: &OperationMessage,
         expected: Option<&str>,
         response: Result<Stored, Refused>,
     ) -> Result<Confirmed, PublishFailure> {
@@ -145,24 +157,27 @@ impl Publisher {
             .await;
         let stored = verified.map_err(|why| {
             PublishFailure::Other(match why {
-                Unconfirmed::Elsewhere(WrongStream::Name { .. }) => format!(
+                InvalidConfirmation::Elsewhere(WrongStream::Name { .. }) => format!(
                     "{}; discard the dead letter if that is intended",
                     on_one_line(&why.to_string())
                 ),
-                Unconfirmed::Elsewhere(_) | Unconfirmed::Forgotten(_) => why.to_string(),
+                InvalidConfirmation::Elsewhere(_) | InvalidConfirmation::Forgotten(_) => {
+                    why.to_string()
+                }
             })
         })?;
         self.refusals = 0;
         if !stored.is_duplicate() {
             return Ok(stored);
         }
-        // Anybody who can read the dead letter can guess the id of its message, and may have used the id for another message.
+        // Anybody who can read the dead letter can guess the id of its message, and may have used
+        // the id for another message.
         let why = match self.earlier_copies.get(stored.stream(), stored.sequence())
             .await
         {
             Ok(found)
                 if found.body == message.payload
-                    && found.headers.get(COUNT) == message.headers.get(COUNT) =>
+                    && found.headers.get(COUNT_HEADER) == message.headers.get(COUNT_HEADER) =>
             {
                 let doubt = self.audience.doubts_earlier_copy(
                     pass.session,

@@ -1,5 +1,7 @@
-//! Redrives by publishing. Many messages are in flight at once. Then all confirmations are
-//! awaited, and the letters of the confirmed messages are deleted.
+//! Redrives dead letters by publishing a *copy* of each *original*, the rejected message.
+//!
+//! Many copies are in flight at once. Then `confirm` awaits their confirmations, and deletes their
+//! dead letters. If several pipelines have rejected one original, their letters *share* one copy.
 
 mod confirm;
 mod safeguards;
@@ -11,17 +13,17 @@ use std::time::Duration;
 use roaring::RoaringTreemap;
 
 use super::audience::Audience;
-use super::copies::{Copies, KnownCopy, OriginalId};
-use super::destinations::{Addressed, Captured, Destinations};
+use super::copies::{KnownCopy, OriginalId, PublishedCopies};
+use super::destinations::{AddressedMessage, Captured, DestinationStreams};
 use super::forecast::Forecasts;
-use super::message::{COUNT, PublishOptions, Source, original_id, rebuild};
-use super::overwrites::Checked;
+use super::message::{COUNT_HEADER, CopyContext, PublishOptions, original_id, rebuild};
+use super::overwrites::OverwriteVerdict;
 use super::pacing::Pacing;
-use super::pass::{Pass, Redriven, Taken};
-use super::recipients::{Miss, Recipients, is_from_watcher};
-use super::skips::Skips;
+use super::pass::{PendingLetter, RedrivePass, RedrivenLetter};
+use super::recipients::{MissReason, Recipients, is_from_watcher};
+use super::skips::SkipPredictor;
 use super::verdicts::Verdicts;
-use super::{Destination, Prediction, edit};
+use super::{Prediction, RedriveDestination, edit};
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::subject::SubjectPattern;
 use crate::base::text::on_one_line;
@@ -29,65 +31,73 @@ use crate::dead_letter::{Recovered, Summary};
 use crate::message::envelope::Origin;
 use crate::nats::{Confirmed, ReadAhead, Requests, Ticket};
 use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::letter::{Found, Letter};
+use crate::operations::dead_letters::letter::{FoundLetter, Letter};
 use crate::operations::dead_letters::original::original_in_letter;
-use crate::operations::dead_letters::session::Session;
-use crate::operations::message::Message;
+use crate::operations::dead_letters::session::DlqSession;
+use crate::operations::message::OperationMessage;
 
 /// How many dead letters may be published and not yet deleted.
 const MAX_IN_FLIGHT: usize = 256;
-/// The same limit for a stream whose consumers remove messages. Such a stream does not show after a crash whether it had a
-/// message, so a person has to check each of these.
+/// The same limit for a stream whose consumers remove messages. Such a stream does not show after a
+/// crash whether it had a message, so a person has to check each of these.
 const MAX_IN_FLIGHT_TO_CONSUMERS: usize = 16;
 /// Bytes of bodies in flight at once. A single body may be larger.
 const MAX_BYTES_IN_FLIGHT: usize = 8 << 20;
 const MAX_WARNINGS: usize = 20;
 const BODY_ONLY: &str = "; --without-headers sends the payload only";
 
-/// Publishes messages.
-pub(super) struct Publisher {
+/// Checks and publishes the copies of one redrive.
+pub(super) struct CopyPublisher {
     options: PublishOptions,
-    /// The subjects of the dead-letter stream. A message sent there would come back as a dead letter.
+    /// The subjects of the dead-letter stream. A message sent there would come back as a dead
+    /// letter.
     forbidden: Vec<SubjectPattern>,
     /// Reads the messages for which a stream has dropped a copy as a duplicate.
     earlier_copies: ReadAhead,
-    destinations: Destinations,
+    destinations: DestinationStreams,
     /// By stream; `None` for a stream that needs no pacing.
     pacings: BTreeMap<String, Option<Pacing>>,
+    /// Warns about other consumers that get the copies too.
     audience: Audience,
+    /// Checks that the letter's own durable gets the copy.
     recipients: Recipients,
     /// The warnings about durables that miss their copies, so that each is given once.
     misses: BTreeSet<String>,
-    skips: Skips,
-    /// `None` if the messages go elsewhere than to their pipelines.
+    skips: SkipPredictor,
+    /// Predicts whether the pipelines accept the copies. `None` if the operator has named another
+    /// destination.
     forecasts: Option<Forecasts>,
-    copies: Copies,
-    /// The sequences of the first originals of `copies`, in whatever stream.
+    copies: PublishedCopies,
+    /// The sequences of the copied originals, in whatever stream. They rule out most unselected
+    /// letters cheaply.
     copied_sequences: RoaringTreemap,
-    sent: Vec<InFlight>,
+    sent: Vec<UnconfirmedCopy>,
     /// Dead letters whose copy was confirmed for another letter. They are not deleted yet.
-    sharing: Vec<Redriven>,
+    sharing: Vec<RedrivenLetter>,
+    /// The payload bytes in `sent`.
     bytes: usize,
+    /// The number of consecutive publishes that the server has refused.
     refusals: u32,
-    /// For `--wait`.
+    /// With `--wait`: follows the copies until the pipelines accept or reject them.
     verdicts: Option<Verdicts>,
 }
 
 /// A message that is published and not yet confirmed.
-struct InFlight {
+struct UnconfirmedCopy {
     ticket: Ticket,
-    taken: Taken,
-    addressed: Addressed,
+    pending: PendingLetter,
+    addressed: AddressedMessage,
     original: Option<OriginalId>,
 }
 
-impl Publisher {
+impl CopyPublisher {
     pub(super) async fn open(
-        session: &Session,
+        session: &DlqSession,
         options: PublishOptions,
         wait: Option<Duration>,
     ) -> Result<Self, DlqError> {
-        let mut destinations = Destinations::new(&session.connection, session.request_timeout);
+        let mut destinations =
+            DestinationStreams::new(&session.connection, session.request_timeout);
         if let Some(stream) = &options.to_stream
             && destinations.is_missing(stream).await
         {
@@ -97,9 +107,9 @@ impl Publisher {
         }
         let goes_elsewhere = options.to.is_some() || options.to_stream.is_some();
         let skips = if goes_elsewhere {
-            Skips::default()
+            SkipPredictor::default()
         } else {
-            Skips::open(&session.pipelines)?
+            SkipPredictor::open(&session.pipelines)?
         };
         let subjects = session.state.subjects.iter();
         Ok(Self {
@@ -115,7 +125,7 @@ impl Publisher {
             misses: BTreeSet::new(),
             skips,
             forecasts: (!goes_elsewhere).then(Forecasts::default),
-            copies: Copies::default(),
+            copies: PublishedCopies::default(),
             copied_sequences: RoaringTreemap::new(),
             sent: Vec::new(),
             sharing: Vec::new(),
@@ -128,8 +138,9 @@ impl Publisher {
         })
     }
 
-    /// Warns of the other consumers that the message of a dead letter would reach, before the operator is asked.
-    pub(super) async fn preview(&mut self, session: &Session, letter: &Summary) {
+    /// Warns of the other consumers that the message of a dead letter would reach, before the
+    /// operator is asked.
+    pub(super) async fn preview(&mut self, session: &DlqSession, letter: &Summary) {
         let subject = self.options.to.as_ref().unwrap_or(&letter.subject);
         if let Some(stream) = self
             .destinations
@@ -143,9 +154,10 @@ impl Publisher {
         }
     }
 
-    /// Why the durable of a letter would not get the copy. A pipeline's durable reads the copy
-    /// whenever it is created, except on an interest stream.
-    async fn find_miss(&mut self, session: &Session, letter: &Summary) -> Option<String> {
+    /// Returns the reason if the letter's durable would not get the copy. This is checked only for
+    /// an application's durable and on an interest stream. Otherwise a pipeline reads the copy even
+    /// if its durable is created later.
+    async fn find_miss(&mut self, session: &DlqSession, letter: &Summary) -> Option<String> {
         let stream = letter.stream.as_deref()?;
         let durable = letter.consumer.as_deref()?;
         if !is_from_watcher(session, letter)
@@ -155,7 +167,9 @@ impl Publisher {
         }
         let subject = self.options.to.as_ref().unwrap_or(&letter.subject);
         let miss = match self.recipients.find(stream, durable, subject).await {
-            Ok(info) if self.audience.was_created_during_redrive(stream, info) => Miss::TooNew,
+            Ok(info) if self.audience.was_created_during_redrive(stream, info) => {
+                MissReason::TooNew
+            }
             Ok(_) => return None,
             Err(miss) => miss,
         };
@@ -168,7 +182,7 @@ impl Publisher {
     /// destination.
     async fn check_recipient(
         &mut self,
-        session: &Session,
+        session: &DlqSession,
         letter: &Summary,
     ) -> Result<(), DlqError> {
         let Some(miss) = self.find_miss(session, letter).await else {
@@ -183,7 +197,7 @@ impl Publisher {
         )))
     }
 
-    fn warn_once(&mut self, session: &Session, miss: String) {
+    fn warn_once(&mut self, session: &DlqSession, miss: String) {
         let warning = format!("warning: {miss}");
         if self.misses.len() < MAX_WARNINGS && self.misses.insert(miss) {
             session.reporter.say(&warning);
@@ -191,16 +205,17 @@ impl Publisher {
     }
 
     /// Names the consumers that get a message a second time.
-    pub(super) fn warn_of_repeats(&mut self, session: &Session, is_sent: bool) {
+    pub(super) fn warn_of_repeats(&mut self, session: &DlqSession, is_sent: bool) {
         self.audience.warn_of_repeats(session, is_sent);
     }
 
-    /// Publishes the message of a dead letter.
+    /// Builds the copy for a dead letter, checks it, and publishes it unless another letter's copy
+    /// can be shared. A dry run only predicts the result.
     pub(super) async fn redrive(
         &mut self,
-        pass: &mut Pass<'_>,
-        (letter, stored): Found,
-    ) -> Result<Destination, DlqError> {
+        pass: &mut RedrivePass<'_>,
+        (letter, stored): FoundLetter,
+    ) -> Result<RedriveDestination, DlqError> {
         let recovered = pass.recover(&letter, stored).await?;
         let original = self.original(pass, &recovered).await?;
         let summary = &recovered.summary;
@@ -215,7 +230,7 @@ impl Publisher {
             edit::require_accepted(pass.session, summary, &prediction)?;
         }
         let mut addressed = match &copy {
-            Some(copy) => Addressed {
+            Some(copy) => AddressedMessage {
                 message,
                 stream: copy.stream().map(str::to_owned),
             },
@@ -232,11 +247,11 @@ impl Publisher {
             )));
         }
         self.check_recipient(pass.session, summary).await?;
-        let mut checked = Checked::default();
+        let mut verdict = OverwriteVerdict::default();
         if let Some(stream) = &addressed.stream
             && copy.is_none()
         {
-            checked =
+            verdict =
                 Box::pin(self.await_safe(pass, summary, stream, &mut addressed.message)).await?;
         }
         let subject = &addressed.message.subject;
@@ -250,20 +265,20 @@ impl Publisher {
             .extend(first.map(|first| first.sequence));
         let from_source_stream =
             original_in_letter(&recovered, self.options.without_headers).is_err();
-        let mut destination = Destination {
+        let mut destination = RedriveDestination {
             subject: Some(subject.clone()),
             stream: addressed.stream.clone(),
             from_source_stream,
             shares_copy: copy.is_some(),
             prediction: Prediction::Unchecked,
         };
-        let taken = Taken {
+        let pending = PendingLetter {
             letter,
             from_source_stream,
-            checked,
+            verdict,
         };
         if pass.is_dry_run {
-            pass.overwrites.note_confirmed(&taken.checked);
+            pass.overwrites.note_confirmed(&pending.verdict);
             if let Some(forecasts) = &mut self.forecasts {
                 destination.prediction =
                     forecasts.predict(pass.session, summary, &addressed.message);
@@ -273,10 +288,10 @@ impl Publisher {
                     .insert(original, KnownCopy::Planned(addressed.stream.clone()));
             }
         } else if let Some(KnownCopy::Confirmed(stored)) = copy {
-            self.share(pass, taken, subject, &stored).await?;
+            self.share(pass, pending, subject, &stored).await?;
         } else {
-            pass.overwrites.note_sent(&taken.checked);
-            self.send(pass, taken, addressed, original_id).await?;
+            pass.overwrites.note_sent(&pending.verdict);
+            self.send(pass, pending, addressed, original_id).await?;
         }
         Ok(destination)
     }
@@ -284,9 +299,9 @@ impl Publisher {
     /// The complete message of a dead letter, after the operator's edit.
     async fn original(
         &self,
-        pass: &mut Pass<'_>,
+        pass: &mut RedrivePass<'_>,
         recovered: &Recovered,
-    ) -> Result<Message, DlqError> {
+    ) -> Result<OperationMessage, DlqError> {
         let original = pass
             .originals
             .find_complete(recovered, self.options.without_headers)
@@ -307,10 +322,11 @@ impl Publisher {
         self.pacings.get_mut(stream)?.as_mut()
     }
 
-    /// Where this redrive has stored a copy of the original. A copy in flight is awaited first.
+    /// Returns the copy that this redrive has already made of the original. A copy in flight is
+    /// awaited first.
     async fn copy_of(
         &mut self,
-        pass: &mut Pass<'_>,
+        pass: &mut RedrivePass<'_>,
         original: Option<OriginalId>,
     ) -> Result<Option<KnownCopy>, DlqError> {
         let Some(original) = original else {
@@ -322,36 +338,38 @@ impl Publisher {
         Ok(self.copies.find(original).cloned())
     }
 
-    /// Takes a dead letter whose copy is confirmed already.
+    /// Queues a dead letter for deletion, because a copy of its original is confirmed already.
     async fn share(
         &mut self,
-        pass: &mut Pass<'_>,
-        taken: Taken,
+        pass: &mut RedrivePass<'_>,
+        pending: PendingLetter,
         subject: &str,
         stored: &Confirmed,
     ) -> Result<(), DlqError> {
         if let Some(verdicts) = &mut self.verdicts {
             verdicts
-                .sent(pass.session, &taken.letter, subject, stored, true)
+                .sent(pass.session, &pending.letter, subject, stored, true)
                 .await;
         }
-        self.sharing.push(Redriven::with_shared_copy(taken, stored));
+        self.sharing
+            .push(RedrivenLetter::with_shared_copy(pending, stored));
         if self.sharing.len() >= MAX_IN_FLIGHT {
             self.confirm(pass).await?;
         }
         Ok(())
     }
 
-    /// The message to send.
+    /// Builds the copy, and checks that it can be published. With `has_copy`, the letter shares an
+    /// earlier copy.
     fn message(
         &self,
-        pass: &Pass<'_>,
+        pass: &RedrivePass<'_>,
         letter: &Letter,
         summary: &Summary,
-        original: Message,
+        original: OperationMessage,
         has_copy: bool,
-    ) -> Result<Message, DlqError> {
-        let source = Source {
+    ) -> Result<OperationMessage, DlqError> {
+        let source = CopyContext {
             stream: pass.session.pages.stream(),
             sequence: letter.sequence,
             stored_at: letter.stored_at,
@@ -380,11 +398,12 @@ impl Publisher {
         Ok(message)
     }
 
+    /// Publishes a copy. If too much is in flight, awaits the earlier confirmations first.
     async fn send(
         &mut self,
-        pass: &mut Pass<'_>,
-        taken: Taken,
-        addressed: Addressed,
+        pass: &mut RedrivePass<'_>,
+        pending: PendingLetter,
+        addressed: AddressedMessage,
         original: Option<OriginalId>,
     ) -> Result<(), DlqError> {
         let message = &addressed.message;
@@ -393,7 +412,8 @@ impl Publisher {
         } else {
             MAX_IN_FLIGHT
         };
-        // The server may not recognise a repeat of this message. It is sent alone, so that a crash can repeat only one.
+        // The server may not recognise a repeat of this message. It is sent alone, so that a crash
+        // can repeat only one.
         let alone = message.is_bare() || message.hides_id();
         if alone
             || self.sent.len() >= max_in_flight
@@ -402,11 +422,11 @@ impl Publisher {
             self.confirm(pass).await?;
         }
         if message.is_bare() {
-            let sequence = taken.letter.sequence;
+            let sequence = pending.letter.sequence;
             pass.session.note(
                 sequence,
                 format!(
-                    "it fills max_payload, so it is sent without a message id and without {COUNT}"
+                    "it fills max_payload, so it is sent without a message id and without {COUNT_HEADER}"
                 ),
             );
         }
@@ -415,9 +435,9 @@ impl Publisher {
             .publish(&message.subject, &message.headers, message.payload.clone())
             .await?;
         self.bytes += message.payload.len();
-        self.sent.push(InFlight {
+        self.sent.push(UnconfirmedCopy {
             ticket,
-            taken,
+            pending,
             addressed,
             original,
         });

@@ -1,24 +1,27 @@
-//! Holds a copy back while it could revert a value, or make its stream remove an unread message.
+//! The last checks before a redrive publishes the *copy* of a rejected message. The copy must not
+//! replace a newer value, in a key-value bucket or in a pipeline's sink. Nor may it make the
+//! stream's limits remove an unread message.
 
-use super::Publisher;
+use super::CopyPublisher;
 use crate::dead_letter::Summary;
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::redrive::Safety;
-use crate::operations::dead_letters::redrive::overwrites::Checked;
+use crate::operations::dead_letters::redrive::overwrites::OverwriteVerdict;
 use crate::operations::dead_letters::redrive::pacing::Pacing;
-use crate::operations::dead_letters::redrive::pass::Pass;
+use crate::operations::dead_letters::redrive::pass::RedrivePass;
 use crate::operations::dead_letters::redrive::recipients::advice_against_copy;
-use crate::operations::message::Message;
+use crate::operations::message::OperationMessage;
 
-impl Publisher {
-    /// Waits until the copy displaces no unread message. Fails if it could revert a value.
+impl CopyPublisher {
+    /// Waits until the stream has room for the copy. Fails if the risk of replacing a newer value
+    /// is higher than the operator accepts.
     pub(super) async fn await_safe(
         &mut self,
-        pass: &mut Pass<'_>,
+        pass: &mut RedrivePass<'_>,
         letter: &Summary,
         stream: &str,
-        copy: &mut Message,
-    ) -> Result<Checked, DlqError> {
+        copy: &mut OperationMessage,
+    ) -> Result<OverwriteVerdict, DlqError> {
         let accepted = pass.request.accepted;
         if accepted != Safety::Outdated
             && let Err(conflict) = self.destinations.protect_bucket(letter, stream, copy).await
@@ -29,50 +32,54 @@ impl Publisher {
                 return Err(DlqError::kept(format!("{}; {advice}", conflict.cause)));
             }
         }
-        let mut checked = self.check_pipelines(pass, letter, stream, copy).await?;
+        let mut verdict = self.check_pipelines(pass, letter, stream, copy).await?;
         if self.options.is_paced && self.await_room(pass, letter, stream, copy).await? {
             // A newer message can have arrived during the wait.
-            checked = self.check_pipelines(pass, letter, stream, copy).await?;
+            verdict = self.check_pipelines(pass, letter, stream, copy).await?;
         }
-        if checked.is_partial
+        // Newer partial updates of the same row must keep waiting if this one is rejected again.
+        if verdict.is_partial
             && let Some(forecasts) = &mut self.forecasts
         {
-            checked.will_be_rejected = forecasts
+            verdict.will_be_rejected = forecasts
                 .predict(pass.session, letter, copy)
                 .rejection()
                 .is_some();
         }
-        Ok(checked)
+        Ok(verdict)
     }
 
+    /// Fails if the copy could replace a newer value in the sink of a pipeline. If the copies in
+    /// flight can change that verdict, awaits their confirmations and checks again.
     async fn check_pipelines(
         &mut self,
-        pass: &mut Pass<'_>,
+        pass: &mut RedrivePass<'_>,
         letter: &Summary,
         stream: &str,
-        copy: &Message,
-    ) -> Result<Checked, DlqError> {
-        let mut checked = pass
+        copy: &OperationMessage,
+    ) -> Result<OverwriteVerdict, DlqError> {
+        let mut verdict = pass
             .overwrites
             .check_copy(pass.session, letter, stream, copy)
             .await;
-        if checked.may_change && !self.sent.is_empty() {
+        if verdict.may_change && !self.sent.is_empty() {
             self.confirm(pass).await?;
-            checked = pass
+            verdict = pass
                 .overwrites
                 .check_copy(pass.session, letter, stream, copy)
                 .await;
         }
-        Ok(pass.require_sendable(checked)?)
+        Ok(pass.require_sendable(verdict)?)
     }
 
-    /// Takes the room for a copy. Returns whether it had to wait for the server.
+    /// Reserves room for the copy in the stream. Returns true if that needed a new measurement, and
+    /// so may have taken a while.
     async fn await_room(
         &mut self,
-        pass: &mut Pass<'_>,
+        pass: &mut RedrivePass<'_>,
         letter: &Summary,
         stream: &str,
-        copy: &Message,
+        copy: &OperationMessage,
     ) -> Result<bool, DlqError> {
         if !self.pacings.contains_key(stream)
             && let Some(found) = self.destinations.stream(stream).await

@@ -1,33 +1,38 @@
-//! Other durables receive a copy too, so it also replaces their dead letters of its original.
-//! Otherwise each team's redrive would repeat the message for all.
+//! Deletes the dead letters that the operator has not selected, but that a redrive has made
+//! obsolete.
+//!
+//! Several durables can have rejected the same message, the *original*. The *copy* that a redrive
+//! publishes for one of them reaches the others too. If their letters stayed, each later redrive
+//! would deliver the message to all of them again.
 
 use roaring::RoaringTreemap;
 
-use super::{MAX_IN_FLIGHT, Publisher, origin};
+use super::{CopyPublisher, MAX_IN_FLIGHT, origin};
 use crate::dead_letter::Summary;
 use crate::message::envelope::Origin;
 use crate::nats::StreamMessage;
-use crate::operations::dead_letters::durables::Durables;
+use crate::operations::dead_letters::durables::CountsByDurable;
 use crate::operations::dead_letters::letter::Letter;
-use crate::operations::dead_letters::reader::Letters;
+use crate::operations::dead_letters::reader::LetterReader;
 use crate::operations::dead_letters::redrive::copies::KnownCopy;
 use crate::operations::dead_letters::redrive::message::original_id;
-use crate::operations::dead_letters::redrive::pass::{Pass, Redriven};
-use crate::operations::dead_letters::selection::Selection;
-use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::redrive::pass::{RedrivePass, RedrivenLetter};
+use crate::operations::dead_letters::selection::LetterSelection;
+use crate::operations::dead_letters::session::DlqSession;
 use crate::operations::dead_letters::{DlqError, separate_kept};
 
-impl Publisher {
-    /// Tells the operator, before the question, which further dead letters the copies can replace.
+impl CopyPublisher {
+    /// Reports which unselected letters the copies can replace, before the operator is asked to
+    /// confirm.
     pub(in crate::operations::dead_letters::redrive) async fn preview_unselected(
         &mut self,
-        session: &mut Session,
+        session: &mut DlqSession,
     ) -> Result<(), DlqError> {
         if !self.audience.may_have_others() {
             return Ok(());
         }
-        let mut replaced = Durables::default();
-        let mut letters = Letters::selected(&Selection::default(), session).await?;
+        let mut replaced = CountsByDurable::default();
+        let mut letters = LetterReader::selected(&LetterSelection::default(), session).await?;
         while let Some((letter, _)) = letters.next(session).await? {
             if self.audience.note_unselected(&letter.summary) {
                 replaced.add(&letter.summary);
@@ -37,11 +42,12 @@ impl Publisher {
         Ok(())
     }
 
-    /// Deletes the dead letters, apart from the `selected` ones, that the confirmed copies serve.
-    /// Letters that were stored after the redrive began can be those of the copies, and are not read.
+    /// Deletes the letters outside `selected` whose durables get a confirmed copy. Letters that
+    /// were stored after the redrive began are not read, because they can be rejections of the
+    /// copies.
     pub(in crate::operations::dead_letters::redrive) async fn replace_unselected(
         &mut self,
-        pass: &mut Pass<'_>,
+        pass: &mut RedrivePass<'_>,
         selected: &RoaringTreemap,
     ) -> Result<(), DlqError> {
         if !self.audience.may_have_others() {
@@ -50,9 +56,9 @@ impl Publisher {
         pass.session
             .reporter
             .stall("searching for letters of other durables");
-        let mut replaced = Durables::default();
+        let mut replaced = CountsByDurable::default();
         let mut confirmed = Vec::new();
-        let mut letters = Letters::selected(&Selection::default(), pass.session).await?;
+        let mut letters = LetterReader::selected(&LetterSelection::default(), pass.session).await?;
         while let Some((letter, stored)) = letters.next(pass.session).await? {
             if selected.contains(letter.sequence) {
                 continue;
@@ -64,7 +70,7 @@ impl Publisher {
             self.audience.note_unselected(&letter.summary);
             replaced.add(&letter.summary);
             if let KnownCopy::Confirmed(proof) = copy {
-                confirmed.push(Redriven::unselected(letter, &proof));
+                confirmed.push(RedrivenLetter::unselected(letter, &proof));
             }
             if confirmed.len() >= MAX_IN_FLIGHT {
                 pass.delete(&std::mem::take(&mut confirmed)).await?;
@@ -74,10 +80,11 @@ impl Publisher {
         pass.delete(&confirmed).await
     }
 
-    /// The copy of the letter's message, if the letter's durable receives it and will not skip it.
+    /// Returns this redrive's copy of the letter's original, if the letter's durable receives that
+    /// copy and will not skip it.
     async fn serving_copy(
         &mut self,
-        pass: &mut Pass<'_>,
+        pass: &mut RedrivePass<'_>,
         letter: &Letter,
         stored: Option<StreamMessage>,
     ) -> Result<Option<KnownCopy>, DlqError> {
@@ -86,6 +93,7 @@ impl Publisher {
         let Some(origin) = origin(summary) else {
             return Ok(None);
         };
+        // If the rejected message was itself a copy, its headers name the first original.
         let first = recovered
             .headers
             .as_ref()
@@ -107,6 +115,8 @@ impl Publisher {
         Ok(copy.filter(|copy| is_received && copy.stream() == Some(origin.stream)))
     }
 
+    /// Whether the letter's durable is sure to get the copy: it existed before the redrive, its
+    /// filter matches, and any pacing has waited for it.
     async fn is_receiver(&mut self, stream: &str, letter: &Summary) -> bool {
         let Some(durable) = &letter.consumer else {
             return false;
@@ -120,7 +130,7 @@ impl Publisher {
     }
 }
 
-fn report(session: &Session, replaced: &Durables) {
+fn report(session: &DlqSession, replaced: &CountsByDurable) {
     if replaced.letters() > 0 {
         session.reporter.say(&format!(
             "the copies also replace unselected dead letters of the same originals: {replaced}"

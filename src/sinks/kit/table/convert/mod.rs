@@ -1,6 +1,6 @@
 //! Converts the values of a message to the types of their columns, for all databases
-//! (docs/guides/tables.md#what-a-column-takes). A value arrives as it was meant, or its row is
-//! refused.
+//! (docs/guides/tables.md#what-a-column-takes). If a value does not fit its column, the row is
+//! refused rather than stored with another meaning.
 
 mod cast;
 mod debezium;
@@ -8,25 +8,25 @@ mod duration;
 mod number;
 mod respelling;
 pub(super) mod time;
-mod time_doubt;
+mod time_risk;
 mod value;
 
-pub(in crate::sinks) use time_doubt::WarnedColumns;
+pub(in crate::sinks) use time_risk::WarnedColumns;
 use tracing::warn;
-pub(in crate::sinks) use value::Value;
+pub(in crate::sinks) use value::ColumnValue;
 
-use self::cast::Cast;
+use self::cast::CastContext;
 use self::number::Number;
 use self::respelling::Respelling;
 use super::column_type::{ColumnType, DurationKind};
-use super::existing::Table;
-use super::layout::{Column, Layout};
+use super::existing::TableSchema;
+use super::layout::{LayoutColumn, TableLayout};
 use super::options::ColumnOptions;
-use super::rows::{Field, Rows};
+use super::rows::{BatchRows, MessageValue};
 use crate::base::value::DataType;
 use crate::disposition::Refusal;
 
-/// What a database does with text.
+/// A database's rules for text values.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::sinks) struct TextRules {
     pub(in crate::sinks) repertoire: Repertoire,
@@ -35,7 +35,7 @@ pub(in crate::sinks) struct TextRules {
     pub(in crate::sinks) validates: bool,
 }
 
-/// What a text column holds.
+/// The characters or bytes that a text column can hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sinks) enum Repertoire {
     Utf8WithoutNul,
@@ -43,9 +43,9 @@ pub(in crate::sinks) enum Repertoire {
     AnyBytes,
 }
 
-/// Why a value does not fit its column. No text quotes the value.
+/// The reason why a value does not fit its column. No error text quotes the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-enum Mismatch {
+enum ConversionError {
     #[error("the value is an empty string; to store NULL, set empty_is_null = true for the column")]
     Empty,
     #[error("the value is not a number")]
@@ -56,7 +56,7 @@ enum Mismatch {
     OutOfRange,
     #[error("the value is not true or false")]
     NotBoolean,
-    #[error("the value is not a time that has only one meaning; set format for the column")]
+    #[error("the value is not a time, or is ambiguous; set format for the column")]
     NotTime,
     #[error("the value does not have the column's format")]
     NotInFormat,
@@ -96,7 +96,7 @@ enum Mismatch {
 
 /// Converts rows for one table, as the table was when it was read.
 #[derive(Debug)]
-pub(in crate::sinks) struct Converter {
+pub(in crate::sinks) struct RowConverter {
     columns: Vec<ColumnConverter>,
     /// The extra step of the few columns that normalize UUIDs or numbers, with the column's
     /// position. The list is separate, so that other columns pay nothing for it.
@@ -105,6 +105,7 @@ pub(in crate::sinks) struct Converter {
     warned: WarnedColumns,
 }
 
+/// Converts the values of one column.
 #[derive(Debug)]
 struct ColumnConverter {
     name: String,
@@ -120,13 +121,17 @@ struct ColumnConverter {
     is_key: bool,
 }
 
-impl Converter {
-    pub(in crate::sinks) fn new(layout: &Layout, table: &Table, rules: TextRules) -> Self {
+impl RowConverter {
+    pub(in crate::sinks) fn new(
+        layout: &TableLayout,
+        table: &TableSchema,
+        rules: TextRules,
+    ) -> Self {
         let columns = layout
             .columns
             .iter()
             .map(|column| ColumnConverter::new(column, layout, table));
-        let respelling = |(position, column): (usize, &Column)| {
+        let respelling = |(position, column): (usize, &LayoutColumn)| {
             let is_key = layout.key.contains(&column.name);
             Some((position, Respelling::of(column, is_key, table)?))
         };
@@ -139,15 +144,16 @@ impl Converter {
         }
     }
 
-    /// Replaces `values` by those of one row, in the order of the layout.
+    /// Converts one row into `values`, in the order of the layout's columns. Logs a warning, once
+    /// for each column, about times that the database may misread.
     ///
     /// # Errors
     /// A value does not fit its column.
     pub(in crate::sinks) fn convert<'a>(
         &self,
-        rows: &'a Rows,
+        rows: &'a BatchRows,
         row: usize,
-        values: &mut Vec<Value<'a>>,
+        values: &mut Vec<ColumnValue<'a>>,
     ) -> Result<(), Refusal> {
         values.clear();
         self.check_debezium_row(rows, row)?;
@@ -175,14 +181,14 @@ impl Converter {
         Ok(())
     }
 
-    /// The type of the values in each column, in the order of the layout.
+    /// Returns the type of the values in each column, in the order of the layout.
     pub(in crate::sinks) fn value_types(&self) -> impl Iterator<Item = &ColumnType> {
         self.columns.iter().map(|column| &column.target)
     }
 }
 
-impl Field<'_> {
-    /// Whether this is a number that a decimal with this scale holds only rounded.
+impl MessageValue<'_> {
+    /// Returns whether this is a number that must be rounded to fit `scale` digits after the point.
     pub(in crate::sinks) fn exceeds_scale(self, scale: u8) -> bool {
         let text = match self {
             Self::Missing => "",
@@ -195,8 +201,8 @@ impl Field<'_> {
     }
 }
 
-/// The type of the values in a column: that of the database, unless the configuration declares a
-/// type which the database keeps as text, or as 1 and 0.
+/// Returns the type to convert a column's values to. That is the database's type (`storage`),
+/// unless the configuration declares a type that the database keeps as text, or as 1 and 0.
 pub(super) fn target_type(storage: &ColumnType, options: &ColumnOptions) -> ColumnType {
     let preferred = if let ColumnType::Flexible(preferred) = storage {
         preferred
@@ -222,11 +228,13 @@ pub(super) fn target_type(storage: &ColumnType, options: &ColumnOptions) -> Colu
 }
 
 impl ColumnConverter {
-    fn new(column: &Column, layout: &Layout, table: &Table) -> Self {
+    fn new(column: &LayoutColumn, layout: &TableLayout, table: &TableSchema) -> Self {
         // jetsink writes the values that identify a message in a spelling which their columns take.
-        let existing = table
-            .column(&column.name)
-            .filter(|_| !column.source.identifies_message());
+        let existing = if column.source.identifies_message() {
+            None
+        } else {
+            table.column(&column.name)
+        };
         let storage = existing.map_or(ColumnType::Other, |existing| existing.column_type.clone());
         let options = existing.map(|_| column.options.clone()).unwrap_or_default();
         let is_uuid = Respelling::of(column, false, table) == Some(Respelling::UuidAsBytes);
@@ -252,20 +260,24 @@ impl ColumnConverter {
         }
     }
 
-    fn convert<'a>(&self, field: Field<'a>, rules: TextRules) -> Result<Value<'a>, Mismatch> {
-        let cast = Cast {
+    fn convert<'a>(
+        &self,
+        field: MessageValue<'a>,
+        rules: TextRules,
+    ) -> Result<ColumnValue<'a>, ConversionError> {
+        let cast = CastContext {
             options: &self.options,
             is_key: self.is_key,
             rules,
         };
-        let value = cast.to(&self.target, field);
+        let value = cast.convert_to(&self.target, field);
 
         match &self.storage {
             ColumnType::Flexible(_) => {
                 // Without a declared type such a column takes any value, as SQLite itself does.
                 let value = match value {
                     Err(_) if self.options.declared_type().is_none() => {
-                        cast.to(&ColumnType::Other, field)
+                        cast.convert_to(&ColumnType::Other, field)
                     }
                     value => value,
                 };
@@ -294,12 +306,13 @@ impl ColumnConverter {
     }
 }
 
-/// SQLite turns numeric text into a number, and drops the digits that do not fit.
-fn with_numeric_affinity(value: Value<'_>) -> Result<Value<'_>, Mismatch> {
-    if let Value::Text(text) | Value::Json(text) = &value
+/// Turns numeric text into a number, as SQLite would. Refuses a whole number of which SQLite would
+/// silently drop digits.
+fn with_numeric_affinity(value: ColumnValue<'_>) -> Result<ColumnValue<'_>, ConversionError> {
+    if let ColumnValue::Text(text) | ColumnValue::Json(text) = &value
         && let Some(number) = Number::parse(text)
     {
-        return Ok(Value::Number(
+        return Ok(ColumnValue::Number(
             number.integer_or_float()?.into_owned().into(),
         ));
     }

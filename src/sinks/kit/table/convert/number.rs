@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::Mismatch;
+use super::ConversionError;
 use crate::base::value::Digits;
 use crate::sinks::kit::table::IntegerRange;
 
@@ -51,12 +51,12 @@ impl<'a> Number<'a> {
         })
     }
 
-    /// The number of digits before the point, if the number has neither sign nor exponent.
+    /// Returns the number of digits before the point, if the number has neither sign nor exponent.
     pub(super) fn plain_digits(&self) -> Option<usize> {
         (self.text.starts_with(self.whole) && self.exponent == 0).then_some(self.whole.len())
     }
 
-    /// The number in a spelling that is valid JSON.
+    /// Returns the number in a spelling that is valid JSON.
     pub(super) fn json(&self) -> Cow<'a, str> {
         let has_padding = self.whole.len() > 1 && self.whole.starts_with('0');
         let has_bare_point = self.fraction.is_empty() && self.text.contains('.');
@@ -76,8 +76,8 @@ impl<'a> Number<'a> {
         text.into()
     }
 
-    /// The number without an exponent, and without zeros at the end of its fraction. `None` if
-    /// that takes too many digits.
+    /// Returns the number without an exponent, and without zeros at the end of its fraction. `None`
+    /// if that takes too many digits.
     pub(super) fn shortest(&self) -> Option<String> {
         let places = (signed_length(self.fraction.len()) - self.exponent).max(0);
         let scale = usize::try_from(places).ok()?;
@@ -91,8 +91,8 @@ impl<'a> Number<'a> {
         Some(text.trim_end_matches('0').trim_end_matches('.').to_owned())
     }
 
-    /// The number as an integer of this range.
-    pub(super) fn integer(&self, range: IntegerRange) -> Result<Cow<'a, str>, Mismatch> {
+    /// Returns the number as an integer of this range.
+    pub(super) fn integer(&self, range: IntegerRange) -> Result<Cow<'a, str>, ConversionError> {
         let is_plain = self.text.strip_prefix('-').unwrap_or(self.text) == self.whole
             && !self.whole.starts_with('0');
         let integer: Cow<'a, str> = if is_plain {
@@ -100,58 +100,61 @@ impl<'a> Number<'a> {
         } else {
             let rounded = self.shifted(0)?;
             if !rounded.is_exact {
-                return Err(Mismatch::Fraction);
+                return Err(ConversionError::Fraction);
             }
             rounded.integer.into()
         };
         if range.contains(&integer) {
             Ok(integer)
         } else {
-            Err(Mismatch::OutOfRange)
+            Err(ConversionError::OutOfRange)
         }
     }
 
-    /// The number with exactly `scale` digits after the point.
-    pub(super) fn decimal(&self, Digits { precision, scale }: Digits) -> Result<String, Mismatch> {
+    /// Returns the number with exactly `scale` digits after the point.
+    pub(super) fn decimal(
+        &self,
+        Digits { precision, scale }: Digits,
+    ) -> Result<String, ConversionError> {
         let Rounded { integer, .. } = self.shifted(scale.into())?;
         let digits = integer.trim_start_matches('-');
         if digits.len() > precision.into() {
-            return Err(Mismatch::OutOfRange);
+            return Err(ConversionError::OutOfRange);
         }
         Ok(with_point(&integer, scale.into()))
     }
 
-    /// The number, if a float of 64 bits takes it without turning it into infinity or zero.
-    pub(super) fn float64(&self) -> Result<Cow<'a, str>, Mismatch> {
+    /// Returns the number, if a float of 64 bits takes it without turning it into infinity or zero.
+    pub(super) fn float64(&self) -> Result<Cow<'a, str>, ConversionError> {
         self.unless_out_of_range(self.text.parse().unwrap_or(f64::INFINITY))
     }
 
-    /// The same for a float of 32 bits.
-    pub(super) fn float32(&self) -> Result<Cow<'a, str>, Mismatch> {
+    /// Returns the number, if a float of 32 bits takes it without turning it into infinity or zero.
+    pub(super) fn float32(&self) -> Result<Cow<'a, str>, ConversionError> {
         self.unless_out_of_range(self.text.parse().unwrap_or(f32::INFINITY).into())
     }
 
-    /// The number as an integer of 64 bits, or else as a double. A whole number must keep all its
-    /// digits, since two identifiers could become one.
-    pub(super) fn integer_or_float(&self) -> Result<Cow<'a, str>, Mismatch> {
+    /// Returns the number as an integer of 64 bits, or else as a double. A whole number must keep
+    /// all its digits, since two different identifiers could otherwise become equal.
+    pub(super) fn integer_or_float(&self) -> Result<Cow<'a, str>, ConversionError> {
         match self.integer(IntegerRange::I64) {
-            Err(Mismatch::Fraction) => self.float64(),
-            Err(Mismatch::OutOfRange) => {
+            Err(ConversionError::Fraction) => self.float64(),
+            Err(ConversionError::OutOfRange) => {
                 let float = self.float64()?;
                 let stored = format!("{:e}", self.text.parse().unwrap_or(f64::NAN));
-                let stored = Number::parse(&stored).ok_or(Mismatch::OutOfRange)?;
+                let stored = Number::parse(&stored).ok_or(ConversionError::OutOfRange)?;
                 if stored.shifted(0)?.integer == self.shifted(0)?.integer {
                     Ok(float)
                 } else {
-                    Err(Mismatch::OutOfRange)
+                    Err(ConversionError::OutOfRange)
                 }
             }
             integer => integer,
         }
     }
 
-    /// The number times `10^places`, rounded half away from zero as PostgreSQL does.
-    pub(super) fn shifted(&self, places: i64) -> Result<Rounded, Mismatch> {
+    /// Returns the number times `10^places`, rounded half away from zero as PostgreSQL does.
+    pub(super) fn shifted(&self, places: i64) -> Result<Rounded, ConversionError> {
         let mut digits = Vec::with_capacity(USUAL_DIGITS);
         digits.extend_from_slice(self.whole.as_bytes());
         digits.extend_from_slice(self.fraction.as_bytes());
@@ -160,7 +163,7 @@ impl<'a> Number<'a> {
         let mut is_exact = true;
         if !digits.is_empty() {
             match usize::try_from(signed_length(digits.len()) + shift) {
-                Ok(kept) if kept > MAX_DIGITS => return Err(Mismatch::OutOfRange),
+                Ok(kept) if kept > MAX_DIGITS => return Err(ConversionError::OutOfRange),
                 Ok(kept) if kept >= digits.len() => digits.resize(kept, b'0'),
                 Ok(kept) => {
                     let dropped = digits.split_off(kept);
@@ -180,22 +183,23 @@ impl<'a> Number<'a> {
         } else if self.is_negative {
             digits.insert(0, b'-');
         }
-        let integer = String::from_utf8(digits).map_err(|_| Mismatch::NotNumber)?;
+        let integer = String::from_utf8(digits).map_err(|_| ConversionError::NotNumber)?;
         Ok(Rounded { integer, is_exact })
     }
 
-    fn unless_out_of_range(&self, float: f64) -> Result<Cow<'a, str>, Mismatch> {
+    /// Returns the number as JSON, unless `float`, its parsed value, has overflowed or underflowed.
+    fn unless_out_of_range(&self, float: f64) -> Result<Cow<'a, str>, ConversionError> {
         let mut digits = self.whole.bytes().chain(self.fraction.bytes());
         let underflows = float == 0.0 && digits.any(|digit| digit != b'0');
         if float.is_finite() && !underflows {
             Ok(self.json())
         } else {
-            Err(Mismatch::OutOfRange)
+            Err(ConversionError::OutOfRange)
         }
     }
 }
 
-/// The integer divided by `10^scale`.
+/// Returns the integer divided by `10^scale`.
 fn with_point(integer: &str, scale: usize) -> String {
     let digits = integer.trim_start_matches('-');
     let sign = if integer.starts_with('-') { "-" } else { "" };
@@ -206,7 +210,7 @@ fn with_point(integer: &str, scale: usize) -> String {
     text
 }
 
-/// The digits at the start of the text, and what follows them.
+/// Returns the digits at the start of the text, and what follows them.
 fn split_digits(text: &str) -> (&str, &str) {
     text.split_at(text.bytes().take_while(u8::is_ascii_digit).count())
 }
@@ -215,7 +219,7 @@ fn is_digits(text: &str) -> bool {
     text.bytes().all(|digit| digit.is_ascii_digit())
 }
 
-/// An exponent beyond 32 bits saturates, since no type holds such a number anyway.
+/// Parses an exponent. It saturates at 32 bits, since no type holds such a number anyway.
 fn parse_exponent(text: &str) -> Option<i64> {
     let digits = text.strip_prefix(['-', '+']).unwrap_or(text);
     if digits.is_empty() || !is_digits(digits) {
@@ -263,10 +267,10 @@ mod tests {
             ("-0.0", Ok("0")),
             ("0e99999999999", Ok("0")),
             ("-32768", Ok("-32768")),
-            ("32768", Err(Mismatch::OutOfRange)),
-            ("1e99999999999", Err(Mismatch::OutOfRange)),
-            ("1.00000000000000000001", Err(Mismatch::Fraction)),
-            ("1e-99999999999", Err(Mismatch::Fraction)),
+            ("32768", Err(ConversionError::OutOfRange)),
+            ("1e99999999999", Err(ConversionError::OutOfRange)),
+            ("1.00000000000000000001", Err(ConversionError::Fraction)),
+            ("1e-99999999999", Err(ConversionError::Fraction)),
         ] {
             let integer = number(text).integer(IntegerRange::I16);
             assert_eq!(integer, expected.map(Cow::from), "{text}");
@@ -289,7 +293,7 @@ mod tests {
             ("-0.005", Ok("-0.01")),
             ("-0.004", Ok("0.00")),
             ("9.995", Ok("10.00")),
-            ("99.995", Err(Mismatch::OutOfRange)),
+            ("99.995", Err(ConversionError::OutOfRange)),
         ] {
             assert_eq!(
                 number(text).decimal(digits),
@@ -301,11 +305,11 @@ mod tests {
 
     #[test]
     fn floats_neither_overflow_nor_merge_identifiers() {
-        assert_eq!(number("1e39").float32(), Err(Mismatch::OutOfRange));
-        assert_eq!(number("1e-50").float32(), Err(Mismatch::OutOfRange));
+        assert_eq!(number("1e39").float32(), Err(ConversionError::OutOfRange));
+        assert_eq!(number("1e-50").float32(), Err(ConversionError::OutOfRange));
         assert_eq!(number("+.5e1").float32().unwrap(), "0.5e1");
         assert_eq!(number("1e30").integer_or_float().unwrap(), "1e30");
         let large = number("18446744073709551615");
-        assert_eq!(large.integer_or_float(), Err(Mismatch::OutOfRange));
+        assert_eq!(large.integer_or_float(), Err(ConversionError::OutOfRange));
     }
 }

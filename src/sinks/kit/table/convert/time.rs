@@ -1,17 +1,18 @@
-//! Parses times and dates, and gives each database a text with only one meaning.
+//! Parses times and dates, and formats them so that the database cannot misread them. A spelling
+//! that jetsink does not know is passed on as `ColumnValue::Unchecked` if the database can be
+//! trusted to parse it, and is refused otherwise.
 //!
-//! Columns of a row key (`is_key`) have exceptions. Earlier releases let the database interpret
-//! some spellings, and a key must stay equal to those already stored, so that interpretation stays.
-//! A `Cast` has the column's options, and `Value::Unchecked` is text that the database must parse.
+//! Key columns (`is_key`) have exceptions. Earlier releases let the database interpret some
+//! spellings, and a key must stay equal to the keys already stored, so that interpretation stays.
 
 use std::borrow::Cow;
 
 use jiff::civil::{DateTime, datetime};
 use jiff::tz::Offset;
 
-use super::cast::Cast;
+use super::cast::CastContext;
 use super::number::Number;
-use super::{Mismatch, Value};
+use super::{ColumnValue, ConversionError};
 use crate::base::time::{EPOCH, Unit, WrittenTime};
 use crate::sinks::kit::table::options::ColumnOptions;
 
@@ -23,14 +24,15 @@ pub(in crate::sinks) struct TimeLimits {
     pub(in crate::sinks) first: DateTime,
     pub(in crate::sinks) last: DateTime,
     pub(in crate::sinks) reader: TimeReader,
-    /// The digits of a second to which the database rounds. `None` if it cuts the others off.
+    /// The number of fractional digits to which the database rounds. `None` if it truncates.
     pub(in crate::sinks) rounds_to: Option<u32>,
 }
 
 /// How the database reads the text of a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sinks) enum TimeReader {
-    /// The database gets one fixed spelling, which sorts correctly if it is stored as text.
+    /// The database does not interpret the time. It gets one fixed spelling, which sorts correctly
+    /// as text.
     None,
     /// The database reads many spellings, and refuses what it cannot store (PostgreSQL).
     Strict,
@@ -75,44 +77,47 @@ impl TimeLimits {
         last.build().unwrap_or(time)
     }
 
-    fn check(&self, time: DateTime) -> Result<DateTime, Mismatch> {
+    fn check(&self, time: DateTime) -> Result<DateTime, ConversionError> {
         if (self.first..=self.last).contains(&time) {
             Ok(time)
         } else {
-            Err(Mismatch::TimeOutOfRange)
+            Err(ConversionError::TimeOutOfRange)
         }
     }
 }
 
-/// The value for a column of timestamps. `is_json`: the text is JSON other than a string.
+/// Converts a value for a timestamp column. `is_json` says that the value is JSON other than a
+/// string.
 pub(super) fn timestamp<'a>(
     text: &'a str,
     is_json: bool,
     limits: &TimeLimits,
-    cast: &Cast<'_>,
-) -> Result<Value<'a>, Mismatch> {
+    cast: &CastContext<'_>,
+) -> Result<ColumnValue<'a>, ConversionError> {
     if cast.is_key && is_leap_second_for_database(text, limits.reader, cast.options) {
-        return Ok(Value::Text(text.into()));
+        return Ok(ColumnValue::Text(text.into()));
     }
     let Some(mut time) = parse(text, is_json, limits.reader.guesses(), limits, cast)? else {
         if has_misread_zone(text, limits.reader) {
-            return Err(Mismatch::NotTime);
+            return Err(ConversionError::NotTime);
         }
         return unknown_spelling(text, limits, cast.options);
     };
     if !cast.is_key {
         time.local = limits.without_carry(time.local);
     }
-    unambiguous(time, limits).map(|text| Value::Text(text.into()))
+    format_unambiguously(time, limits).map(|text| ColumnValue::Text(text.into()))
 }
 
 /// Formats the time as RFC 3339 in UTC. A time without an offset gets none if the database applies
 /// a time zone itself.
-fn unambiguous(time: WrittenTime, limits: &TimeLimits) -> Result<String, Mismatch> {
+fn format_unambiguously(time: WrittenTime, limits: &TimeLimits) -> Result<String, ConversionError> {
     let Some(utc) = time.utc().filter(|utc| limits.check(*utc).is_ok()) else {
         // With an offset, .NET's smallest and largest time leave the years 1 to 9999.
-        let offset = time.offset.filter(|_| limits.reader == TimeReader::Strict);
-        let offset = offset.ok_or(Mismatch::TimeOutOfRange)?;
+        if limits.reader != TimeReader::Strict {
+            return Err(ConversionError::TimeOutOfRange);
+        }
+        let offset = time.offset.ok_or(ConversionError::TimeOutOfRange)?;
         return Ok(format!("{}{offset}", limits.check(time.local)?));
     };
     let zone = if time.offset.is_some() { "Z" } else { "" };
@@ -120,15 +125,15 @@ fn unambiguous(time: WrittenTime, limits: &TimeLimits) -> Result<String, Mismatc
         TimeReader::None => Ok(format!("{utc:.6}Z")),
         TimeReader::Guessing {
             early_fractions: false,
-        } if utc < EPOCH && utc.subsec_nanosecond() != 0 => Err(Mismatch::EarlyFraction),
+        } if utc < EPOCH && utc.subsec_nanosecond() != 0 => Err(ConversionError::EarlyFraction),
         TimeReader::Strict | TimeReader::StrictWithoutOffset | TimeReader::Guessing { .. } => {
             Ok(format!("{utc}{zone}"))
         }
     }
 }
 
-/// Whether the text is a leap second that PostgreSQL must parse itself. Stored keys have the
-/// following second, whereas jetsink would read the preceding second.
+/// Returns whether the text is a leap second that PostgreSQL must parse itself. Stored keys have
+/// the following second, whereas jetsink would read the preceding second.
 fn is_leap_second_for_database(text: &str, reader: TimeReader, options: &ColumnOptions) -> bool {
     let keeps_offset = |time: WrittenTime| {
         let is_utc = time.offset.is_none_or(|offset| offset == Offset::UTC);
@@ -141,31 +146,32 @@ fn is_leap_second_for_database(text: &str, reader: TimeReader, options: &ColumnO
         && WrittenTime::standard(text).is_some_and(keeps_offset)
 }
 
-/// The value for a column of dates. A time gives the date that it is written with.
+/// Converts a value for a date column. A timestamp gives the date as written, without a shift to
+/// UTC.
 pub(super) fn date<'a>(
     text: &'a str,
     is_json: bool,
     limits: &TimeLimits,
-    cast: &Cast<'_>,
-) -> Result<Value<'a>, Mismatch> {
+    cast: &CastContext<'_>,
+) -> Result<ColumnValue<'a>, ConversionError> {
     match parse(text, is_json, false, limits, cast)? {
         Some(time) => {
             let day = limits.check(time.local.start_of_day())?;
-            Ok(Value::Text(day.date().to_string().into()))
+            Ok(ColumnValue::Text(day.date().to_string().into()))
         }
         None => unknown_spelling(text, limits, cast.options),
     }
 }
 
-/// Parses by the column's format, as a well-known text, or as a number since 1970. `None`: jetsink
-/// does not know this spelling.
+/// Parses a time by the column's format, as a well-known text, or as a number since 1970. With
+/// `guesses_unit`, the length of a number implies its unit. Returns `None` for an unknown spelling.
 fn parse(
     text: &str,
     is_json: bool,
     guesses_unit: bool,
     limits: &TimeLimits,
-    cast: &Cast<'_>,
-) -> Result<Option<WrittenTime>, Mismatch> {
+    cast: &CastContext<'_>,
+) -> Result<Option<WrittenTime>, ConversionError> {
     let options = cast.options;
     if let Some(format) = options.time_format()
         && let Some(mut time) = WrittenTime::with_format(text, format)
@@ -178,7 +184,9 @@ fn parse(
     let Some(number) = Number::parse(text) else {
         // A database would pick the digits out of an array such as `[2026, 1]`.
         if is_json {
-            return WrittenTime::of_php(text).map(Some).ok_or(Mismatch::NotTime);
+            return WrittenTime::of_php(text)
+                .map(Some)
+                .ok_or(ConversionError::NotTime);
         }
         let time = WrittenTime::standard(text).or_else(|| with_separate_zone(text));
         // ClickHouse has its own reading of some printed times. It adds up Go's `-0300 -03`.
@@ -187,25 +195,23 @@ fn parse(
         }
         return Ok(time.or_else(|| WrittenTime::printed(text)));
     };
-    let guessed = || {
-        number
-            .plain_digits()
-            .and_then(unit_by_length)
-            .filter(|_| guesses_unit)
+    let unit = match options.unit {
+        None if guesses_unit => number.plain_digits().and_then(unit_by_length),
+        configured => configured,
     };
-    if let Some(unit) = options.unit.or_else(guessed) {
+    if let Some(unit) = unit {
         let time = nanoseconds(&number, unit).and_then(WrittenTime::since_1970);
-        return time.map(Some).ok_or(Mismatch::TimeOutOfRange);
+        return time.map(Some).ok_or(ConversionError::TimeOutOfRange);
     }
     let compact = match text.len() {
         8 if !is_json => WrittenTime::with_format(text, "%Y%m%d"),
         14 if !is_json => WrittenTime::with_format(text, "%Y%m%d%H%M%S"),
         _ => None,
     };
-    compact.map(Some).ok_or(Mismatch::NoUnit)
+    compact.map(Some).ok_or(ConversionError::NoUnit)
 }
 
-/// Whether the format has UTC as plain text, as `%H:%M:%SZ` does.
+/// Returns whether the format has UTC as plain text, as `%H:%M:%SZ` does.
 fn names_utc(format: &str) -> bool {
     let directives = format.split('%').skip(1);
     let literals = directives.filter_map(|part| Some(part.split_once(char::is_alphabetic)?.1));
@@ -217,12 +223,16 @@ fn names_utc(format: &str) -> bool {
         .any(|word| matches!(word, "Z" | "UTC" | "GMT" | "+00" | "+0000" | "+00:00"))
 }
 
-/// The unit in which ClickHouse reads a number with so many digits.
+/// Returns the unit in which ClickHouse reads a number with so many digits.
 fn unit_by_length(digits: usize) -> Option<Unit> {
-    Unit::by_digits(digits).filter(|_| !matches!(digits, 12 | 15 | 18))
+    match digits {
+        12 | 15 | 18 => None,
+        _ => Unit::by_digits(digits),
+    }
 }
 
-/// Rounds as PostgreSQL does. `None` if the result is too large.
+/// Converts a number of this unit to nanoseconds, and rounds as PostgreSQL does. Returns `None` if
+/// the result is too large.
 pub(super) fn nanoseconds(number: &Number<'_>, unit: Unit) -> Option<i128> {
     let (places, factor) = match unit {
         Unit::Days => (9, SECONDS_PER_DAY),
@@ -252,10 +262,10 @@ fn unknown_spelling<'a>(
     text: &'a str,
     limits: &TimeLimits,
     options: &ColumnOptions,
-) -> Result<Value<'a>, Mismatch> {
+) -> Result<ColumnValue<'a>, ConversionError> {
     // The database could swap day and month of a text that misses the format by a little.
     if options.time_format().is_some() {
-        return Err(Mismatch::NotInFormat);
+        return Err(ConversionError::NotInFormat);
     }
     let text = match (limits.reader, NumericDate::of(text)) {
         (TimeReader::Strict | TimeReader::StrictWithoutOffset, Some(date)) => {
@@ -270,9 +280,9 @@ fn unknown_spelling<'a>(
         TimeReader::Guessing { .. } => has_year_within(&text, limits) && !is_impossible_date(&text),
     };
     if is_safe {
-        Ok(Value::Unchecked(text))
+        Ok(ColumnValue::Unchecked(text))
     } else {
-        Err(Mismatch::NotTime)
+        Err(ConversionError::NotTime)
     }
 }
 
@@ -307,20 +317,21 @@ impl<'a> NumericDate<'a> {
     }
 
     /// Rewrites `26.12.2026` as `2026-12-26`, since PostgreSQL by default reads the month first.
-    fn for_month_first_reader(&self) -> Result<Cow<'a, str>, Mismatch> {
+    fn for_month_first_reader(&self) -> Result<Cow<'a, str>, ConversionError> {
         let [day, month] = self.numbers;
         if self.separator != '.' || month > 12 {
             Ok(self.text.into())
         } else if self.year.len() == 4 {
             Ok(format!("{}-{month:02}-{day:02}{}", self.year, self.remainder).into())
         } else {
-            Err(Mismatch::NotTime)
+            Err(ConversionError::NotTime)
         }
     }
 }
 
-/// Whether PostgreSQL would take another point in time from a spelling that jetsink does not know.
-/// It reads `GMT+2` as two hours behind UTC, and a column without a zone ignores every zone.
+/// Returns whether PostgreSQL would take another point in time from a spelling that jetsink does
+/// not know. It reads `GMT+2` as two hours behind UTC, and a column without a zone ignores every
+/// zone.
 fn has_misread_zone(text: &str, reader: TimeReader) -> bool {
     let Some((_, time)) = text.split_once(':') else {
         return false;
@@ -359,7 +370,7 @@ fn digit_groups(text: &str) -> impl Iterator<Item = &str> {
         .filter(|digits| !digits.is_empty())
 }
 
-/// Whether the text has a day and a year, and the column holds all of that year.
+/// Returns whether the text has a day and a year, and the column holds all of that year.
 fn has_year_within(text: &str, limits: &TimeLimits) -> bool {
     let has_day = digit_groups(text).any(|digits| digits.len() <= 2);
     let year = digit_groups(text)
@@ -368,7 +379,7 @@ fn has_year_within(text: &str, limits: &TimeLimits) -> bool {
     has_day && year.is_some_and(|year| (limits.first.year()..limits.last.year()).contains(&year))
 }
 
-/// Whether the text begins like RFC 3339 with a day or an hour that does not exist.
+/// Returns whether the text begins like RFC 3339 with a day or an hour that does not exist.
 fn is_impossible_date(text: &str) -> bool {
     let has_shape = |start: &str, shape: &str| {
         let mut pairs = start.bytes().zip(shape.bytes());

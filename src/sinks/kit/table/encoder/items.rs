@@ -3,19 +3,19 @@
 
 use std::borrow::Cow;
 
-use super::{Message, Row, RowEncoder};
+use super::{MessageContext, RowContext, RowEncoder};
 use crate::base::json::{Members, strict};
 use crate::disposition::Refusal;
 use crate::message::expression::{Failure, Item, RowExpression};
 use crate::message::record::{JsonBody, PathValue, Record};
-use crate::sinks::kit::table::rows::Rows;
+use crate::sinks::kit::table::rows::BatchRows;
 
 const MAX_ITEMS: usize = 10_000;
 /// The limit for all rows of one message. Each row repeats values of the message, so the size of
 /// the message is no bound.
 const MAX_ROWS_MIB: usize = 16;
 
-/// The JSON that `rows` gives for a message.
+/// Evaluates the expression `rows` for a message, and returns its JSON text.
 fn array_of<'a>(
     rows: &RowExpression,
     record: &'a Record,
@@ -40,11 +40,12 @@ impl RowEncoder<'_> {
     pub(super) fn write_array(
         &mut self,
         array: &RowExpression,
-        message: &Message<'_>,
-        rows: &mut Rows,
+        message: &MessageContext<'_>,
+        rows: &mut BatchRows,
     ) -> Result<(), Refusal> {
         let layout = self.layout;
         let record = message.record;
+        // A bare delete has no payload, and so no array.
         let is_bare_delete = self.is_bare_delete(record);
         if let (Some(parents), Some(parent_rows)) = (&layout.parents, &mut rows.parents) {
             let condition = layout.delete_when.as_ref();
@@ -52,7 +53,7 @@ impl RowEncoder<'_> {
             let is_delete = is_bare_delete
                 || record.ends_key()
                 || (is_about_parent && self.is_delete(message, None, &mut None)?);
-            let row = Row {
+            let row = RowContext {
                 item: None,
                 is_delete,
             };
@@ -74,11 +75,13 @@ impl RowEncoder<'_> {
         self.write_items(array, message, rows)
     }
 
+    /// Appends a row for each item. Refuses the whole message if an item fails or a limit is
+    /// exceeded.
     fn write_items(
         &mut self,
         array: &RowExpression,
-        message: &Message<'_>,
-        rows: &mut Rows,
+        message: &MessageContext<'_>,
+        rows: &mut BatchRows,
     ) -> Result<(), Refusal> {
         let json = array_of(array, message.record, &message.body)
             .map_err(|failure| message.failed("rows", &failure))?;
@@ -117,7 +120,13 @@ impl RowEncoder<'_> {
                 match *first {
                     Some(first) if !column.source.differs_by_item() => rows.repeat_value(first),
                     Some(_) | None => self
-                        .write_cell(column, message, Row { item, is_delete }, evaluation, rows)
+                        .write_cell(
+                            column,
+                            message,
+                            RowContext { item, is_delete },
+                            evaluation,
+                            rows,
+                        )
                         .map_err(of_item)?,
                 }
             }

@@ -1,14 +1,15 @@
-//! Keeps a table with `key` correct when its stream "steps back": the NATS server has lost writes,
-//! and uses their sequences again.
+//! Keeps a table with the setting `key` correct when its stream *steps back*: the NATS server has
+//! lost its last messages, as in a crash, and gives their sequences to new messages.
 //!
 //! A message replaces the row of its key only if its version (`stream_created`, sequence) is
-//! higher. After a step back, new messages would lose against the rows of the lost messages. So
-//! they get a later `stream_created`, which is called a new epoch.
+//! higher. Suppose that the table has a row with sequence 100, and the stream restarts at 90. The
+//! new messages 90 to 100 would look older than that row. So from 90 on, messages get a later
+//! `stream_created`, which is called a new *epoch*. A *lost row* is the row of a lost message.
 //!
-//! A writer calls [`History::prepare`], writes, and calls [`History::review`]. jetsink asks the
-//! stream for proof of a loss after a scan of the table, when a sequence arrives out of order, and
-//! when a message has failed to replace a row. Messages that arrive in order and replace their rows
-//! cost no request.
+//! A writer calls [`TableHistory::prepare`], writes, and calls [`TableHistory::review`]. jetsink
+//! asks the stream for proof of a loss after a *scan* (a query for the table's epochs), when a
+//! sequence arrives out of order, and when a message has failed to replace a row. Messages that
+//! arrive in order and replace their rows cost no request.
 
 mod proof;
 mod recent;
@@ -21,12 +22,12 @@ use tokio::sync::OnceCell;
 use tracing::warn;
 
 pub(super) use self::restored::RestoredRanks;
-pub(super) use self::state::Message;
+pub(super) use self::state::RankedMessage;
 
 use self::proof::{Presence, StreamQueries};
-use self::state::{LossEvidence, State};
-use super::epochs::{Epoch, Epochs, Step};
-use super::version::Version;
+use self::state::{HistoryState, LossEvidence};
+use super::epochs::{Epoch, Epochs, StepBack};
+use super::version::RowVersion;
 use crate::delivery::{StreamHistory, StreamUnavailable};
 use crate::message::envelope::Identity;
 
@@ -35,29 +36,30 @@ pub(super) const CONCURRENCY: usize = 16;
 /// The most rows whose times are compared with the stream after one write.
 const MAX_COMPARED_ROWS: usize = 16;
 
-/// The history of the stream, as one table knows it.
+/// Tracks the epochs and the lost messages of the stream for one table.
 #[derive(Debug)]
-pub(super) struct History {
-    state: Mutex<State>,
-    /// Read from the table when the first restored message arrives.
+pub(super) struct TableHistory {
+    state: Mutex<HistoryState>,
+    /// The versions for messages that `jetsink restore` has published. They are read from the table
+    /// when the first such message arrives.
     pub(super) restored: OnceCell<Mutex<RestoredRanks>>,
 }
 
-/// What follows from a write.
+/// Says whether a write is final.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(super) enum WriteVerdict {
     /// The messages must be written again, since some have a later epoch now or a scan is due.
     Repeat,
-    /// Each message is stored or older than its row, except the redriven dead letters at these
-    /// indexes. They may have lost against the row of a lost message, but their sequence comes from
-    /// a header, which is not trusted to start an epoch.
+    /// Each message is stored or older than its row, except the redriven dead letters at the
+    /// indexes `undecided`. A lost row may have kept those out. Their sequence comes from a header,
+    /// which is not trusted to start an epoch, so the caller refuses them.
     Done { undecided: Vec<usize> },
 }
 
-impl History {
+impl TableHistory {
     pub(super) fn new(epochs: Epochs) -> Self {
         Self {
-            state: Mutex::new(State::new(epochs)),
+            state: Mutex::new(HistoryState::new(epochs)),
             restored: OnceCell::new(),
         }
     }
@@ -70,13 +72,13 @@ impl History {
         state.scanned_at_connect = connects;
     }
 
-    /// Whether the server may have restarted since the last scan. Other daemons may have stored
-    /// messages that it has lost.
+    /// Returns whether the table must be scanned again, as after a reconnect. The server may then
+    /// have restarted, and lost messages that other daemons have stored.
     pub(super) fn needs_scan(&self, stream: &dyn StreamHistory) -> bool {
         self.state.lock().scanned_at_connect != Some(stream.connects())
     }
 
-    pub(super) fn expire_scan(&self) {
+    pub(super) fn invalidate_scan(&self) {
         self.state.lock().scanned_at_connect = None;
     }
 
@@ -84,8 +86,9 @@ impl History {
         self.state.lock().epochs.clone()
     }
 
-    /// Checks once whether the stream still has the message of the table's newest row. This is
-    /// urgent, since the stream may soon grow beyond that sequence again.
+    /// Checks, once per scan, whether the stream still has the message of the table's newest row.
+    /// This is urgent, since the evidence can vanish once the stream grows beyond that sequence
+    /// again.
     pub(super) async fn verify_newest_row(
         &self,
         stream: &dyn StreamHistory,
@@ -102,7 +105,7 @@ impl History {
         Ok(())
     }
 
-    /// For each original of a dead letter, whether the stream has lost it, or may have.
+    /// Returns, for each of these messages, whether the stream has lost it or may have.
     pub(super) async fn are_lost(
         &self,
         originals: Vec<Identity>,
@@ -118,7 +121,7 @@ impl History {
         Ok(presences.into_iter().zip(originals).map(is_lost).collect())
     }
 
-    /// Whether a row with the sequence of this message can be that of another message.
+    /// Returns whether a row with the sequence of this message can be that of another message.
     pub(super) async fn is_ambiguous(
         &self,
         message: Identity,
@@ -129,7 +132,7 @@ impl History {
             return Ok(true);
         }
         let state = self.state.lock();
-        let is_ahead = |step: &Step| step.first_sequence > message.sequence;
+        let is_ahead = |step: &StepBack| step.first_sequence > message.sequence;
         let is_unreplaced = |row| !state.epochs.supersedes(row);
         Ok(state.lost_row.is_some_and(is_unreplaced)
             || state.epochs.steps().iter().any(is_ahead)
@@ -140,7 +143,7 @@ impl History {
     /// changed.
     pub(super) async fn prepare(
         &self,
-        messages: &mut [Message],
+        messages: &mut [RankedMessage],
         stream: &dyn StreamHistory,
     ) -> Result<bool, StreamUnavailable> {
         self.verify_newest_row(stream).await?;
@@ -161,15 +164,19 @@ impl History {
         self.assign_epochs(messages, &queries).await
     }
 
-    /// Decides whether a write is final. `rows` includes the version of each row that a message has
-    /// failed to replace. Without `has_skipped_rows`, the messages may have written all these rows.
+    /// Decides whether a write is final, and starts a new epoch if a lost row has kept a message
+    /// out.
+    ///
+    /// `rows` includes the version of each stored row that a message has failed to replace.
+    /// `has_skipped_rows` says that the database has certainly skipped a message; otherwise `rows`
+    /// may only be the rows that these messages have just written.
     pub(super) async fn review(
         &self,
-        messages: &[Message],
-        rows: Vec<Version>,
+        messages: &[RankedMessage],
+        rows: Vec<RowVersion>,
         has_skipped_rows: bool,
         stream: &dyn StreamHistory,
-    ) -> Result<Outcome, StreamUnavailable> {
+    ) -> Result<WriteVerdict, StreamUnavailable> {
         let lacks_times = rows.iter().all(|row| row.stored_at.is_none());
         let conflicting_versions = self.adopt_epochs(rows, messages);
         let queries = StreamQueries::new(stream);
@@ -180,17 +187,19 @@ impl History {
             self.start_epoch_after(row, messages, &queries).await?;
         }
         let mut state = self.state.lock();
-        let is_outdated = |message: &Message| message.created != state.created_for(message);
+        let is_outdated = |message: &RankedMessage| message.created != state.created_for(message);
         if messages.iter().any(is_outdated) {
-            return Ok(Outcome::Repeat);
+            return Ok(WriteVerdict::Repeat);
         }
+        // A message was skipped because a row has its very version. Without a timestamp column,
+        // only a new scan can show whether that row is lost.
         if has_skipped_rows
             && lacks_times
             && conflicting_versions.is_empty()
             && state.requests_scan(messages)
         {
             state.scanned_at_connect = None;
-            return Ok(Outcome::Repeat);
+            return Ok(WriteVerdict::Repeat);
         }
         let mut undecided = Vec::new();
         for (index, message) in messages.iter().enumerate() {
@@ -200,18 +209,18 @@ impl History {
                 state.recent.insert(message.identity);
             }
         }
-        Ok(Outcome::Done { undecided })
+        Ok(WriteVerdict::Done { undecided })
     }
 
-    /// Learns the epochs that other daemons have started. Returns the rows that may have won
-    /// against one of the messages, the newest first.
-    fn adopt_epochs(&self, rows: Vec<Version>, messages: &[Message]) -> Vec<Version> {
+    /// Learns from `rows` the epochs that other daemons have started. Returns the rows that may
+    /// have kept one of the messages out, the newest first.
+    fn adopt_epochs(&self, rows: Vec<RowVersion>, messages: &[RankedMessage]) -> Vec<RowVersion> {
         if rows.is_empty() {
             return rows;
         }
         let mut state = self.state.lock();
         for row in &rows {
-            let step = Step {
+            let step = StepBack {
                 created: row.created,
                 first_sequence: row.sequence,
             };
@@ -220,18 +229,18 @@ impl History {
         state.conflicting_versions(rows, messages)
     }
 
-    /// The newest of these rows whose message the stream has provably lost.
+    /// Returns the newest of these rows whose message the stream has provably lost.
     async fn find_lost(
         &self,
-        conflicting_versions: &[Version],
-        messages: &[Message],
+        conflicting_versions: &[RowVersion],
+        messages: &[RankedMessage],
         queries: &StreamQueries<'_>,
-    ) -> Result<Option<Version>, StreamUnavailable> {
+    ) -> Result<Option<RowVersion>, StreamUnavailable> {
         let mut compared = 0;
         for &row in conflicting_versions {
             let is_superseded = self.state.lock().epochs.supersedes(row);
             // Without a step back, a higher sequence never has an earlier time.
-            let is_inverted = |message: &Message| {
+            let is_inverted = |message: &RankedMessage| {
                 message.identity.sequence <= row.sequence && message.is_later_than(row)
             };
             if is_superseded || queries.ends_below(row.sequence).await? {
@@ -248,11 +257,12 @@ impl History {
         Ok(None)
     }
 
-    /// Starts the epoch after a lost row, at the first of the messages that is new.
+    /// Starts the epoch that follows a lost row. It begins at the lowest sequence among the
+    /// messages that were published after the loss.
     async fn start_epoch_after(
         &self,
-        lost: Version,
-        messages: &[Message],
+        lost: RowVersion,
+        messages: &[RankedMessage],
         queries: &StreamQueries<'_>,
     ) -> Result<(), StreamUnavailable> {
         let successors = self.state.lock().successors(lost, messages);
@@ -279,7 +289,7 @@ impl History {
     /// Returns whether any value has changed.
     async fn assign_epochs(
         &self,
-        messages: &mut [Message],
+        messages: &mut [RankedMessage],
         queries: &StreamQueries<'_>,
     ) -> Result<bool, StreamUnavailable> {
         let unverified: Vec<_> = {
@@ -305,6 +315,7 @@ impl History {
     }
 }
 
+/// Asks the stream about each message, concurrently. Returns the answers in the same order.
 async fn presences(
     queries: &StreamQueries<'_>,
     messages: Vec<Identity>,

@@ -1,8 +1,10 @@
-//! What one table knows about lost writes of its stream, and the decisions that need no request.
+//! Tracks which messages a stream has lost, for one table with the setting `key`. This file has the
+//! decisions that need no request to the server.
 //!
-//! Of two rows of a key, the higher rank (`stream_created`, sequence) wins. A stream "steps back"
-//! when its server loses messages and reuses their sequences. The new messages then get a later
-//! `stream_created`, a new epoch, so that they win against the rows of the lost messages. A scan
+//! Of two messages for a key, the higher *rank* (`stream_created`, sequence) keeps the row. A
+//! stream *steps back* when its server loses messages, as in a crash, and reuses their sequences.
+//! If the table has a row with sequence 100 and the stream restarts at 90, the new messages would
+//! look older than that *lost row*. So they get a later `stream_created`, a new *epoch*. A *scan*
 //! reads the existing epochs from the table.
 
 use std::time::Duration;
@@ -10,25 +12,25 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::proof::is_before;
-use super::recent::Recent;
+use super::recent::RecentMessages;
 use crate::base::clock::Timestamp;
 use crate::message::envelope::{Envelope, Identity, Origin};
-use crate::sinks::kit::table::epochs::{Epoch, Epochs, Step};
-use crate::sinks::kit::table::version::Version;
+use crate::sinks::kit::table::epochs::{Epoch, Epochs, StepBack};
+use crate::sinks::kit::table::version::RowVersion;
 
 /// Messages ask for a scan of the table at most this often.
 const SCAN_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A message that is being written.
+/// A message that is being written, with the rank that its rows have.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::sinks::kit::table) struct Message {
+pub(in crate::sinks::kit::table) struct RankedMessage {
     pub(super) identity: Identity,
     /// The sequence in its rows, which for a redriven copy is that of the original.
     pub(super) row_sequence: u64,
     pub(super) arrival: Arrival,
     /// The value of `stream_created` in its rows.
     pub(in crate::sinks::kit::table) created: Timestamp,
-    /// The stream has lost it since it was delivered.
+    /// The stream has lost this message since delivering it.
     pub(super) is_lost: bool,
 }
 
@@ -50,26 +52,27 @@ pub(super) enum LossEvidence {
     Overtaken(Identity),
 }
 
+/// The known epochs of a table, and the evidence of lost messages.
 #[derive(Debug, Default)]
-pub(super) struct State {
+pub(super) struct HistoryState {
     pub(super) epochs: Epochs,
     /// The messages that this process has stored last.
-    pub(super) recent: Recent,
+    pub(super) recent: RecentMessages,
     /// The newest row when the table was read, until it is compared with the stream.
-    pub(super) unverified_row: Option<Version>,
+    pub(super) unverified_row: Option<RowVersion>,
     /// The table's newest row, if the comparison has shown that the stream has lost its message.
-    pub(super) lost_row: Option<Version>,
+    pub(super) lost_row: Option<RowVersion>,
     /// The highest sequence that a lost message is known to have had.
     lost_through: u64,
-    /// How often the client had connected when the table was scanned; `None` after a bind.
+    /// The NATS client's count of connects at the last scan. `None` forces a new scan.
     pub(super) scanned_at_connect: Option<u64>,
     /// The sequence of the newest row at the last scan.
     scanned_through: u64,
     scan_requested_at: Option<Instant>,
 }
 
-impl Message {
-    /// `epochs` are those with which its rows were encoded.
+impl RankedMessage {
+    /// Ranks a message by the `epochs` with which its rows were encoded.
     pub(in crate::sinks::kit::table) fn new(envelope: &Envelope, epochs: &Epochs) -> Self {
         let sequence = envelope.stream_sequence;
         let origin = Origin::of_redriven(&envelope.headers, &envelope.source.stream);
@@ -88,7 +91,7 @@ impl Message {
         }
     }
 
-    /// Whether the message is a redriven dead letter, which ranks with the sequence of its
+    /// Returns whether the message is a redriven dead letter, which ranks with the sequence of its
     /// original.
     pub(super) const fn is_redriven(&self) -> bool {
         self.row_sequence != self.identity.sequence
@@ -98,19 +101,20 @@ impl Message {
         (self.created, self.row_sequence)
     }
 
-    /// Whether the row can be one that this message has written.
-    pub(super) fn matches(&self, row: Version) -> bool {
+    /// Returns whether the row can be one that this message has written.
+    pub(super) fn matches(&self, row: RowVersion) -> bool {
         self.rank() == row.rank() && !self.is_later_than(row)
     }
 
-    /// Whether the row says that its message was stored before this one.
-    pub(super) fn is_later_than(&self, row: Version) -> bool {
+    /// Returns whether the stream stored this message after the row's message. False if the table
+    /// has no timestamp column.
+    pub(super) fn is_later_than(&self, row: RowVersion) -> bool {
         let is_earlier = |time| is_before(time, self.identity.stored_at);
         row.stored_at.is_some_and(is_earlier)
     }
 }
 
-impl State {
+impl HistoryState {
     pub(super) fn new(epochs: Epochs) -> Self {
         Self {
             epochs,
@@ -133,12 +137,14 @@ impl State {
         self.unverified_row = newest;
     }
 
-    /// Whether to scan the table, after a new message has met a row that has its version already.
-    /// Without a timestamp column, only the table's newest row can show whether that row is from a
-    /// lost message. Redelivered, redriven and unordered messages meet rows anyway, and prove
-    /// nothing.
-    pub(super) fn requests_scan(&mut self, messages: &[Message]) -> bool {
-        let is_new = |message: &Message| {
+    /// Returns whether to scan the table, after a message has met a row with its own rank. A true
+    /// result starts the [`SCAN_INTERVAL`].
+    ///
+    /// Without a timestamp column, only the table's newest row can show whether such a row is lost.
+    /// Redelivered, redriven and unordered messages meet existing rows anyway, so they cause no
+    /// scan.
+    pub(super) fn requests_scan(&mut self, messages: &[RankedMessage]) -> bool {
+        let is_new = |message: &RankedMessage| {
             message.arrival == Arrival::FirstDelivery
                 && message.identity.sequence > self.scanned_through
                 && !message.is_redriven()
@@ -154,14 +160,14 @@ impl State {
         is_requested
     }
 
-    /// Whether the message is neither lost nor stored already.
-    pub(super) fn may_need_new_epoch(&self, message: &Message) -> bool {
+    /// Returns whether the message is neither lost nor stored already.
+    pub(super) fn may_need_new_epoch(&self, message: &RankedMessage) -> bool {
         !message.is_lost && !self.recent.contains(message.identity)
     }
 
-    /// The stored message that may be lost, if one of these messages is not above all stored
-    /// sequences.
-    pub(super) fn loss_evidence(&self, messages: &[Message]) -> Option<LossEvidence> {
+    /// Looks for a new message whose sequence is not above all recently stored sequences. Returns
+    /// the stored message that this puts in doubt, or `None` if all new messages are in order.
+    pub(super) fn loss_evidence(&self, messages: &[RankedMessage]) -> Option<LossEvidence> {
         let last = self.recent.last()?;
         let mut behind = messages
             .iter()
@@ -178,17 +184,17 @@ impl State {
         })
     }
 
-    /// The version of the row that this message has written.
-    pub(super) fn version_of(&self, message: Identity) -> Version {
-        Version {
+    /// Returns the version of the row that this message has written.
+    pub(super) fn version_of(&self, message: Identity) -> RowVersion {
+        RowVersion {
             created: self.epochs.created_for(message.sequence),
             sequence: message.sequence,
             stored_at: Some(message.stored_at),
         }
     }
 
-    /// The messages that would start the epoch after a lost row, lowest sequence first.
-    pub(super) fn successors(&self, lost: Version, messages: &[Message]) -> Vec<Identity> {
+    /// Returns the messages that would start the epoch after a lost row, lowest sequence first.
+    pub(super) fn successors(&self, lost: RowVersion, messages: &[RankedMessage]) -> Vec<Identity> {
         let mut successors: Vec<_> = messages
             .iter()
             .filter(|message| {
@@ -204,10 +210,12 @@ impl State {
         successors
     }
 
-    /// Whether the message is from before the step back that lost this row. Clocks can go back, so
-    /// times count only for a redelivery, or for a message from below an epoch that has begun
-    /// already. Otherwise a message counts as new, since dropping it would lose it.
-    fn precedes(&self, message: &Message, lost: Version) -> bool {
+    /// Returns whether the message was published before the step back that lost this row.
+    ///
+    /// Clocks can go back, so times are compared only for a redelivery, or if the new epoch has
+    /// already begun at a higher sequence. Any other message counts as new, since skipping a new
+    /// message would lose data.
+    fn precedes(&self, message: &RankedMessage, lost: RowVersion) -> bool {
         let is_repeated = match message.arrival {
             Arrival::FirstDelivery => self.epochs.supersedes(lost),
             Arrival::Redelivery => true,
@@ -216,8 +224,9 @@ impl State {
         is_repeated && lost.stored_at.is_some() && !message.is_later_than(lost)
     }
 
-    /// Records the start of an epoch. Returns whether that has changed anything.
-    pub(super) fn add_step(&mut self, step: Step, lost_through: u64) -> bool {
+    /// Records the start of an epoch, and that messages up to `lost_through` were lost. Returns
+    /// whether the epochs have changed.
+    pub(super) fn add_step(&mut self, step: StepBack, lost_through: u64) -> bool {
         let is_new = self.epochs.add(step);
         if is_new {
             let stored_through = self.recent.last().map_or(0, |last| last.sequence);
@@ -227,14 +236,15 @@ impl State {
         is_new
     }
 
-    /// Whether both a lost message and a later one can have had this sequence.
+    /// Returns whether both a lost message and a later one can have had this sequence.
     pub(super) fn is_reused(&self, sequence: u64) -> bool {
         sequence <= self.lost_through && self.has_stepped_back_by(sequence)
     }
 
-    /// Whether the message would get a later epoch although it may be a lost one: it was delivered
-    /// before the step back and has waited, or the epoch has begun since it was encoded.
-    pub(super) fn needs_presence_check(&self, message: &Message) -> bool {
+    /// Returns whether to ask the stream for the message before giving it a later epoch. The
+    /// message may itself be lost if the epoch began after it was encoded, or if it is older than a
+    /// stored message with a lower sequence.
+    pub(super) fn needs_presence_check(&self, message: &RankedMessage) -> bool {
         self.has_stepped_back_by(message.row_sequence)
             && self.may_need_new_epoch(message)
             && (message.created != self.created_for(message)
@@ -246,8 +256,8 @@ impl State {
         steps.any(|step| step.first_sequence <= sequence)
     }
 
-    /// The value of `stream_created` that the message must have now.
-    pub(super) fn created_for(&self, message: &Message) -> Timestamp {
+    /// Returns the value of `stream_created` that the message must have now.
+    pub(super) fn created_for(&self, message: &RankedMessage) -> Timestamp {
         if message.is_lost {
             self.epochs.created_before_steps(message.row_sequence)
         } else {
@@ -255,12 +265,13 @@ impl State {
         }
     }
 
-    /// The rows that may have won against one of the messages, the newest first.
+    /// Returns the stored rows that may have kept one of the new messages out, the newest first.
+    /// Rows of other streams, and rows that these messages have written, do not count.
     pub(super) fn conflicting_versions(
         &self,
-        mut rows: Vec<Version>,
-        messages: &[Message],
-    ) -> Vec<Version> {
+        mut rows: Vec<RowVersion>,
+        messages: &[RankedMessage],
+    ) -> Vec<RowVersion> {
         let mut by_rank: Vec<_> = messages.iter().collect();
         by_rank.sort_by_key(|message| message.rank());
         let Some(lowest) = by_rank
@@ -269,7 +280,7 @@ impl State {
         else {
             return Vec::new();
         };
-        let is_from_batch = |row: Version| {
+        let is_from_batch = |row: RowVersion| {
             let first = by_rank.partition_point(|message| message.rank() < row.rank());
             by_rank
                 .get(first)

@@ -1,13 +1,19 @@
-//! The layouts of a sink with a ledger: that of its encoded rows, and that of the ledger itself.
+//! The column lists ([`TableLayout`]s) of a sink with a ledger, the table that records which
+//! messages are applied.
+//!
+//! There are two lists. An encoded row has the configured columns, which are the parameters of the
+//! statements, followed by internal values such as the sequence. The ledger table has fixed columns
+//! of its own.
 
-use crate::sinks::kit::table::layout::{Column, STREAM_CREATED, Source};
-use crate::sinks::kit::table::{Field, Layout, Rows, TableSettings};
+use crate::sinks::kit::table::layout::{ColumnSource, LayoutColumn, STREAM_CREATED};
+use crate::sinks::kit::table::{BatchRows, MessageValue, TableLayout, TableSettings};
 
-/// The name of the values that follow the configured columns in a row. They reach no statement, so
-/// the application's table can have columns such as `deleted` or `timestamp`.
+/// The name of the internal values. They reach no statement, and an empty name cannot clash with an
+/// application's column such as `deleted` or `timestamp`.
 const UNNAMED: &str = "";
 
-impl Layout {
+impl TableLayout {
+    /// Returns the layout of the encoded rows: the configured columns, then the internal values.
     pub(in crate::sinks::kit::table) fn with_ledger(settings: &TableSettings) -> Self {
         let values = settings.ordered_values();
         let configured = values.iter().map(|(name, value)| {
@@ -16,13 +22,13 @@ impl Layout {
         });
         let has_key = !settings.key.is_empty();
         let mut columns = Self::of_values(configured).columns;
-        let unnamed = [Source::StreamSequence].into_iter().chain(
+        let unnamed = [ColumnSource::StreamSequence].into_iter().chain(
             has_key
-                .then_some([Source::StreamCreated, Source::Deleted])
+                .then_some([ColumnSource::StreamCreated, ColumnSource::Deleted])
                 .into_iter()
                 .flatten(),
         );
-        columns.extend(unnamed.map(|source| Column::added(UNNAMED, source, None)));
+        columns.extend(unnamed.map(|source| LayoutColumn::added(UNNAMED, source, None)));
         Self {
             is_builtin: false,
             columns,
@@ -31,25 +37,28 @@ impl Layout {
         }
     }
 
-    /// The columns by which the ledger knows a message.
+    /// Returns the layout of the columns that identify a message in the ledger table.
     pub(super) fn of_ledger(has_key: bool) -> Self {
         let mut ledger = Self {
             columns: vec![
-                Column::added("stream_sequence", Source::StreamSequence, None),
-                Column::added("timestamp", Source::Timestamp, None),
+                LayoutColumn::added("stream_sequence", ColumnSource::StreamSequence, None),
+                LayoutColumn::added("timestamp", ColumnSource::Timestamp, None),
             ],
             ..Self::default()
         };
         if has_key {
             ledger.key.push("key_hash".to_owned());
-            ledger
-                .columns
-                .push(Column::added(STREAM_CREATED, Source::StreamCreated, None));
+            ledger.columns.push(LayoutColumn::added(
+                STREAM_CREATED,
+                ColumnSource::StreamCreated,
+                None,
+            ));
         }
         ledger
     }
 
-    /// The layout of the table that shows which messages are stored.
+    /// Returns the layout of the table that shows which messages are stored: the ledger, else the
+    /// table of parents (with `parent_key`), else this table.
     pub(in crate::sinks::kit::table) fn of_versions(&self) -> &Self {
         self.ledger
             .as_deref()
@@ -57,15 +66,15 @@ impl Layout {
             .unwrap_or(self)
     }
 
-    /// The layout without the values that only a ledger needs. Those are the last, so whole rows
-    /// still fit.
+    /// Removes the internal values. They come last, so the other columns keep their positions in
+    /// rows that were encoded with the full layout.
     pub(in crate::sinks::kit::table) fn into_parameters(mut self) -> Self {
         self.columns.retain(|column| column.name != UNNAMED);
         self
     }
 
-    /// Whether the row deletes its key.
-    pub(super) fn is_delete(&self, rows: &Rows, row: usize) -> bool {
-        self.has_deletes && matches!(rows.row(row).last(), Some(Field::Json("true")))
+    /// Returns whether the row deletes its key.
+    pub(super) fn is_delete(&self, rows: &BatchRows, row: usize) -> bool {
+        self.has_deletes && matches!(rows.row(row).last(), Some(MessageValue::Json("true")))
     }
 }

@@ -1,17 +1,18 @@
-//! Deletes the entries of messages that were applied 30 days ago and have left the stream.
+//! Keeps the ledger small. The ledger is a table with an *entry* for each applied message; this
+//! file deletes the entries of messages that were applied 30 days ago and have left the stream.
 //!
-//! Most streams remove their oldest messages, so a pass begins at the ledger's first entry and ends
-//! at a message that the stream still has. A stream can also have gaps behind an old message. A
-//! second pass finds those, and continues where it has ended the last time.
+//! Most streams remove their oldest messages first, so a first pass begins at the ledger's first
+//! entry and ends at a message that the stream still has. A stream can also have gaps behind an old
+//! message. A second pass finds those gaps, and resumes where it ended the last time.
 
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
-use super::connection::{Connect, LedgerConnection as _};
+use super::connection::{LedgerConnection as _, LedgerConnector};
 use super::database::Ledger;
-use super::entries::recorded;
+use super::entries::stored_identity;
 use super::tables::{AppliedMessage, ENTRIES_PER_STATEMENT, read_applied};
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::delivery::{StreamHistory, StreamUnavailable};
@@ -25,6 +26,7 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The second pass ends after this many messages that the stream still has. Each costs a request.
 const MAX_KEPT: usize = 100;
 
+/// The schedule and the progress of pruning.
 #[derive(Debug, Default)]
 pub(super) struct Pruning {
     last_run: Option<Instant>,
@@ -33,22 +35,24 @@ pub(super) struct Pruning {
 }
 
 /// A walk through the entries, in the order of their sequences.
-struct Pass<'a> {
+struct PruningPass<'a> {
     stream: &'a dyn StreamHistory,
     now: Timestamp,
     /// The sequence of the next entry to read.
     next: u64,
-    /// How many more messages the pass may find in the stream.
+    /// The pass ends after finding this many more messages that the stream still has.
     budget: usize,
 }
 
 impl Pruning {
-    pub(super) async fn run_if_due<S: Connect>(
+    /// Prunes at most once per [`INTERVAL`], and logs a failure. A ledger with an entry for each
+    /// key is never pruned.
+    pub(super) async fn run_if_due<S: LedgerConnector>(
         &mut self,
         ledger: &Ledger<S>,
         stream: &dyn StreamHistory,
     ) {
-        let tables = &ledger.plan.tables;
+        let tables = &ledger.context.tables;
         if tables.has_key() || self.last_run.is_some_and(|time| time.elapsed() < INTERVAL) {
             return;
         }
@@ -62,12 +66,12 @@ impl Pruning {
         }
     }
 
-    async fn run<S: Connect>(
+    async fn run<S: LedgerConnector>(
         &mut self,
         ledger: &Ledger<S>,
         stream: &dyn StreamHistory,
     ) -> Result<(), Fault> {
-        let pass = |next, budget| Pass {
+        let pass = |next, budget| PruningPass {
             stream,
             now: SystemClock.now(),
             next,
@@ -83,9 +87,10 @@ impl Pruning {
     }
 }
 
-impl Pass<'_> {
-    /// Returns where the pass has ended, or `None` if no old entries follow.
-    async fn run<S: Connect>(mut self, ledger: &Ledger<S>) -> Result<Option<u64>, Fault> {
+impl PruningPass<'_> {
+    /// Prunes page after page until the budget is used up. Returns the sequence at which to resume,
+    /// or `None` if no old entries follow.
+    async fn run<S: LedgerConnector>(mut self, ledger: &Ledger<S>) -> Result<Option<u64>, Fault> {
         while self.budget > 0 {
             let pruned = timeout(PAGE_TIMEOUT, Box::pin(self.prune_page(ledger))).await;
             let has_old_entries = pruned
@@ -97,9 +102,10 @@ impl Pass<'_> {
         Ok(Some(self.next))
     }
 
-    /// Returns whether the page had old entries.
-    async fn prune_page<S: Connect>(&mut self, ledger: &Ledger<S>) -> Result<bool, Fault> {
-        let tables = &ledger.plan.tables;
+    /// Reads the next page of entries, and deletes the old entries whose messages have left the
+    /// stream. Returns whether the page had any old entries.
+    async fn prune_page<S: LedgerConnector>(&mut self, ledger: &Ledger<S>) -> Result<bool, Fault> {
+        let tables = &ledger.context.tables;
         let page = ledger
             .select(&tables.select_applied(self.next, ENTRIES_PER_STATEMENT))
             .await?;
@@ -109,7 +115,7 @@ impl Pass<'_> {
             .map(|entry| entry.identity)
             .collect();
         let removed = self
-            .removed(&old)
+            .find_removed(&old)
             .await
             .map_err(|error| Fault::transient(error.detail))?;
         if !removed.is_empty() {
@@ -124,10 +130,16 @@ impl Pass<'_> {
         Ok(!old.is_empty())
     }
 
-    /// The messages that the stream no longer has, as far as the budget reaches.
-    async fn removed(&mut self, messages: &[Identity]) -> Result<Vec<Identity>, StreamUnavailable> {
-        const END: Identity = recorded(u64::MAX, Timestamp(0));
+    /// Returns the `messages` that the stream no longer has. Advances `next`, and stops when the
+    /// budget is used up.
+    async fn find_removed(
+        &mut self,
+        messages: &[Identity],
+    ) -> Result<Vec<Identity>, StreamUnavailable> {
+        const END: Identity = stored_identity(u64::MAX, Timestamp(0));
         let mut removed = Vec::new();
+        // The stream's first message at or after the sequence last asked for. One request thus
+        // covers a whole gap.
         let mut following: Option<Identity> = None;
         for message in messages {
             if following.is_none_or(|following| following.sequence < message.sequence) {
@@ -135,8 +147,9 @@ impl Pass<'_> {
                     break;
                 }
                 let found = self.stream.first_from(message.sequence).await?;
-                following =
-                    Some(found.map_or(END, |found| recorded(found.sequence, found.stored_at)));
+                following = Some(found.map_or(END, |found| {
+                    stored_identity(found.sequence, found.stored_at)
+                }));
             }
             if following.is_some_and(|following| following.sequence == message.sequence) {
                 self.budget = self.budget.saturating_sub(1);
@@ -150,7 +163,8 @@ impl Pass<'_> {
     }
 }
 
-/// A time from a wrong clock must not move the mark into the future.
+/// Returns whether the entry is old enough to prune. A message time in the future, from a wrong
+/// clock, is excluded: the ledger would then refuse all messages up to that time as pruned.
 fn is_old(entry: &AppliedMessage, now: Timestamp) -> bool {
     entry.applied_at.plus(RETENTION) <= now && entry.identity.stored_at < now
 }
@@ -191,17 +205,21 @@ mod tests {
 
     #[tokio::test]
     async fn a_pass_finds_gaps_and_reused_sequences_within_its_budget() {
-        let message = |sequence| recorded(sequence, Timestamp(1000));
-        let stream = Stream(vec![message(3), message(4), recorded(6, Timestamp(9000))]);
+        let message = |sequence| stored_identity(sequence, Timestamp(1000));
+        let stream = Stream(vec![
+            message(3),
+            message(4),
+            stored_identity(6, Timestamp(9000)),
+        ]);
         let entries: Vec<_> = (1..=8).map(message).collect();
         for (budget, expected, next) in [(1, vec![1, 2], 4), (9, vec![1, 2, 5, 6, 7, 8], 9)] {
-            let mut pass = Pass {
+            let mut pass = PruningPass {
                 stream: &stream,
                 now: Timestamp(0),
                 next: 0,
                 budget,
             };
-            let removed = pass.removed(&entries).await.unwrap();
+            let removed = pass.find_removed(&entries).await.unwrap();
             assert_eq!(
                 removed,
                 expected.into_iter().map(message).collect::<Vec<_>>()
@@ -213,7 +231,7 @@ mod tests {
     #[test]
     fn an_entry_is_old_after_thirty_days_unless_its_time_is_in_the_future() {
         let entry = |stored_at| AppliedMessage {
-            identity: recorded(1, stored_at),
+            identity: stored_identity(1, stored_at),
             applied_at: Timestamp(1),
         };
         let due = Timestamp(1).plus(RETENTION);

@@ -1,12 +1,15 @@
-//! Checks a database for a pipeline with a ledger, and opens its sink.
+//! Checks the database of a pipeline with a ledger, and opens its sink.
+//!
+//! The *ledger* consists of two tables that jetsink creates: the *entries* record the applied
+//! messages, and the single *state* row names the pipeline that owns the ledger.
 
 use std::sync::Arc;
 
-use super::connection::{Access, Connect, LedgerConnection as _};
+use super::connection::{ConnectionPurpose, LedgerConnection as _, LedgerConnector};
 use super::database::Ledger;
 use super::parse::Grammar;
-use super::session::{Plan, Session};
-use super::tables::{Definition, LedgerTables};
+use super::session::{LedgerContext, LedgerSession};
+use super::tables::{LedgerTableDefinition, LedgerTables};
 use super::target;
 use crate::delivery::{BoxFuture, Sink};
 use crate::diagnostics::{Code, Finding};
@@ -19,14 +22,14 @@ use crate::sinks::kit::table::lifecycle::in_time;
 use crate::sinks::kit::table::{Database as _, TableSink};
 use crate::sinks::{DestinationCheck, OpenError};
 
-/// What replaces the usual steps of a table sink if `ledger` is set.
+/// Checks and opens a table sink that has the setting `ledger`, in place of the usual steps.
 pub(in crate::sinks) trait LedgerSetup: Sync {
     fn grammar(&self) -> Grammar;
 
     /// Inspects the statements and the ledger, and changes nothing.
     fn check<'a>(&'a self, source: &'a SourceNames) -> BoxFuture<'a, DestinationCheck>;
 
-    /// The foreign keys by which a delete in this table deletes or changes other rows.
+    /// Returns the foreign keys by which a delete in this table deletes or changes other rows.
     fn cascades<'a>(&'a self, table: &'a str) -> BoxFuture<'a, Result<Vec<CascadingKey>, Fault>>;
 
     /// Creates the ledger if necessary, and opens the sink.
@@ -36,20 +39,21 @@ pub(in crate::sinks) trait LedgerSetup: Sync {
     ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>>;
 }
 
-impl<S: Connect> LedgerSetup for S {
+impl<S: LedgerConnector> LedgerSetup for S {
     fn grammar(&self) -> Grammar {
         S::GRAMMAR
     }
 
     fn check<'a>(&'a self, source: &'a SourceNames) -> BoxFuture<'a, DestinationCheck> {
         Box::pin(async move {
-            let plan = Plan::new(self, source);
-            let mut session = match self.connect(Access::Check).await {
-                Ok(connection) => Session::new(connection),
+            let context = LedgerContext::new(self, source);
+            let mut session = match self.connect(ConnectionPurpose::Check).await {
+                Ok(connection) => LedgerSession::new(connection),
                 Err(fault) => return DestinationCheck::down(fault.detail()),
             };
             let mut check = DestinationCheck::default();
-            let inspected = in_time(self.shown_table(), session.inspect(&plan, &mut check)).await;
+            let inspected =
+                in_time(self.shown_table(), session.inspect(&context, &mut check)).await;
             for finding in session.findings {
                 if !check.findings.contains(&finding) {
                     check.findings.push(finding);
@@ -69,7 +73,8 @@ impl<S: Connect> LedgerSetup for S {
 
     fn cascades<'a>(&'a self, table: &'a str) -> BoxFuture<'a, Result<Vec<CascadingKey>, Fault>> {
         Box::pin(async move {
-            let mut session = Session::<S>::new(self.connect(Access::Check).await?);
+            let mut session =
+                LedgerSession::<S>::new(self.connect(ConnectionPurpose::Check).await?);
             let rows = session
                 .select(&S::Connection::select_cascade_removals(table))
                 .await?;
@@ -91,37 +96,46 @@ impl<S: Connect> LedgerSetup for S {
     ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
         Box::pin(async move {
             let down = |fault: Fault| OpenError::Down(fault.detail().to_owned());
-            let plan = Plan::new(self, source);
-            let mut session = Session::new(self.connect(Access::Write).await.map_err(down)?);
+            let context = LedgerContext::new(self, source);
+            let mut session =
+                LedgerSession::new(self.connect(ConnectionPurpose::Write).await.map_err(down)?);
             let prepared = in_time(self.shown_table(), async {
-                session.verify(&plan).await?;
-                let is_new = session.create(&plan.tables).await?;
-                session.verify_ledger(&plan.tables).await?;
-                Ok((is_new, session.select(&plan.tables.select_state()).await?))
+                session.verify(&context).await?;
+                let is_new = session.create(&context.tables).await?;
+                session.verify_ledger(&context.tables).await?;
+                Ok((
+                    is_new,
+                    session.select(&context.tables.select_state()).await?,
+                ))
             });
             let (is_new, state) = prepared.await.map_err(down)?;
-            if let Err(refusal) = plan.tables.read_state(&state) {
+            if let Err(refusal) = context.tables.read_state(&state) {
                 return Err(OpenError::Refused(refusal.text().into()));
             }
-            let ledger = Ledger::new(plan, session, is_new);
+            let ledger = Ledger::new(context, session, is_new);
             Ok(Arc::new(TableSink::new(vec![ledger], self.table(), source)) as _)
         })
     }
 }
 
-impl<S: Connect> Session<S> {
-    async fn inspect(&mut self, plan: &Plan<S>, check: &mut DestinationCheck) -> Result<(), Fault> {
-        let program = self.verify(plan).await?;
-        let settings = plan.settings.table().clone();
-        let layout = plan.layout.clone();
+impl<S: LedgerConnector> LedgerSession<S> {
+    /// Verifies the statements and the ledger's tables, and adds the results to `check`.
+    async fn inspect(
+        &mut self,
+        context: &LedgerContext<S>,
+        check: &mut DestinationCheck,
+    ) -> Result<(), Fault> {
+        let program = self.verify(context).await?;
+        let settings = context.settings.table().clone();
+        let layout = context.layout.clone();
         let try_record = move |record: &Record| program.try_row(&settings.rows(&layout, record)?);
         check
             .rows
-            .add(plan.settings.table().shown_name(), Arc::new(try_record));
+            .add(context.settings.table().shown_name(), Arc::new(try_record));
 
-        self.explain_mirror(plan).await?;
+        self.add_target_findings(context).await?;
 
-        let tables = &plan.tables;
+        let tables = &context.tables;
         let [entries, state] = tables.definitions(&self.connection.dialect());
         let has_entries = self.exists(&entries, tables).await?;
         let has_state = self.exists(&state, tables).await?;
@@ -135,19 +149,21 @@ impl<S: Connect> Session<S> {
         }
         if has_state {
             let state = self.select(&tables.select_state()).await?;
-            let refusal = tables.read_state(&state).err();
-            check.findings.extend(refusal.filter(|_| !state.is_empty()));
+            if !state.is_empty() {
+                check.findings.extend(tables.read_state(&state).err());
+            }
         }
         Ok(())
     }
 
-    /// Notes what can change or hide the effects of a mirror without an error.
-    async fn explain_mirror(&mut self, plan: &Plan<S>) -> Result<(), Fault> {
-        let name = &plan.settings.table().table;
-        if self.has_row_security && plan.tables.has_key() {
+    /// Notes the row-level security and the cascading deletes of the application's table. Both can
+    /// change the effect of a message without an error.
+    async fn add_target_findings(&mut self, context: &LedgerContext<S>) -> Result<(), Fault> {
+        let name = &context.settings.table().table;
+        if self.has_row_security && context.tables.has_key() {
             self.findings.push(target::row_security_finding(name));
         }
-        if plan.layout.has_deletes {
+        if context.layout.has_deletes {
             let children = self.select(&S::Connection::select_cascades(name)).await?;
             for child in children.iter().flatten().flatten() {
                 self.findings.push(target::cascade_finding(name, child));
@@ -156,11 +172,11 @@ impl<S: Connect> Session<S> {
         Ok(())
     }
 
-    /// Whether a table of the ledger exists. Fails if another table has its name, or if jetsink
-    /// could not create it.
+    /// Returns whether a table of the ledger exists. Fails if another table has its name, or if
+    /// jetsink could not create it.
     async fn exists(
         &mut self,
-        definition: &Definition,
+        definition: &LedgerTableDefinition,
         tables: &LedgerTables,
     ) -> Result<bool, Fault> {
         let name = &definition.name;
@@ -198,9 +214,11 @@ impl<S: Connect> Session<S> {
         Ok(is_new)
     }
 
+    /// Creates the table unless it exists. Returns whether this call, and not another daemon, has
+    /// created it.
     async fn create_table(
         &mut self,
-        definition: &Definition,
+        definition: &LedgerTableDefinition,
         tables: &LedgerTables,
     ) -> Result<bool, Fault> {
         if self.exists(definition, tables).await? {

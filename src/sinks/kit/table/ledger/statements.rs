@@ -1,11 +1,12 @@
-//! The statements that run for a message: the user's, or those for a target table.
+//! The SQL statements that a sink with the setting `ledger` runs for each message. They are either
+//! the user's (the setting `sql`), or generated for the application's table, the *target*.
 
 use super::parse::{Grammar, SqlError};
 use super::settings::SqlSetting;
 use crate::base::value::DataType;
 use crate::disposition::Fault;
-use crate::sinks::kit::table::layout::Column;
-use crate::sinks::kit::table::{Layout, Table, literal, quoted};
+use crate::sinks::kit::table::layout::LayoutColumn;
+use crate::sinks::kit::table::{TableLayout, TableSchema, literal, quoted};
 
 /// A statement with the database's own placeholders.
 #[derive(Clone, Debug, Default)]
@@ -14,7 +15,7 @@ pub(in crate::sinks) struct Statement {
     pub(in crate::sinks) name: String,
     pub(in crate::sinks) text: String,
     pub(in crate::sinks) is_call: bool,
-    pub(super) role: Role,
+    pub(super) role: StatementRole,
     /// For each placeholder, the position of its column in the layout.
     pub(super) columns: Vec<usize>,
     /// For each placeholder of the user's statements, the `type` of its column.
@@ -26,7 +27,7 @@ pub(in crate::sinks) struct Statement {
 
 /// When a statement runs, and what it means if it finds no row.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Role {
+pub(super) enum StatementRole {
     #[default]
     Plain,
     /// The message waits until the statement finds a row.
@@ -41,11 +42,11 @@ pub(super) enum Role {
 }
 
 impl Statement {
-    /// The member of `sql` with this index.
+    /// Parses the statement that has this index in the setting `sql`.
     pub(super) fn of_user(
         index: usize,
         setting: &SqlSetting,
-        layout: &Layout,
+        layout: &TableLayout,
         grammar: Grammar,
     ) -> Result<Self, SqlError> {
         let names: Vec<_> = layout.names().collect();
@@ -61,9 +62,9 @@ impl Statement {
             text: parsed.text,
             is_call,
             role: if setting.must_match() {
-                Role::MustMatch
+                StatementRole::MustMatch
             } else {
-                Role::Plain
+                StatementRole::Plain
             },
             declared_types: parsed.columns.iter().map(declared_type).collect(),
             has_division: parsed.has_division,
@@ -73,30 +74,33 @@ impl Statement {
     }
 
     pub(in crate::sinks) fn must_match(&self) -> bool {
-        self.role == Role::MustMatch
+        self.role == StatementRole::MustMatch
     }
 
-    /// The fault for a statement that the database refuses whatever its values are.
+    /// Returns the fault for a statement that the database refuses whatever its values are.
     pub(in crate::sinks) fn unusable(&self, cause: &str) -> Fault {
         Fault::sink_down(format!("{} cannot run: {cause}", self.name))
     }
 }
 
 /// Generates the statements for a target table.
-pub(super) struct Generator<'a> {
+pub(super) struct StatementGenerator<'a> {
     /// The name of the table in SQL.
     pub(super) name: String,
-    pub(super) table: &'a Table,
+    pub(super) table: &'a TableSchema,
     /// The configured columns.
-    pub(super) layout: &'a Layout,
+    pub(super) layout: &'a TableLayout,
     pub(super) grammar: Grammar,
     pub(super) has_row_security: bool,
+    /// The database can make any statement fail at once when it meets a lock.
     pub(super) has_short_lock_timeout: bool,
 }
 
-impl Generator<'_> {
-    /// With `key`, an `UPDATE` and a conditional `INSERT` replace an upsert. They need no unique
-    /// index, and an update uses up no serial number and runs no insert trigger.
+impl StatementGenerator<'_> {
+    /// Returns the statements in the order in which they run.
+    ///
+    /// With `key`, an `UPDATE` and a conditional `INSERT` take the place of an upsert. They need no
+    /// unique index, and an update uses up no serial number and runs no insert trigger.
     pub(super) fn statements(&self) -> Vec<Statement> {
         if self.layout.key.is_empty() {
             return vec![self.insert()];
@@ -107,7 +111,7 @@ impl Generator<'_> {
             statements.extend(self.lock_for(&update));
             statements.extend(self.has_row_security.then(|| self.test_before_update()));
             statements.push(update);
-            insert.role = Role::InsertAfterUpdate;
+            insert.role = StatementRole::InsertAfterUpdate;
         }
         statements.push(insert);
         if self.layout.has_deletes {
@@ -119,14 +123,15 @@ impl Generator<'_> {
         statements
     }
 
-    /// Takes the lock that `change` needs, if `change` itself would wait for it.
+    /// Returns a `SELECT … NOWAIT` that locks the row for `change`, or `None` if `change` itself
+    /// can fail at once at a lock.
     fn lock_for(&self, change: &Statement) -> Option<Statement> {
         if self.has_short_lock_timeout {
             return None;
         }
         let mut statement = Statement {
             name: change.name.clone(),
-            role: Role::LockWithoutWait,
+            role: StatementRole::LockWithoutWait,
             is_for_deletes: change.is_for_deletes,
             ..Statement::default()
         };
@@ -134,10 +139,11 @@ impl Generator<'_> {
         Some(statement)
     }
 
-    /// PostgreSQL applies the policies for updates to a locking query, but runs no trigger for it.
+    /// Returns a query that finds nothing if row-level security would silently skip the update.
+    /// PostgreSQL applies its update policies to a locking query too, but runs no trigger for it.
     fn test_before_update(&self) -> Statement {
-        let mut statement = self.begin("UPDATE");
-        statement.role = Role::SecurityTest;
+        let mut statement = self.empty_statement("UPDATE");
+        statement.role = StatementRole::SecurityTest;
         statement.text = format!(
             "SELECT 1 WHERE NOT EXISTS ({}) OR EXISTS ({} FOR NO KEY UPDATE)",
             self.select_row(&mut statement),
@@ -146,12 +152,14 @@ impl Generator<'_> {
         statement
     }
 
-    /// Only a policy, a trigger or a rule lets a row survive its delete.
+    /// Returns a query that finds nothing if row-level security has silently skipped the delete. If
+    /// the row still exists, and the table has no trigger or rule that could keep it, a policy must
+    /// be the cause.
     fn test_after_delete(&self) -> Statement {
         /// The bits of `tgtype` for `BEFORE DELETE … FOR EACH ROW`.
         const BEFORE_DELETE: u8 = 0b1011;
-        let mut statement = self.begin("DELETE");
-        statement.role = Role::SecurityTest;
+        let mut statement = self.empty_statement("DELETE");
+        statement.role = StatementRole::SecurityTest;
         statement.is_for_deletes = true;
         let table = format!("{}::regclass", literal(&self.name));
         statement.text = format!(
@@ -167,12 +175,12 @@ impl Generator<'_> {
         format!(
             "SELECT 1 FROM {} WHERE {}",
             self.name,
-            self.has_key(statement)
+            self.key_condition(statement)
         )
     }
 
     fn insert(&self) -> Statement {
-        let mut statement = self.begin("INSERT");
+        let mut statement = self.empty_statement("INSERT");
         let table = &self.name;
         let mut head = format!("INSERT INTO {table} ({})", self.layout.columns_in_sql());
         if self.grammar == Grammar::Postgres {
@@ -198,45 +206,45 @@ impl Generator<'_> {
         statement
     }
 
-    /// `None` if no column can change.
+    /// Returns the `UPDATE`, or `None` if every column is in the key or `insert_only`.
     fn update(&self) -> Option<Statement> {
-        let mut statement = self.begin("UPDATE");
-        let can_change = |column: &Column| {
+        let mut statement = self.empty_statement("UPDATE");
+        let can_change = |column: &LayoutColumn| {
             !self.layout.key.contains(&column.name) && !column.options.insert_only
         };
         let changes = self.equations(can_change, &mut statement).join(", ");
-        let has_key = self.has_key(&mut statement);
+        let has_key = self.key_condition(&mut statement);
         statement.text = format!("UPDATE {} SET {changes} WHERE {has_key}", self.name);
         (!changes.is_empty()).then_some(statement)
     }
 
     fn delete(&self) -> Statement {
-        let mut statement = self.begin("DELETE");
+        let mut statement = self.empty_statement("DELETE");
         statement.is_for_deletes = true;
         statement.text = format!(
             "DELETE FROM {} WHERE {}",
             self.name,
-            self.has_key(&mut statement)
+            self.key_condition(&mut statement)
         );
         statement
     }
 
-    fn begin(&self, command: &str) -> Statement {
+    fn empty_statement(&self, command: &str) -> Statement {
         Statement {
             name: format!("the {command} for table {}", self.name),
             ..Statement::default()
         }
     }
 
-    fn has_key(&self, statement: &mut Statement) -> String {
-        let is_key = |column: &Column| self.layout.key.contains(&column.name);
+    fn key_condition(&self, statement: &mut Statement) -> String {
+        let is_key = |column: &LayoutColumn| self.layout.key.contains(&column.name);
         self.equations(is_key, statement).join(" AND ")
     }
 
-    /// `column = value` for each chosen column.
+    /// Returns `column = value` for each chosen column, and adds the placeholders to `statement`.
     fn equations(
         &self,
-        is_chosen: impl Fn(&Column) -> bool,
+        is_chosen: impl Fn(&LayoutColumn) -> bool,
         statement: &mut Statement,
     ) -> Vec<String> {
         let columns = self.layout.columns.iter().enumerate();
@@ -253,7 +261,7 @@ impl Generator<'_> {
     }
 
     /// Adds the statement's next placeholder, and returns the SQL for the value.
-    fn value(&self, position: usize, column: &Column, statement: &mut Statement) -> String {
+    fn value(&self, position: usize, column: &LayoutColumn, statement: &mut Statement) -> String {
         statement.columns.push(position);
         let placeholder = self.grammar.placeholder(statement.columns.len());
         self.table

@@ -1,9 +1,12 @@
-//! The SQL for the ledger's two tables, which are a stored format
-//! (docs/reference/formats.md#ledger). The first table has the entries. The second has a single
-//! row with the owner and the mark of pruning, and that row is also the ledger's lock.
+//! The SQL for the two tables of a ledger, which are a stored format
+//! (docs/reference/formats.md#ledger).
+//!
+//! The first table has an *entry* for each applied message, or with the setting `key` for each key.
+//! The second has a single *state* row, which also serves as the ledger's lock. That row names the
+//! owning pipeline, and has `pruned_until`: the time up to which old entries may have been deleted.
 
-use super::connection::{Connect, TextRows};
-use super::entries::{EntryId, recorded};
+use super::connection::{LedgerConnector, TextRows};
+use super::entries::{EntryId, stored_identity};
 use super::parse::Grammar;
 use super::statements::Statement;
 use crate::base::clock::Timestamp;
@@ -11,7 +14,8 @@ use crate::diagnostics::{Code, Finding};
 use crate::message::envelope::{Identity, SourceNames};
 use crate::sinks::kit::table::layout::time_text;
 use crate::sinks::kit::table::{
-    Database, Dialect, Layout, Select, Table, Version, list, literal, quoted,
+    Database, Dialect, ReadOnlyDatabase, RowVersion, TableLayout, TableSchema, list, literal,
+    quoted,
 };
 
 pub(super) const STATE_SUFFIX: &str = "_state";
@@ -31,16 +35,18 @@ pub(super) struct LedgerTables {
     /// The names of the tables in SQL.
     pub(super) entries: String,
     state: String,
-    pub(super) layout: Layout,
+    pub(super) layout: TableLayout,
     stream: String,
     durable: String,
     grammar: Grammar,
+    /// Turns an RFC 3339 time into an SQL literal.
     time: fn(&str) -> String,
+    /// Wraps an SQL time expression so that it gives microseconds since 1970.
     microseconds: fn(&str) -> String,
 }
 
 /// One of the two tables.
-pub(super) struct Definition {
+pub(super) struct LedgerTableDefinition {
     /// The name as a setting would have it.
     pub(super) name: String,
     pub(super) columns: &'static [&'static str],
@@ -54,24 +60,25 @@ pub(super) struct AppliedMessage {
     pub(super) applied_at: Timestamp,
 }
 
-impl Definition {
-    /// Pruning deletes rows, so no other table may pass for a ledger.
-    pub(super) fn matches(&self, table: &Table) -> bool {
+impl LedgerTableDefinition {
+    /// Returns whether the table has exactly these columns. Pruning deletes rows, so no other table
+    /// may be mistaken for a ledger.
+    pub(super) fn matches(&self, table: &TableSchema) -> bool {
         table.columns.len() == self.columns.len()
             && self.columns.iter().all(|name| table.column(name).is_some())
     }
 }
 
 impl LedgerTables {
-    pub(super) fn new<S: Connect>(settings: &S, source: &SourceNames) -> Self {
+    pub(super) fn new<S: LedgerConnector>(settings: &S, source: &SourceNames) -> Self {
         let settings = settings.table();
         let name = settings.ledger().cloned().unwrap_or_default();
         let durable = settings.mapping.ledger.durable.as_ref();
         Self {
-            entries: <S as Select>::table(&name),
-            state: <S as Select>::table(&format!("{name}{STATE_SUFFIX}")),
+            entries: <S as ReadOnlyDatabase>::table(&name),
+            state: <S as ReadOnlyDatabase>::table(&format!("{name}{STATE_SUFFIX}")),
             name,
-            layout: Layout::of_ledger(!settings.key.is_empty()),
+            layout: TableLayout::of_ledger(!settings.key.is_empty()),
             stream: source.stream.clone(),
             durable: durable.unwrap_or(&source.consumer).clone(),
             grammar: S::GRAMMAR,
@@ -92,8 +99,8 @@ impl LedgerTables {
         }
     }
 
-    /// The table of entries, and that of the state.
-    pub(super) fn definitions(&self, dialect: &Dialect<'_>) -> [Definition; 2] {
+    /// Returns the definitions of the entries table and the state table.
+    pub(super) fn definitions(&self, dialect: &Dialect<'_>) -> [LedgerTableDefinition; 2] {
         let text = (dialect.syntax.key_type)(dialect.syntax.text.to_owned(), 1);
         let column = |name: &&str| {
             let definition = match *name {
@@ -107,7 +114,7 @@ impl LedgerTables {
         let definition = |suffix: &str,
                           table: &str,
                           columns: &'static [&'static str],
-                          key: Vec<&str>| Definition {
+                          key: Vec<&str>| LedgerTableDefinition {
             name: format!("{}{suffix}", self.name),
             columns,
             create: format!(
@@ -128,7 +135,8 @@ impl LedgerTables {
         ]
     }
 
-    /// Statements that need each privilege which jetsink uses on the tables. They never run.
+    /// Returns statements that together need every privilege which jetsink uses on the ledger. They
+    /// are only prepared, never run.
     pub(super) fn privilege_tests(&self) -> Vec<Statement> {
         let Self { entries, state, .. } = self;
         let change = if self.has_key() {
@@ -153,7 +161,8 @@ impl LedgerTables {
         texts.map(statement).into()
     }
 
-    /// Makes this pipeline the owner. The primary key refuses a second owner.
+    /// Returns the `INSERT` that makes this pipeline the owner. The primary key refuses a second
+    /// owner.
     pub(super) fn insert_state(&self) -> String {
         format!(
             "INSERT INTO {} (format, stream, durable) VALUES ({FORMAT}, {}, {})",
@@ -168,7 +177,7 @@ impl LedgerTables {
         format!("SELECT format, stream, durable, {mark} FROM {}", self.state)
     }
 
-    /// Reads the result of [`select_state`](Self::select_state), and returns the mark of pruning.
+    /// Reads the result of [`select_state`](Self::select_state), and returns `pruned_until`.
     ///
     /// # Errors
     /// This pipeline may not use the ledger.
@@ -226,7 +235,7 @@ impl LedgerTables {
         Ok(time(mark.as_ref()))
     }
 
-    /// The query for these entries, which are in ascending order. It can return others too.
+    /// Returns the query for these entries, which are in ascending order. It can return others too.
     pub(super) fn select_entries(&self, ids: &[EntryId]) -> String {
         let first_column = |id: &EntryId| match id {
             EntryId::Message(identity) => identity.sequence.to_string(),
@@ -257,7 +266,10 @@ impl LedgerTables {
     }
 
     /// Reads a row of [`select_entries`](Self::select_entries).
-    pub(super) fn read_entry(&self, row: &[Option<String>]) -> Option<(EntryId, Option<Version>)> {
+    pub(super) fn read_entry(
+        &self,
+        row: &[Option<String>],
+    ) -> Option<(EntryId, Option<RowVersion>)> {
         if !self.has_key() {
             return Some((EntryId::Message(identity(row)?), None));
         }
@@ -265,18 +277,19 @@ impl LedgerTables {
         let hash = u128::from_str_radix(hash.as_deref()?, 16).ok()?;
         Some((
             EntryId::KeyHash(hash),
-            Some(Version::read(&integers(version))?),
+            Some(RowVersion::read(&integers(version))?),
         ))
     }
 
-    /// Without `key` this is a plain insert, so the primary key is a second guard against a repeat.
+    /// Returns the statement that stores these entries. Without `key` it is a plain `INSERT`, so
+    /// the primary key is a second guard against applying a message twice.
     pub(super) fn write_entries(
         &self,
-        entries: &[(EntryId, Option<Version>)],
+        entries: &[(EntryId, Option<RowVersion>)],
         now: Timestamp,
     ) -> String {
         let now = self.time_literal(now);
-        let row = |(id, version): &(EntryId, Option<Version>)| match id {
+        let row = |(id, version): &(EntryId, Option<RowVersion>)| match id {
             EntryId::Message(identity) => Some(format!(
                 "({},{},{now})",
                 identity.sequence,
@@ -317,7 +330,8 @@ impl LedgerTables {
         }
     }
 
-    /// The query for the highest sequence, up to `last`, of the stream that began at this time.
+    /// Returns the query for the highest sequence, up to `last`, of the stream that began at this
+    /// time.
     pub(super) fn select_newest(&self, last: u64, stream_began: Timestamp) -> String {
         let time = if self.has_key() {
             "stream_created"
@@ -333,7 +347,7 @@ impl LedgerTables {
         )
     }
 
-    /// The query for the entries from this sequence on, for [`read_applied`].
+    /// Returns the query for the entries from this sequence on, for [`read_applied`].
     pub(super) fn select_applied(&self, from: u64, limit: usize) -> String {
         format!(
             "SELECT {}, {} FROM {} WHERE stream_sequence >= {from} ORDER BY stream_sequence LIMIT {limit}",
@@ -343,7 +357,7 @@ impl LedgerTables {
         )
     }
 
-    /// The statements that delete the entries of these messages and move the mark past them.
+    /// Returns the statements that delete the entries of these messages and advance `pruned_until`.
     pub(super) fn prune(&self, messages: &[Identity]) -> [String; 2] {
         let sequences: Vec<_> = messages
             .iter()
@@ -381,14 +395,14 @@ pub(super) fn read_applied(row: &[Option<String>]) -> Option<AppliedMessage> {
     })
 }
 
-/// The values of a row. Any value other than an integer counts as NULL.
+/// Returns the values of a row. Any value other than an integer counts as NULL.
 pub(super) fn integers(row: &[Option<String>]) -> Vec<Option<i64>> {
     row.iter().map(|value| integer(value.as_ref())).collect()
 }
 
 fn identity(row: &[Option<String>]) -> Option<Identity> {
     let [sequence, stored_at] = row.first_chunk()?;
-    Some(recorded(
+    Some(stored_identity(
         sequence.as_ref()?.parse().ok()?,
         time(stored_at.as_ref())?,
     ))

@@ -13,17 +13,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Database;
-use super::attempt::Attempt;
+use super::attempt::StoreAttempt;
 use crate::base::clock::Timestamp;
 use crate::base::value::DataType;
 use crate::disposition::{Fault, Refusal};
 use crate::sinks::kit::driver::Call;
-use crate::sinks::kit::table::layout::{DELETED, Layout, time_text};
+use crate::sinks::kit::table::layout::{DELETED, TableLayout, time_text};
 use crate::sinks::kit::table::lookup::MAX_CONDITION_BYTES;
 use crate::sinks::kit::table::parents::ParentVersion;
-use crate::sinks::kit::table::rows::Rows;
+use crate::sinks::kit::table::rows::BatchRows;
 use crate::sinks::kit::table::sql::quoted;
-use crate::sinks::kit::table::version::Version;
+use crate::sinks::kit::table::version::RowVersion;
 
 /// How many parents one statement or transaction names.
 const PARENTS_PER_REQUEST: usize = 200;
@@ -31,18 +31,20 @@ const PARENTS_PER_REQUEST: usize = 200;
 /// A table of items, and that of their parents.
 pub(super) struct ItemTables<'a, D> {
     pub(super) items: &'a D,
-    pub(super) item_layout: &'a Layout,
+    pub(super) item_layout: &'a TableLayout,
     pub(super) parents: &'a D,
-    pub(super) parent_layout: &'a Layout,
+    pub(super) parent_layout: &'a TableLayout,
 }
 
 /// The parent of one message.
-struct Parent {
+struct MessageParent {
+    /// The position of the message in the call.
     position: usize,
     /// The version of the message.
     rank: (Timestamp, u64),
-    /// The SQL conditions for its row, and for its items. The tables can spell a key differently.
+    /// The SQL condition for the parent's row in the table of parents.
     row: String,
+    /// The SQL condition for the parent's items. The two tables can spell a key differently.
     items: String,
     /// The literal for true in the column `deleted`.
     deleted: String,
@@ -53,10 +55,10 @@ impl<D: Database> ItemTables<'_, D> {
     /// replace.
     pub(super) async fn store(
         &self,
-        item_rows: &Rows,
-        parent_rows: &Rows,
-        attempt: &mut Attempt<'_>,
-    ) -> Result<Vec<Version>, Fault> {
+        item_rows: &BatchRows,
+        parent_rows: &BatchRows,
+        attempt: &mut StoreAttempt<'_>,
+    ) -> Result<Vec<RowVersion>, Fault> {
         let call = attempt.call;
         let mut parents = self.parents_of(parent_rows, call).await?;
 
@@ -81,8 +83,13 @@ impl<D: Database> ItemTables<'_, D> {
         Ok(conflicting_versions)
     }
 
-    /// The parent of each message. Refuses the messages whose parent key does not fit both tables.
-    async fn parents_of(&self, rows: &Rows, call: &Call<'_>) -> Result<Vec<Parent>, Fault> {
+    /// Returns the parent of each message. Refuses the messages whose parent key does not fit both
+    /// tables.
+    async fn parents_of(
+        &self,
+        rows: &BatchRows,
+        call: &Call<'_>,
+    ) -> Result<Vec<MessageParent>, Fault> {
         let positions = call.positions().filter(|position| {
             !rows.of_message(*position).is_empty() && !call.has_failed(*position)
         });
@@ -105,7 +112,7 @@ impl<D: Database> ItemTables<'_, D> {
                 }
                 let deleted =
                     deleted_column.and_then(|deleted_column| item_literals.get(deleted_column));
-                Ok(Parent {
+                Ok(MessageParent {
                     position,
                     rank: self.parent_layout.rank_of(&rows, row).unwrap_or_default(),
                     row: self.condition(self.parent_layout, &parent_literals),
@@ -121,8 +128,9 @@ impl<D: Database> ItemTables<'_, D> {
         Ok(parents)
     }
 
-    /// The condition for the parent key that these literals of a row have.
-    fn condition(&self, layout: &Layout, literals: &[String]) -> String {
+    /// Returns the SQL condition that selects a parent key. `literals` has the values of one row of
+    /// `layout`.
+    fn condition(&self, layout: &TableLayout, literals: &[String]) -> String {
         let columns = layout.columns.iter().zip(literals);
         let key = columns.filter(|(column, _)| self.parent_layout.key.contains(&column.name));
         let parts = key.map(|(column, literal)| {
@@ -136,11 +144,12 @@ impl<D: Database> ItemTables<'_, D> {
         format!("({})", parts.collect::<Vec<_>>().join(" AND "))
     }
 
-    /// The version of each parent that has a row, by the condition for its items.
+    /// Reads the stored version of each parent that has a row. The keys of the map are the parents'
+    /// `items` conditions.
     async fn newest_versions<'p>(
         &self,
-        parents: &'p [Parent],
-    ) -> Result<BTreeMap<&'p str, Version>, Fault> {
+        parents: &'p [MessageParent],
+    ) -> Result<BTreeMap<&'p str, RowVersion>, Fault> {
         let mut distinct: Vec<_> = parents.iter().collect();
         // All daemons then lock the items in the same order.
         distinct.sort_by(|left, right| left.items.cmp(&right.items));
@@ -154,7 +163,7 @@ impl<D: Database> ItemTables<'_, D> {
             {
                 let found = row.split_first().and_then(|(index, version)| {
                     let parent = chunk.get(usize::try_from((*index)?).ok()?)?;
-                    Some((parent.items.as_str(), Version::read(version)?))
+                    Some((parent.items.as_str(), RowVersion::read(version)?))
                 });
                 versions.extend(found);
             }
@@ -162,8 +171,8 @@ impl<D: Database> ItemTables<'_, D> {
         Ok(versions)
     }
 
-    /// Each row of its result has the index of a parent, and then its version.
-    fn version_query(&self, parents: &[&Parent]) -> String {
+    /// Returns a query whose rows have an index into `parents`, followed by that parent's version.
+    fn version_query(&self, parents: &[&MessageParent]) -> String {
         let conditions: Vec<_> = parents.iter().map(|parent| parent.row.as_str()).collect();
         let cases = conditions.iter().enumerate();
         let cases = cases.map(|(index, condition)| format!("WHEN {condition} THEN {index} "));
@@ -177,7 +186,8 @@ impl<D: Database> ItemTables<'_, D> {
         )
     }
 
-    async fn delete_older_items(&self, parents: &[Parent]) -> Result<(), Fault> {
+    /// Marks as deleted the items that are older than the stored version of their parent (step 4).
+    async fn delete_older_items(&self, parents: &[MessageParent]) -> Result<(), Fault> {
         let versions = self.newest_versions(parents).await?;
         let newest = versions.into_iter().map(|(items, version)| ParentVersion {
             items: items.to_owned(),

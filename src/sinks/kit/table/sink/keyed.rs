@@ -1,10 +1,11 @@
-//! Writes to a table with `key`, where the higher version (`stream_created`, sequence) of a key
-//! wins.
+//! Writes to a table with the setting `key`, where the message with the higher version
+//! (`stream_created`, sequence) keeps the row of a key.
 //!
-//! A NATS server that has lost writes reuses their sequences: the stream "steps back". New messages
-//! then need a later `stream_created`, a new epoch, to replace the rows of the lost messages. A
-//! table's [`History`] decides that. This file scans the table for its epochs after a bind or a
-//! reconnect, and repeats a write whose epochs were outdated.
+//! A NATS server that has lost messages reuses their sequences: the stream *steps back*. New
+//! messages then need a later `stream_created`, a new *epoch*, to replace the rows of the lost
+//! messages. A [`TableHistory`] decides when an epoch begins. This file *scans* the table for its
+//! epochs after a reconnect or a *bind* (attaching to the durable), and repeats a write whose
+//! epochs were outdated.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -13,40 +14,42 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tracing::warn;
 
-use super::attempt::Attempt;
-use super::{Database, Stream, TableSink, Target};
+use super::attempt::StoreAttempt;
+use super::{BoundStream, Database, OpenTable, TableSink};
 use crate::delivery::{SinkNotice, StreamHistory, StreamUnavailable, WriteBatch};
 use crate::disposition::{Fault, Refusal};
 use crate::message::envelope::Identity;
 use crate::sinks::kit::table::epochs::{Epoch, EpochQuery, Epochs};
-use crate::sinks::kit::table::history::{History, Message, Outcome};
+use crate::sinks::kit::table::history::{RankedMessage, TableHistory, WriteVerdict};
 use crate::sinks::kit::table::layout::original_of;
-use crate::sinks::kit::table::rows::Rows;
+use crate::sinks::kit::table::rows::BatchRows;
 use crate::sinks::kit::table::version::Rank;
 
-/// How long jetsink scans a table for its epochs, if it can do without them.
+/// The timeout for a scan that jetsink can do without.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(10);
-/// How often one call writes its rows. Each repetition needs a new epoch or a scan.
+/// The most writes of the same rows in one call. Each repetition follows a new epoch or a scan.
 const MAX_WRITE_ATTEMPTS: usize = 4;
 
-/// A table, and the stream whose history it follows.
+/// A table with `key`, its known epochs, and a reader of the stream.
 pub(super) struct KeyedTable<'a, D> {
     pub(super) sink: &'a TableSink<D>,
-    pub(super) target: &'a Target<D>,
-    pub(super) history: &'a History,
+    pub(super) target: &'a OpenTable<D>,
+    pub(super) history: &'a TableHistory,
     pub(super) stream: &'a dyn StreamHistory,
 }
 
 impl<D: Database> KeyedTable<'_, D> {
-    /// Stores the messages of the call, whose rows were encoded with these epochs. If the history
-    /// assigns other epochs, the rows are changed and written again. The `restored` messages rank in
-    /// an earlier stream, so the history of this one does not concern them.
+    /// Stores the messages of the attempt, whose rows were encoded with `epochs`. If the history
+    /// assigns other epochs, the rows are changed and written again.
+    ///
+    /// The `restored` messages come from `jetsink restore`. They have versions of an earlier
+    /// stream, so the epochs of the present stream do not apply to them.
     pub(super) async fn store(
         &self,
-        rows: &Arc<Rows>,
+        rows: &Arc<BatchRows>,
         epochs: &Epochs,
         restored: &HashMap<Identity, Rank>,
-        attempt: &mut Attempt<'_>,
+        attempt: &mut StoreAttempt<'_>,
     ) -> Result<(), Fault> {
         let call = attempt.call;
         let mut rows = Arc::clone(rows);
@@ -54,7 +57,7 @@ impl<D: Database> KeyedTable<'_, D> {
             .positions()
             .zip(call.messages())
             .filter(|(_, record)| !restored.contains_key(&record.identity()))
-            .map(|(position, record)| (position, Message::new(record, epochs)))
+            .map(|(position, record)| (position, RankedMessage::new(record, epochs)))
             .unzip();
         for _ in 0..MAX_WRITE_ATTEMPTS {
             self.scan_if_needed().await?;
@@ -79,7 +82,7 @@ impl<D: Database> KeyedTable<'_, D> {
                 has_skipped_rows,
                 self.stream,
             );
-            if let Outcome::Done { undecided } = review.await.map_err(unavailable)? {
+            if let WriteVerdict::Done { undecided } = review.await.map_err(unavailable)? {
                 for position in undecided
                     .into_iter()
                     .filter_map(|index| positions.get(index))
@@ -95,7 +98,10 @@ impl<D: Database> KeyedTable<'_, D> {
     async fn scan_if_needed(&self) -> Result<(), Fault> {
         if self.history.needs_scan(self.stream) {
             let connects = self.stream.connects();
-            let in_table = self.sink.scan_if_possible(self.target.versions()).await?;
+            let in_table = self
+                .sink
+                .scan_if_possible(self.target.version_table())
+                .await?;
             self.history.note_scan(&in_table, Some(connects));
         }
         Ok(())
@@ -103,14 +109,20 @@ impl<D: Database> KeyedTable<'_, D> {
 }
 
 impl<D: Database> TableSink<D> {
-    /// The stream, if the sink has a `key` and can read the stream.
+    /// Returns the reader with which to check the stream for lost messages. `None` if the sink has
+    /// no `key`, or has no reader yet.
     pub(super) fn followed_stream(&self) -> Option<Arc<dyn StreamHistory>> {
-        let stream = self.stream_history.lock().clone();
-        stream.filter(|_| !self.layout.key.is_empty())
+        if self.layout.key.is_empty() {
+            return None;
+        }
+        self.stream_history.lock().clone()
     }
 
-    /// The history of each table. With `key`, the first call reads the whole tables.
-    pub(super) async fn histories<'a>(&self, stream: &'a Stream) -> Result<&'a [History], Fault> {
+    /// Returns the history of each table. With `key`, the first call reads the whole tables.
+    pub(super) async fn histories<'a>(
+        &self,
+        stream: &'a BoundStream,
+    ) -> Result<&'a [TableHistory], Fault> {
         let read = async || {
             let mut histories = Vec::new();
             for table in &self.tables {
@@ -121,20 +133,21 @@ impl<D: Database> TableSink<D> {
         Ok(stream.histories.get_or_try_init(read).await?)
     }
 
-    /// Reads the tables and compares them with the stream now, since a stream that has stepped back
-    /// may soon be as long as it was. What fails here is repeated by the first write, and reported.
+    /// Scans the tables and checks their newest rows against the stream. This cannot wait for a
+    /// write, since new messages soon hide that a stream has stepped back. Failures are ignored
+    /// here: the first write repeats the work and reports them.
     pub(super) async fn compare_with_stream(&self) {
         let bound = self.stream();
         // If the server's creation time needs a correction, the scan has no time limit, so it must
         // not delay the bind.
-        let Some(stream) = self
-            .followed_stream()
-            .filter(|_| bound.correction.is_none())
-        else {
+        if bound.correction.is_some() {
+            return;
+        }
+        let Some(stream) = self.followed_stream() else {
             return;
         };
         for history in bound.histories.get().into_iter().flatten() {
-            history.expire_scan();
+            history.invalidate_scan();
         }
         let histories = self.histories(&bound).await.unwrap_or_default();
         for (target, history) in self.tables.iter().zip(histories) {
@@ -152,13 +165,21 @@ impl<D: Database> TableSink<D> {
         }
     }
 
-    async fn read_history(&self, target: &Target<D>, stream: &Stream) -> Result<History, Fault> {
-        let database = target.versions();
+    /// Builds the history of a table from a scan. If the server reports a creation time that is too
+    /// late, only the rows have the right time, so the scan must succeed.
+    async fn read_history(
+        &self,
+        target: &OpenTable<D>,
+        stream: &BoundStream,
+    ) -> Result<TableHistory, Fault> {
+        let database = target.version_table();
         let mut connects = self.followed_stream().map(|stream| stream.connects());
         let correction = stream.correction.as_ref();
         let mut epochs = Epochs::since(stream.created);
         let mut in_table = Vec::new();
-        if let Some((age, end)) = correction.filter(|_| !self.layout.key.is_empty()) {
+        if let Some((age, end)) = correction
+            && !self.layout.key.is_empty()
+        {
             let scanned = self.scan(database).await;
             in_table = scanned.map_err(|fault| Fault::sink_down(fault.detail()))?;
             let last_sequence = end.last_sequence().await.ok_or_else(|| {
@@ -177,11 +198,12 @@ impl<D: Database> TableSink<D> {
             }
             self.note_earlier_bucket(target, &in_table, &epochs).await;
         }
-        let history = History::new(epochs);
+        let history = TableHistory::new(epochs);
         history.note_scan(&in_table, connects);
         Ok(history)
     }
 
+    /// Reads the range of sequences for each value of `stream_created` in the table.
     pub(super) async fn scan(&self, database: &D) -> Result<Vec<Epoch>, Fault> {
         let query = EpochQuery::new(
             self.layout.of_versions(),
@@ -220,7 +242,12 @@ impl<D: Database> TableSink<D> {
 
     /// Tells the operator of rows from an earlier key-value bucket of this name. Deleting a bucket
     /// sends no delete for its keys.
-    async fn note_earlier_bucket(&self, target: &Target<D>, in_table: &[Epoch], epochs: &Epochs) {
+    async fn note_earlier_bucket(
+        &self,
+        target: &OpenTable<D>,
+        in_table: &[Epoch],
+        epochs: &Epochs,
+    ) {
         let created = epochs.created_before_steps(0);
         let is_earlier = |epoch: &Epoch| epoch.newest().created < created;
         if !self.layout.is_of_bucket || !in_table.iter().any(is_earlier) {
@@ -239,7 +266,9 @@ impl<D: Database> TableSink<D> {
             );
             return self.notices.add(SinkNotice::NeedsAttention { detail });
         }
-        let condition = self.layout.of_earlier_streams(stream, created, D::time);
+        let condition = self
+            .layout
+            .earlier_streams_condition(stream, created, D::time);
         let tables = std::iter::once(&target.database).chain(&target.parents);
         let statements =
             tables.map(|table| format!("DELETE FROM {} WHERE {condition};", table.table()));
@@ -261,12 +290,13 @@ impl<D: Database> TableSink<D> {
         self.notices.add(SinkNotice::NeedsAttention { detail });
     }
 
-    /// The redriven messages of the batch whose originals the stream has lost. Their sequences may
-    /// belong to other messages now, so they would replace newer rows.
+    /// Returns the redriven dead letters of the batch whose originals the stream has lost. Such a
+    /// message takes its original's sequence, which may be reused now, so it could replace a newer
+    /// row.
     pub(super) async fn lost_originals(
         &self,
         batch: &WriteBatch,
-        histories: &[History],
+        histories: &[TableHistory],
     ) -> Result<HashSet<Identity>, Fault> {
         let mut lost = HashSet::new();
         let Some(stream) = self.followed_stream() else {
@@ -297,11 +327,13 @@ impl<D: Database> TableSink<D> {
         Ok(lost)
     }
 
-    /// Whether a row with the sequence of this message proves that the message is stored.
+    /// Returns whether a row with the sequence of this message proves that the message is stored,
+    /// or `None` if the table or the stream cannot be read.
     pub(super) async fn can_recognize(&self, message: Identity) -> Option<bool> {
-        let followed = self.followed_stream();
-        let Some(history) = followed.filter(|_| self.layout.of_versions().timestamp().is_none())
-        else {
+        if self.layout.of_versions().timestamp().is_some() {
+            return Some(true);
+        }
+        let Some(history) = self.followed_stream() else {
             return Some(true);
         };
         let stream = self.stream();
@@ -314,8 +346,8 @@ impl<D: Database> TableSink<D> {
     }
 }
 
-/// Why a message of [`TableSink::lost_originals`] gets no row.
-pub(super) fn lost_original() -> Refusal {
+/// Returns the refusal for a message that [`TableSink::lost_originals`] has found.
+pub(super) fn lost_original_refusal() -> Refusal {
     Refusal::by_sink(
         "the stream has lost the original of this message, or may have, so jetsink cannot tell \
          whether the row of its key is newer; publish it as a new message, or write the row yourself",
@@ -329,8 +361,8 @@ fn undecided_copy_refusal() -> Refusal {
     )
 }
 
-/// The fault for an unreadable stream. It is throttling, so that it does not count against the
-/// messages.
+/// Returns the fault for an unreadable stream. It is throttling, so that it does not count against
+/// the messages.
 #[expect(clippy::needless_pass_by_value, reason = "for map_err")]
 pub(super) fn unavailable(error: StreamUnavailable) -> Fault {
     Fault::throttled(format!(

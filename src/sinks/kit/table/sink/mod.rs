@@ -1,10 +1,13 @@
-//! [`TableSink`], the one [`Sink`] of all SQL databases, and [`Database`], which each of them
-//! implements.
+//! [`TableSink`] implements [`Sink`] for all SQL databases. Each database supplies a [`Database`].
 //!
-//! With the setting `key`, a message replaces the row of its key only if its [`Version`] is higher:
-//! the creation time of its stream, and then its sequence. So the sink also tracks that time, and
-//! whether the server has lost messages and reused their sequences (a "step back"). A `Call` names
-//! the messages to store by their positions in the batch.
+//! With the setting `key`, a message replaces the row of its key only if its [`RowVersion`] is
+//! higher: the creation time of its stream, and then its sequence. So the sink also tracks that
+//! time, and whether the server has lost messages and reused their sequences (a *step back*). It
+//! learns about the stream at each *bind*, when the pipeline attaches to its durable.
+//!
+//! A [`Call`] names the messages to store by their positions, and collects their results. With
+//! `parent_key`, a message lists *items* such as order lines, and a second table has their
+//! *parents*.
 
 mod attempt;
 mod batch;
@@ -22,18 +25,18 @@ use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
-use self::attempt::{Attempt, EarlierAttempts};
-use self::batch::BatchWriter;
+use self::attempt::{EarlierAttempts, StoreAttempt};
+use self::batch::TableBatchWriter;
 use self::items::ItemTables;
-use super::history::History;
-use super::layout::{Layout, Scope};
+use super::history::TableHistory;
+use super::layout::{MessageRanges, TableLayout};
 use super::lookup::StoredMessage;
 use super::parents::{Literals, ParentVersion};
-use super::routing::Router;
-use super::rows::Rows;
+use super::routing::TableRouter;
+use super::rows::BatchRows;
 use super::settings::TableSettings;
 use super::sql::literal;
-use super::version::Version;
+use super::version::RowVersion;
 use crate::base::clock::Timestamp;
 use crate::delivery::{
     BoxFuture, Guarantee, Sink, SinkLimits, SinkNotice, SinkNotices, StreamAge, StreamEnd,
@@ -47,18 +50,19 @@ use crate::sinks::kit::driver::{self, Call};
 /// The result of a query. `None` is NULL, or a value that is no integer.
 pub(in crate::sinks) type IntegerRows = Vec<Vec<Option<i64>>>;
 
-/// What became of a test row, which is a copy of a stored row.
+/// The result of inserting a copy of a stored row and rolling back. This test tells a table that
+/// refuses everything from bad messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sinks) enum TestRow {
     Accepted,
-    /// A unique index has its value already, as the table's own primary key must. The row has
-    /// passed the column types, `NOT NULL`, `CHECK` and the triggers before the insert, but it has
-    /// not reached the foreign keys and the later triggers.
+    /// A unique index already has the row's value, as is expected if the table has a primary key of
+    /// its own. The row has passed the column types, `NOT NULL`, `CHECK` and the triggers before
+    /// the insert, but it has not reached the foreign keys and the later triggers.
     Duplicate,
     Refused,
 }
 
-/// A database with one table of the settings.
+/// A connection to one table of a database.
 pub(in crate::sinks) trait Database: Send + Sync {
     /// The name of the sink.
     const NAME: &'static str;
@@ -74,7 +78,8 @@ pub(in crate::sinks) trait Database: Send + Sync {
     /// [`look_up`](Self::look_up).
     const HAS_TRIGGERS: bool = false;
 
-    /// What follows the name of the table in a query that must see only the newest row of a key.
+    /// The SQL after the table name in a query that must see only the newest row of each key, such
+    /// as ClickHouse's `FINAL`.
     const ONLY_NEWEST: &'static str = "";
 
     /// Stores the messages at the positions of the call: all rows of a message or none. A row that
@@ -85,76 +90,77 @@ pub(in crate::sinks) trait Database: Send + Sync {
     /// It may add the versions of the call's other keys.
     fn store<'a>(
         &'a self,
-        rows: &'a Arc<Rows>,
+        rows: &'a Arc<BatchRows>,
         call: &'a Call<'a>,
-    ) -> BoxFuture<'a, Result<Vec<Version>, Fault>>;
+    ) -> BoxFuture<'a, Result<Vec<RowVersion>, Fault>>;
 
-    /// Which of the messages at these ascending positions the table has. The call only learns of a
-    /// lock conflict.
+    /// Returns the messages, among these ascending positions, that the table already has. It
+    /// reports nothing to the call but a lock conflict.
     fn look_up<'a>(
         &'a self,
-        _rows: &'a Arc<Rows>,
+        _rows: &'a Arc<BatchRows>,
         _positions: &'a [usize],
         _call: &'a Call<'a>,
     ) -> BoxFuture<'a, Result<Vec<StoredMessage>, Fault>> {
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
 
-    /// The name of the table in SQL.
+    /// Returns the name of the table in SQL.
     fn table(&self) -> String;
 
-    /// Whether jetsink has just created the table.
+    /// Returns whether jetsink has just created the table.
     fn is_new(&self) -> bool;
 
-    /// Whether the table had nothing that makes a large insert slow, such as a trigger, when
+    /// Returns whether the table had nothing that makes a large insert slow, such as a trigger, when
     /// jetsink last connected.
     fn takes_large_batches(&self) -> bool {
         false
     }
 
-    /// A statement as an operator's client needs it.
+    /// Rewrites a statement so that an operator can paste it into the database's own client.
     fn for_operator(sql: String) -> String {
         sql
     }
 
-    /// Inserts this row with all triggers and constraints, and rolls back. `None`: the database
-    /// cannot do that now, or a trigger has skipped the row.
-    fn test_row<'a>(&'a self, _row: &'a Arc<Rows>) -> BoxFuture<'a, Option<TestRow>> {
+    /// Inserts this row with all triggers and constraints, and rolls back. Returns `None` if the
+    /// database cannot do that now, or a trigger has skipped the row.
+    fn test_row<'a>(&'a self, _row: &'a Arc<BatchRows>) -> BoxFuture<'a, Option<TestRow>> {
         Box::pin(std::future::ready(None))
     }
 
-    /// A time in an SQL condition.
+    /// Returns the SQL literal for an RFC 3339 time.
     fn time(text: &str) -> String {
         literal(text)
     }
 
-    /// The SQL for the time that this SQL gives, as an integer of microseconds since 1970.
+    /// Wraps the SQL expression `time` so that it gives an integer of microseconds since 1970.
     fn microseconds(time: &str) -> String;
 
-    /// The rows of a query that contains no value of a message, so the server may log it.
+    /// Runs a query that has only stream positions and no content of messages, so the server may
+    /// log it.
     fn select_positions(&self, sql: String) -> BoxFuture<'_, Result<IntegerRows, Fault>> {
         self.select_integers(sql)
     }
 
-    /// The rows of a query that contains values of messages.
+    /// Runs a query that can contain values from messages.
     fn select_integers(&self, sql: String) -> BoxFuture<'_, Result<IntegerRows, Fault>>;
 
     /// Runs statements that change the table. They are as durable as rows when this returns.
     fn change(&self, sql: String) -> BoxFuture<'_, Result<(), Fault>>;
 
-    /// The values of these rows as [`store`](Self::store) would store them. Only texts, integers,
-    /// UUIDs and booleans need to be exact.
-    fn literals<'a>(&'a self, rows: &'a Arc<Rows>) -> BoxFuture<'a, Result<Literals, Fault>>;
+    /// Returns the values of these rows as SQL literals, spelled as [`store`](Self::store) would
+    /// store them. Only texts, integers, UUIDs and booleans need to be exact.
+    fn literals<'a>(&'a self, rows: &'a Arc<BatchRows>) -> BoxFuture<'a, Result<Literals, Fault>>;
 
-    /// The SQL condition that a column has exactly this text.
+    /// Returns the SQL condition that a column has exactly this text.
     fn has_text(column: &str, literal: &str) -> String {
         format!("{column} = {literal}")
     }
 
-    /// The SQL that marks the older items of these parents as deleted. `deleted` is the literal for
-    /// true in that column.
+    /// Returns the SQL that marks the older items of these parents as deleted. `deleted` is the
+    /// literal for true in that column.
     fn delete_items(
-        layout: &Layout,
+        layout: &TableLayout,
         table: &str,
         parents: &[ParentVersion],
         deleted: &str,
@@ -165,7 +171,7 @@ pub(in crate::sinks) trait Database: Send + Sync {
     /// Learns the earliest time at which the stream is known to have existed.
     fn note_stream(&self, _began: Timestamp) {}
 
-    /// As [`Sink::take_notices`].
+    /// Removes and returns the pending notices for the operator.
     fn take_notices(&self) -> Vec<SinkNotice> {
         Vec::new()
     }
@@ -184,42 +190,43 @@ pub(in crate::sinks) trait Database: Send + Sync {
 
 /// Writes each message into the rows of a table.
 pub(in crate::sinks) struct TableSink<D> {
-    tables: Vec<Target<D>>,
+    tables: Vec<OpenTable<D>>,
     /// Picks the table of a message. `None` if there is one table.
-    router: Option<Router>,
-    layout: Layout,
+    router: Option<TableRouter>,
+    layout: TableLayout,
     payload_mode: PayloadMode,
     source: Arc<SourceNames>,
-    stream: Mutex<Arc<Stream>>,
+    stream: Mutex<Arc<BoundStream>>,
     /// Asks the NATS server which messages the stream has. Each bind sets it.
     stream_history: Mutex<Option<Arc<dyn StreamHistory>>>,
     notices: SinkNotices,
 }
 
-/// One table.
-struct Target<D> {
+/// One table of the sink, with its connection and the state of its writes.
+struct OpenTable<D> {
     database: D,
     /// With `parent_key`: the table of parents.
     parents: Option<D>,
     destination: Destination,
     /// A copy of a stored row, with which to test whether the table still accepts rows.
-    accepted_row: Mutex<Option<Arc<Rows>>>,
+    accepted_row: Mutex<Option<Arc<BatchRows>>>,
     earlier_attempts: Mutex<EarlierAttempts>,
 }
 
-impl<D: Database> Target<D> {
-    /// The table that has the version of each stored message, until a newer one replaces it.
-    fn versions(&self) -> &D {
+impl<D: Database> OpenTable<D> {
+    /// Returns the table that has the version of each stored message, until a newer one replaces
+    /// it.
+    fn version_table(&self) -> &D {
         self.parents.as_ref().unwrap_or(&self.database)
     }
 
-    /// As [`Database::store`], and with `parent_key` into both tables.
+    /// Stores the rows, with `parent_key` in both tables. Returns the same as [`Database::store`].
     async fn store(
         &self,
-        layout: &Layout,
-        rows: &Arc<Rows>,
-        attempt: &mut Attempt<'_>,
-    ) -> Result<Vec<Version>, Fault> {
+        layout: &TableLayout,
+        rows: &Arc<BatchRows>,
+        attempt: &mut StoreAttempt<'_>,
+    ) -> Result<Vec<RowVersion>, Fault> {
         let (Some(parents), Some(parent_layout), Some(parent_rows)) =
             (&self.parents, &layout.parents, &rows.parents)
         else {
@@ -235,28 +242,28 @@ impl<D: Database> Target<D> {
     }
 }
 
-/// What the last bind has found out about the stream.
+/// The facts about the stream that the last bind has found.
 #[derive(Default)]
-struct Stream {
+struct BoundStream {
     /// When the server says that it was created; 0 = not known yet.
     created: Timestamp,
     /// The stream's true age and a reader of its last sequence, if the stream is older than
     /// `created`.
     correction: Option<(StreamAge, Arc<dyn StreamEnd>)>,
     /// For each table, the creation times and steps back in its rows. They are read on first use.
-    histories: OnceCell<Vec<History>>,
+    histories: OnceCell<Vec<TableHistory>>,
 }
 
 impl<D: Database> TableSink<D> {
-    /// `databases` has one for each of [`TableSettings::each_table`], and then with `parent_key`
-    /// one for the parents of each.
+    /// Creates the sink. `databases` has a connection for each of [`TableSettings::each_table`],
+    /// followed with `parent_key` by a connection for each table of parents.
     pub(in crate::sinks) fn new(
         mut databases: Vec<D>,
         settings: &TableSettings,
         source: &Arc<SourceNames>,
     ) -> Self {
-        let layout = Layout::new(&settings.for_stream(&source.stream));
-        let router = Router::new(settings);
+        let layout = TableLayout::new(&settings.for_stream(&source.stream));
+        let router = TableRouter::new(settings);
         let first_parents = settings.table_names().len().min(databases.len());
         let mut parents = databases.split_off(first_parents).into_iter();
         let notices = SinkNotices::default();
@@ -269,7 +276,7 @@ impl<D: Database> TableSink<D> {
                 notices.add(SinkNotice::NewDestination { name });
             }
         }
-        let target = |(database, name): (D, &String)| Target {
+        let target = |(database, name): (D, &String)| OpenTable {
             database,
             parents: parents.next(),
             destination: router
@@ -295,7 +302,7 @@ impl<D: Database> TableSink<D> {
         }
     }
 
-    fn stream(&self) -> Arc<Stream> {
+    fn stream(&self) -> Arc<BoundStream> {
         Arc::clone(&self.stream.lock())
     }
 
@@ -307,8 +314,8 @@ impl<D: Database> TableSink<D> {
         }
     }
 
-    /// The worst result of the tables' test rows, since the caller does not know which table has
-    /// failed.
+    /// Tests each table with its sample row, and returns the worst result, since the caller does
+    /// not know which table has failed. `None` if a table cannot be tested.
     async fn test_tables(&self) -> Option<TestRow> {
         let mut worst = TestRow::Accepted;
         for table in &self.tables {
@@ -322,7 +329,7 @@ impl<D: Database> TableSink<D> {
         Some(worst)
     }
 
-    /// The position of the table for this message.
+    /// Returns the position of the table for this message.
     fn route(&self, record: &Record) -> Result<usize, Refusal> {
         let router = self.router.as_ref();
         router.map_or(Ok(0), |router| router.route(record))
@@ -363,7 +370,7 @@ impl<D: Database> Sink for TableSink<D> {
                 );
                 return WriteReport::all(batch, &Fault::sink_down(detail));
             }
-            match BatchWriter::new(self, &stream, batch).await {
+            match TableBatchWriter::new(self, &stream, batch).await {
                 Ok(writer) => driver::write(&writer, batch, turn).await,
                 Err(fault) => WriteReport::all(batch, &fault),
             }
@@ -438,7 +445,7 @@ impl<D: Database> Sink for TableSink<D> {
             let mut count = 0;
             for (table, history) in self.tables.iter().zip(histories) {
                 let epochs = history.epochs();
-                let scope = Scope {
+                let scope = MessageRanges {
                     stream: &self.source.stream,
                     created: epochs.created_for(*sequences.start())..=epochs.created_for(u64::MAX),
                     sequences: sequences.clone(),
@@ -446,7 +453,7 @@ impl<D: Database> Sink for TableSink<D> {
                 };
                 let layout = self.layout.of_versions();
                 let condition = layout.condition(&scope, D::time);
-                let database = table.versions();
+                let database = table.version_table();
                 let sql = layout.count_messages(&database.table(), &condition);
                 let rows = database.select_positions(sql).await.ok()?;
                 count += rows.into_iter().flatten().flatten().next()?.unsigned_abs();
@@ -461,9 +468,9 @@ impl<D: Database> Sink for TableSink<D> {
         // Keep the histories of an unchanged stream: messages stored before this bind can prove a
         // step back.
         if stream.created != Timestamp(created) || stream.correction.is_some() {
-            *stream = Arc::new(Stream {
+            *stream = Arc::new(BoundStream {
                 created: Timestamp(created),
-                ..Stream::default()
+                ..BoundStream::default()
             });
         }
         Box::pin(std::future::ready(()))
@@ -471,10 +478,10 @@ impl<D: Database> Sink for TableSink<D> {
 
     fn note_older_stream(&self, age: StreamAge, end: Arc<dyn StreamEnd>) -> BoxFuture<'_, ()> {
         self.note_bind(age.existed_at);
-        *self.stream.lock() = Arc::new(Stream {
+        *self.stream.lock() = Arc::new(BoundStream {
             created: age.created,
             correction: Some((age, end)),
-            ..Stream::default()
+            ..BoundStream::default()
         });
         Box::pin(std::future::ready(()))
     }

@@ -1,9 +1,9 @@
-//! Decimals as Kafka Connect encodes them: an integer in two's complement with the highest byte
-//! first, in base64, and the number of digits after the point.
+//! Converts Kafka Connect's decimals to JSON. Such a decimal is a big-endian integer in two's
+//! complement, in base64, and a *scale*: the number of digits after the point.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 
-use super::Unfit;
+use super::ColumnValueError;
 
 /// Enough for the 1,000 digits that PostgreSQL lets a column declare. The work grows with the
 /// square of the length.
@@ -14,14 +14,16 @@ const MAX_WHOLE_DIGITS: usize = 308;
 /// The digits are computed in groups of nine.
 const GROUP: u64 = 1_000_000_000;
 
-/// The decimal with all its digits.
-pub(super) fn to_json(base64: &str, scale: i32) -> Result<String, Unfit> {
-    let mut bytes = BASE64_STANDARD.decode(base64).map_err(|_| Unfit::Type)?;
+/// Returns the decimal as JSON, without rounding. A negative scale appends zeros.
+pub(super) fn to_json(base64: &str, scale: i32) -> Result<String, ColumnValueError> {
+    let mut bytes = BASE64_STANDARD
+        .decode(base64)
+        .map_err(|_| ColumnValueError::Type)?;
     let places = usize::try_from(scale.unsigned_abs()).unwrap_or(usize::MAX);
     if bytes.len() > MAX_BYTES || places > MAX_SCALE {
-        return Err(Unfit::LongDecimal);
+        return Err(ColumnValueError::LongDecimal);
     }
-    let is_negative = *bytes.first().ok_or(Unfit::Type)? >= 0x80;
+    let is_negative = *bytes.first().ok_or(ColumnValueError::Type)? >= 0x80;
     if is_negative {
         negate(&mut bytes);
     }
@@ -44,6 +46,7 @@ pub(super) fn to_json(base64: &str, scale: i32) -> Result<String, Unfit> {
     Ok(format!("{quote}{sign}{number}{quote}"))
 }
 
+/// Negates a big-endian integer in two's complement.
 fn negate(bytes: &mut [u8]) {
     let mut carry = true;
     for byte in bytes.iter_mut().rev() {

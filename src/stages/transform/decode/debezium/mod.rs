@@ -1,4 +1,8 @@
 //! Turns a change event of Debezium into its row (docs/guides/table-recipes.md#debezium).
+//!
+//! An event is JSON with the operation in `op` (create, read, update, delete or truncate) and the
+//! row in `before` and `after`. It can be wrapped as `{"schema": …, "payload": …}`. With that
+//! schema, encoded values such as decimals and dates are converted to readable JSON.
 
 mod decimal;
 mod kind;
@@ -12,15 +16,15 @@ use std::borrow::Cow;
 use std::fmt;
 
 pub(crate) use self::kind::DebeziumKind;
-use self::schema::Schema;
-use super::error::Cause;
-use super::writer::Writer;
+use self::schema::ConnectSchema;
+use super::error::DecodeCause;
+use super::writer::BoundedJsonWriter;
 use crate::base::json::{self, Members};
 use crate::message::record::{Change, Spelling, unavailable};
 
 /// A message on a subject of Debezium.
-pub(crate) enum Event {
-    /// It repeats the delete before it, for the log compaction of Kafka.
+pub(crate) enum DebeziumEvent {
+    /// An empty message that follows a delete, for the log compaction of Kafka.
     Tombstone,
     Row {
         /// The row after the change, or before a delete.
@@ -55,15 +59,18 @@ pub(crate) enum EventError {
     NoSchema,
     #[error("field {0} {explanation}", explanation = unavailable::EXPLANATION)]
     Unavailable(FieldName),
-    #[error("field {field}: {unfit}")]
-    Value { field: FieldName, unfit: Unfit },
+    #[error("field {field}: {cause}")]
+    Value {
+        field: FieldName,
+        cause: ColumnValueError,
+    },
     #[error("the row is too large")]
     TooLarge,
 }
 
 /// Why a value cannot be converted.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Unfit {
+pub(crate) enum ColumnValueError {
     #[error("the value does not have the type that the schema of the event gives it")]
     Type,
     #[error("the time is outside the years 1 to 9999")]
@@ -76,8 +83,9 @@ pub(crate) enum Unfit {
     TooLarge,
 }
 
-impl From<Cause> for EventError {
-    fn from(_: Cause) -> Self {
+// Writing a row can fail only at the size limit.
+impl From<DecodeCause> for EventError {
+    fn from(_: DecodeCause) -> Self {
         Self::TooLarge
     }
 }
@@ -103,9 +111,9 @@ impl fmt::Display for FieldName {
 }
 
 /// Reads an event, with or without its schema. `limit` is the most bytes of the row.
-pub(super) fn read(body: &[u8], limit: usize) -> Result<Event, EventError> {
+pub(super) fn read(body: &[u8], limit: usize) -> Result<DebeziumEvent, EventError> {
     if body.is_empty() {
-        return Ok(Event::Tombstone);
+        return Ok(DebeziumEvent::Tombstone);
     }
     let text = json::strict(body).ok_or_else(|| EventError::NotJson(json::why_not_strict(body)))?;
     let (schema, event) = match members(text, ["schema", "payload"]) {
@@ -113,7 +121,7 @@ pub(super) fn read(body: &[u8], limit: usize) -> Result<Event, EventError> {
         [_, _] => (None, text),
     };
     if event == "null" {
-        return Ok(Event::Tombstone);
+        return Ok(DebeziumEvent::Tombstone);
     }
     let [operation, before, after] = members(event, ["op", "before", "after"]);
     let operation = match operation.and_then(json::string).as_deref() {
@@ -132,9 +140,9 @@ pub(super) fn read(body: &[u8], limit: usize) -> Result<Event, EventError> {
     };
     let row = row.filter(|row| row.starts_with('{'));
     let row = row.ok_or(EventError::NoRow(side))?;
-    let schema = schema.map(|json| Schema::of_row(json, side).ok_or(EventError::NoSchema));
+    let schema = schema.map(|json| ConnectSchema::of_row(json, side).ok_or(EventError::NoSchema));
     let schema = schema.transpose()?;
-    Ok(Event::Row {
+    Ok(DebeziumEvent::Row {
         json: write_row(row, schema.as_ref(), is_delete, limit)?,
         operation,
         change: Change {
@@ -146,7 +154,7 @@ pub(super) fn read(body: &[u8], limit: usize) -> Result<Event, EventError> {
     })
 }
 
-/// The values of these fields of an object.
+/// Returns the JSON text of each named field of `object`, in the order of `names`.
 fn members<'a, const N: usize>(object: &'a str, names: [&str; N]) -> [Option<&'a str>; N] {
     let mut values = [None; N];
     for member in Members::of(object) {
@@ -160,13 +168,14 @@ fn members<'a, const N: usize>(object: &'a str, names: [&str; N]) -> [Option<&'a
     values
 }
 
+/// Converts each column of `row`, and returns the new JSON object.
 fn write_row(
     row: &str,
-    schema: Option<&Schema>,
+    schema: Option<&ConnectSchema>,
     is_delete: bool,
     limit: usize,
 ) -> Result<Vec<u8>, EventError> {
-    let mut out = Writer::new(limit);
+    let mut out = BoundedJsonWriter::new(limit);
     out.open("{")?;
     for (position, member) in Members::of(row).enumerate() {
         let name = member.name().unwrap_or_default();
@@ -179,10 +188,10 @@ fn write_row(
             // A delete needs only its key, and the sink refuses it if that is null.
             Ok(None) | Err(_) if is_delete => out.raw("null")?,
             Ok(None) => return Err(EventError::Unavailable(FieldName::new(&name))),
-            Err(Unfit::TooLarge) => return Err(EventError::TooLarge),
-            Err(unfit) => {
+            Err(ColumnValueError::TooLarge) => return Err(EventError::TooLarge),
+            Err(cause) => {
                 let field = FieldName::new(&name);
-                return Err(EventError::Value { field, unfit });
+                return Err(EventError::Value { field, cause });
             }
         }
     }
@@ -190,12 +199,13 @@ fn write_row(
     Ok(out.finish())
 }
 
-/// The JSON of one column. `None`: Debezium has sent its placeholder.
+/// Converts the value of one column. Returns `None` if Debezium has sent its placeholder for a
+/// value that the source's log does not contain.
 fn convert<'a>(
     json: &'a str,
-    schema: Option<&Schema>,
+    schema: Option<&ConnectSchema>,
     limit: usize,
-) -> Result<Option<Cow<'a, str>>, Unfit> {
+) -> Result<Option<Cow<'a, str>>, ColumnValueError> {
     if unavailable::is_within(json) {
         return Ok(None);
     }

@@ -18,16 +18,16 @@ use std::fmt;
 
 use prost_reflect::MessageDescriptor;
 
-use self::converter::Converter;
+use self::converter::ProtobufConverter;
 pub(crate) use self::paths::NotInSchema;
 pub(crate) use self::schema::SchemaError;
-use super::error::Failure;
+use super::error::DecodeFailure;
 use super::{Decoded, ProtobufSettings};
 use crate::base::text::counted;
 use crate::message::proposal::declared::Declared;
 use crate::message::record::{PathStep, ValueType};
 
-/// The type of the bodies of a rule.
+/// The Protobuf message type with which a rule decodes its payloads.
 #[derive(Clone)]
 pub(crate) struct MessageType(MessageDescriptor);
 
@@ -41,14 +41,15 @@ impl MessageType {
         paths::type_at(&self.0, steps)
     }
 
-    /// The value at a path, with its fields up to `depth` levels deep.
+    /// Returns the column type of the value at a path, with its fields up to `depth` levels deep.
+    /// Returns `None` if the schema does not describe that value.
     pub(crate) fn declared_at(&self, steps: &[PathStep], depth: usize) -> Option<Declared> {
         let node = paths::node_at(&self.0, steps).ok()??;
         Some(columns::declared(&node, depth))
     }
 
-    pub(super) fn to_json(&self, input: &[u8], limit: usize) -> Result<Decoded, Failure> {
-        Converter::new(input, limit).convert(&self.0)
+    pub(super) fn to_json(&self, input: &[u8], limit: usize) -> Result<Decoded, DecodeFailure> {
+        ProtobufConverter::new(input, limit).convert(&self.0)
     }
 }
 
@@ -63,9 +64,9 @@ impl fmt::Debug for MessageType {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct UnknownFields {
     pub(crate) count: usize,
-    /// The type of the message in which the first was found.
+    /// The type of the message that has the first unknown field.
     pub(crate) message: String,
-    /// The number of the first.
+    /// The number of the first unknown field.
     pub(crate) number: u32,
 }
 

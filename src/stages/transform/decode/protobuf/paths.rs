@@ -1,4 +1,5 @@
-//! Follows a field path through a schema, the way the converter lays a message out as JSON.
+//! Looks up a field path, such as `payload.items[0].sku`, in a Protobuf schema. This finds misspelt
+//! paths, and the type that a value will have in the decoded JSON, without any message.
 
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
@@ -6,54 +7,58 @@ use super::well_known::WellKnown;
 use crate::base::text::nearest;
 use crate::message::record::{PathStep, ValueType};
 
-/// No message of the type has a value at the path.
+/// The error for a path that the schema does not have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct NotInSchema {
     /// A field with a similar name, at the step that fails.
     pub(crate) nearest: Option<String>,
 }
 
-pub(super) enum Node {
+/// Whether a field is singular, repeated or a map, with the type of its values.
+pub(super) enum FieldShape {
     Single(Kind),
     List(Kind),
     Map(Kind),
 }
 
+/// Returns the JSON type of the value at a path below the message `root`.
 pub(super) fn type_at(
     root: &MessageDescriptor,
     steps: &[PathStep],
 ) -> Result<ValueType, NotInSchema> {
     Ok(match node_at(root, steps)? {
-        Some(Node::Single(kind)) => type_of(&kind),
-        Some(Node::List(_) | Node::Map(_)) => ValueType::Container,
+        Some(FieldShape::Single(kind)) => type_of(&kind),
+        Some(FieldShape::List(_) | FieldShape::Map(_)) => ValueType::Container,
         None => ValueType::Unknown,
     })
 }
 
-/// `None` within a well-known type or an extension.
+/// Returns the shape of the value at a path. Returns `None` if the path leads into an extension or
+/// a well-known type, such as `Struct`, whose content is not checked.
 pub(super) fn node_at(
     root: &MessageDescriptor,
     steps: &[PathStep],
-) -> Result<Option<Node>, NotInSchema> {
-    let mut node = Node::Single(Kind::Message(root.clone()));
+) -> Result<Option<FieldShape>, NotInSchema> {
+    let mut node = FieldShape::Single(Kind::Message(root.clone()));
     for step in steps {
         node = match (node, step) {
-            (Node::Single(Kind::Message(message)), _) if WellKnown::of(&message).is_some() => {
+            (FieldShape::Single(Kind::Message(message)), _)
+                if WellKnown::of(&message).is_some() =>
+            {
                 return Ok(None);
             }
-            (Node::Single(Kind::Message(message)), PathStep::Field(name)) => {
+            (FieldShape::Single(Kind::Message(message)), PathStep::Field(name)) => {
                 match message.get_field_by_name(name) {
-                    Some(field) => Node::of(&field),
+                    Some(field) => FieldShape::of(&field),
                     None if message.get_extension_by_json_name(name).is_some() => {
                         return Ok(None);
                     }
                     None => return Err(nearest_field(&message, name)),
                 }
             }
-            (Node::List(kind), PathStep::Item(_)) | (Node::Map(kind), PathStep::Field(_)) => {
-                Node::Single(kind)
-            }
-            (Node::Single(_) | Node::List(_) | Node::Map(_), _) => {
+            (FieldShape::List(kind), PathStep::Item(_))
+            | (FieldShape::Map(kind), PathStep::Field(_)) => FieldShape::Single(kind),
+            (FieldShape::Single(_) | FieldShape::List(_) | FieldShape::Map(_), _) => {
                 return Err(NotInSchema { nearest: None });
             }
         };
@@ -61,13 +66,13 @@ pub(super) fn node_at(
     Ok(Some(node))
 }
 
-impl Node {
+impl FieldShape {
     pub(super) fn of(field: &FieldDescriptor) -> Self {
         let kind = field.kind();
-        match kind.as_message().filter(|_| field.is_map()) {
-            Some(entry) => Self::Map(entry.map_entry_value_field().kind()),
-            None if field.is_list() => Self::List(kind),
-            None => Self::Single(kind),
+        match kind.as_message() {
+            Some(entry) if field.is_map() => Self::Map(entry.map_entry_value_field().kind()),
+            _ if field.is_list() => Self::List(kind),
+            _ => Self::Single(kind),
         }
     }
 }

@@ -9,11 +9,12 @@ use protox::{Compiler, Error};
 use super::schema::{MAX_FILE_BYTES, NO_EDITIONS, SchemaError};
 use crate::base::input::{Input, expand_home};
 
+/// Compiles `files` and their imports, and returns the descriptors of all their types.
 pub(super) fn compile(
     files: &[PathBuf],
     import_paths: &[PathBuf],
 ) -> Result<DescriptorPool, SchemaError> {
-    let mut directories = Directories(Vec::new());
+    let mut directories = ImportDirectories(Vec::new());
     for path in import_paths {
         let directory = expand_home(path)
             .canonicalize()
@@ -43,10 +44,11 @@ pub(super) fn compile(
 }
 
 /// The directories in which imports are looked up, in their order.
-struct Directories(Vec<PathBuf>);
+struct ImportDirectories(Vec<PathBuf>);
 
-impl Directories {
-    /// Returns the name by which other files import this one. Under another name it would be
+impl ImportDirectories {
+    /// Adds the directory of `file`, unless the file is below an import directory already. Returns
+    /// the name by which other files import the file. Under any other name the file would be
     /// compiled twice, and its types would clash.
     fn add(&mut self, file: &Path) -> Result<PathBuf, SchemaError> {
         let path = locate(file).map_err(|error| unreadable("proto_files", file, error))?;
@@ -75,7 +77,7 @@ impl Directories {
     }
 }
 
-impl FileResolver for Directories {
+impl FileResolver for ImportDirectories {
     fn open_file(&self, name: &str) -> Result<File, Error> {
         let path = self
             .find(Path::new(name))
@@ -92,8 +94,8 @@ impl FileResolver for Directories {
     }
 }
 
-/// The absolute path of an existing file. A link to the file itself is not followed: Kubernetes
-/// mounts each file of a ConfigMap as one.
+/// Returns the absolute path of an existing file. Symbolic links are resolved only in its
+/// directory, because Kubernetes mounts each file of a ConfigMap as a link.
 fn locate(file: &Path) -> std::io::Result<PathBuf> {
     let file = std::path::absolute(expand_home(file))?;
     file.metadata()?;

@@ -6,41 +6,43 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::{
-    ArchiveVisitor, Data, Encoding, FileFormat, TEXT_IS_NOT_READ, is_text, refuse_iceberg,
+    ArchiveVisitor, FileContent, FileEncoding, FileFormat, TEXT_IS_NOT_READ, is_text,
+    refuse_iceberg,
 };
 use crate::message::envelope::SourceNames;
 use crate::sinks::ReadBackError;
-use crate::sinks::kit::disk::Directory;
+use crate::sinks::kit::disk::OutputDirectory;
 use crate::sinks::kit::disk::segment_names::{EXTENSIONS, OPEN, stems};
 use crate::sinks::kit::disk::walk::{
-    cannot_read, each_file, each_folder, each_folder_unless, unless_gone,
+    cannot_read, each_directory, each_directory_unless, each_file, unless_gone,
 };
 
-/// Where the files are.
+/// The location of the files to restore from.
 pub(in crate::sinks) enum LocalArchive {
     File(PathBuf, FileFormat),
     /// A directory with all that is below it.
-    Folder(PathBuf),
+    Tree(PathBuf),
     /// The directory of a pipeline, without the directories of other pipelines below it.
-    Directory(Directory, Arc<SourceNames>),
+    Pipeline(OutputDirectory, Arc<SourceNames>),
 }
 
 impl LocalArchive {
+    /// Returns the archive at a path, which is a directory or a file of records.
     pub(in crate::sinks) fn at(path: PathBuf) -> Result<Self, ReadBackError> {
         let metadata = fs::metadata(&path).map_err(|cause| cannot_read(&path, &cause))?;
         if metadata.is_dir() {
-            return Ok(Self::Folder(path));
+            return Ok(Self::Tree(path));
         }
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let name = name.to_ascii_lowercase();
         refuse_iceberg(&name)?;
-        let (stem, encoding) = Encoding::split(&name);
+        let (stem, encoding) = FileEncoding::split(&name);
         let is_table = [".csv", ".db", ".sqlite"]
             .into_iter()
             .any(|extension| stem.ends_with(extension));
         if is_table || !metadata.is_file() {
             return Err(ReadBackError::Refused(format!(
-                "{} is no archive: only regular files with NDJSON records or Parquet can be restored",
+                "{} is not an archive: only regular files with NDJSON records or Parquet can be restored",
                 path.display()
             )));
         }
@@ -49,12 +51,12 @@ impl LocalArchive {
     }
 
     pub(in crate::sinks) fn of_pipeline(
-        directory: Directory,
+        directory: OutputDirectory,
         source: &SourceNames,
     ) -> Result<Self, ReadBackError> {
         directory.check_readable(source)?;
         let source = SourceNames::shared(&source.stream, &source.consumer);
-        Ok(Self::Directory(directory, source))
+        Ok(Self::Pipeline(directory, source))
     }
 
     /// Reports all records to the visitor. Blocks.
@@ -64,61 +66,64 @@ impl LocalArchive {
     ) -> Result<(), ReadBackError> {
         match self {
             Self::File(path, format) => read_listed(path, *format, visitor),
-            Self::Folder(root) => {
-                each_folder_unless(root, &|_| false, &mut |folder| read_folder(folder, visitor))
+            Self::Tree(root) => {
+                each_directory_unless(root, &|_| false, &mut |path| read_directory(path, visitor))
             }
-            Self::Directory(directory, source) => each_folder(directory, source, &mut |folder| {
-                read_folder(folder, visitor)
-            }),
+            Self::Pipeline(directory, source) => {
+                each_directory(directory, source, &mut |path| read_directory(path, visitor))
+            }
         }
     }
 }
 
-fn read_folder(folder: &Path, visitor: &mut dyn ArchiveVisitor) -> Result<(), ReadBackError> {
-    read_segments(folder, visitor)?;
-    read_other_files(folder, visitor)?;
-    report_linked_folders(folder, visitor);
+fn read_directory(directory: &Path, visitor: &mut dyn ArchiveVisitor) -> Result<(), ReadBackError> {
+    read_segments(directory, visitor)?;
+    read_other_files(directory, visitor)?;
+    report_linked_directories(directory, visitor);
     Ok(())
 }
 
 /// Reads each NDJSON segment under every name that it has: open, closed or compressed.
-fn read_segments(folder: &Path, visitor: &mut dyn ArchiveVisitor) -> Result<(), ReadBackError> {
-    let stems = stems(folder, &mut |warning| visitor.damage(warning))?;
+fn read_segments(directory: &Path, visitor: &mut dyn ArchiveVisitor) -> Result<(), ReadBackError> {
+    let stems = stems(directory, &mut |warning| visitor.damage(warning))?;
     for stem in stems {
         // A segment that is renamed meanwhile is read twice, which costs only time.
         let mut is_found = false;
         for (extension, encoding) in EXTENSIONS {
-            let path = folder.join(format!("{stem}{extension}"));
+            let path = directory.join(format!("{stem}{extension}"));
             is_found |= read_file(&path, FileFormat::Ndjson(encoding), visitor)
                 .map_err(|cause| cannot_read(&path, &cause))?;
         }
         if !is_found {
-            visitor.damage(deleted(&folder.join(stem)));
+            visitor.damage(deleted(&directory.join(stem)));
         }
     }
     Ok(())
 }
 
 /// Reads the other files that contain records, and reports the remaining files as skipped.
-fn read_other_files(folder: &Path, visitor: &mut dyn ArchiveVisitor) -> Result<(), ReadBackError> {
-    each_file(folder, &mut |name| {
+fn read_other_files(
+    directory: &Path,
+    visitor: &mut dyn ArchiveVisitor,
+) -> Result<(), ReadBackError> {
+    each_file(directory, &mut |name| {
         refuse_iceberg(name)?;
         let is_segment = EXTENSIONS
             .iter()
             .any(|(extension, _)| name.ends_with(extension));
         match FileFormat::of(name) {
-            Some(format) if !is_segment => read_listed(&folder.join(name), format, visitor),
+            Some(format) if !is_segment => read_listed(&directory.join(name), format, visitor),
             None if is_text(name) => {
                 visitor.skipped(format!(
                     "{} {TEXT_IS_NOT_READ}",
-                    folder.join(name).display()
+                    directory.join(name).display()
                 ));
                 Ok(())
             }
             None if !name.contains(".ndjson.") => {
                 visitor.skipped(format!(
-                    "{} is not read: its name is not that of records",
-                    folder.join(name).display()
+                    "{} is not read: it is not named like an archive file",
+                    directory.join(name).display()
                 ));
                 Ok(())
             }
@@ -128,8 +133,8 @@ fn read_other_files(folder: &Path, visitor: &mut dyn ArchiveVisitor) -> Result<(
 }
 
 /// Reports the symbolic links to directories, which the reader does not follow.
-fn report_linked_folders(folder: &Path, visitor: &mut dyn ArchiveVisitor) {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+fn report_linked_directories(directory: &Path, visitor: &mut dyn ArchiveVisitor) {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     for link in entries
         .map(|entry| entry.path())
         .filter(|path| path.is_symlink() && path.is_dir())
@@ -141,7 +146,7 @@ fn report_linked_folders(folder: &Path, visitor: &mut dyn ArchiveVisitor) {
     }
 }
 
-/// Reads a file that existed a moment ago.
+/// Reads a file that existed a moment ago, and reports damage if the file is gone.
 fn read_listed(
     path: &Path,
     format: FileFormat,
@@ -157,7 +162,7 @@ fn deleted(path: &Path) -> String {
     format!("{} was deleted meanwhile", path.display())
 }
 
-/// Returns false if the file does not exist.
+/// Passes the records of a file to the visitor. Returns false if the file does not exist.
 fn read_file(
     path: &Path,
     format: FileFormat,
@@ -173,6 +178,6 @@ fn read_file(
             "{location} is empty; a full disk or an interrupted copy can cause that"
         ));
     }
-    format.read_records(Data::File { file, is_open }, &location, visitor)?;
+    format.read_records(FileContent::File { file, is_open }, &location, visitor)?;
     Ok(true)
 }

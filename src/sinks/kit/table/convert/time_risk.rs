@@ -1,30 +1,32 @@
-//! Warns of times that a database may store differently than jetsink reads them. Columns of a key
-//! are affected most, since their conversion must stay as it was in earlier releases.
+//! Warns of times that a database may store differently than jetsink reads them.
+//!
+//! Key columns are affected most. They keep the less exact conversion of earlier releases, because
+//! a key that converts differently would no longer match its stored row.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::cast::Cast;
+use super::cast::CastContext;
 use super::time::TimeReader;
-use super::{ColumnConverter, Converter, TextRules, Value};
+use super::{ColumnConverter, ColumnValue, RowConverter, TextRules};
 use crate::diagnostics::{Code, Finding};
 use crate::sinks::kit::table::column_type::ColumnType;
-use crate::sinks::kit::table::rows::{Field, Rows};
+use crate::sinks::kit::table::rows::{BatchRows, MessageValue};
 
 /// Why a stored time may be wrong.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum TimeRisk {
     /// jetsink cannot parse the text, so the database guesses its meaning.
     Guessed,
-    /// The format says UTC, but a key stays in the time zone of the database.
+    /// The format says UTC, but the database reads the key in its own time zone.
     LocalKey,
-    /// A key is still rounded up to the next second.
+    /// The database rounds the key up to the next second.
     RoundedKey,
 }
 
-/// The columns of which the log has warned. Clones share them.
+/// The columns that already have a warning in the log. Clones share the set.
 #[derive(Clone, Debug, Default)]
 pub(in crate::sinks) struct WarnedColumns(Arc<Mutex<BTreeSet<String>>>);
 
@@ -61,18 +63,19 @@ impl TimeRisk {
     }
 }
 
-impl Converter {
-    /// Continues the warnings of earlier converters, so that the log does not repeat them.
+impl RowConverter {
+    /// Shares the set of warned columns with earlier converters, so that the log repeats no
+    /// warning.
     pub(in crate::sinks) fn with_warned(self, warned: WarnedColumns) -> Self {
         Self { warned, ..self }
     }
 
-    /// The warnings about the times of a row, which has been converted to these values.
+    /// Returns the warnings about the times of a row, which has been converted to these values.
     pub(in crate::sinks) fn time_warnings(
         &self,
-        rows: &Rows,
+        rows: &BatchRows,
         row: usize,
-        values: &[Value<'_>],
+        values: &[ColumnValue<'_>],
     ) -> Vec<Finding> {
         let cells = self.columns.iter().zip(rows.row(row)).zip(values);
         let warnings = cells.filter_map(|((column, field), value)| {
@@ -84,12 +87,12 @@ impl Converter {
 }
 
 impl ColumnConverter {
-    /// Why `value`, the conversion of `field`, may be stored wrongly. A key is compared with what
-    /// an ordinary column would get.
+    /// Returns the reason why `value`, the conversion of `field`, may be stored wrongly. For a key,
+    /// it compares the value with the conversion for an ordinary column.
     pub(super) fn time_risk(
         &self,
-        field: Field<'_>,
-        value: &Value<'_>,
+        field: MessageValue<'_>,
+        value: &ColumnValue<'_>,
         rules: TextRules,
     ) -> Option<TimeRisk> {
         let (ColumnType::Timestamp(limits) | ColumnType::Date(limits)) = self.target.innermost()
@@ -102,12 +105,13 @@ impl ColumnConverter {
         if !self.is_key || limits.reader == TimeReader::None {
             return None;
         }
-        let cast = Cast {
+        let cast = CastContext {
             options: &self.options,
             rules,
             is_key: false,
         };
-        let (Value::Text(key), Ok(Value::Text(exact))) = (value, cast.to(&self.target, field))
+        let (ColumnValue::Text(key), Ok(ColumnValue::Text(exact))) =
+            (value, cast.convert_to(&self.target, field))
         else {
             return None;
         };
@@ -120,10 +124,11 @@ impl ColumnConverter {
     }
 }
 
-/// Whether the database must interpret digits. A word such as `infinity` leaves nothing to guess.
-fn is_guessed(value: &Value<'_>) -> bool {
-    if let Value::Array(items) = value {
+/// Returns whether the database must interpret digits. A word such as `infinity` leaves nothing to
+/// guess.
+fn is_guessed(value: &ColumnValue<'_>) -> bool {
+    if let ColumnValue::Array(items) = value {
         return items.iter().any(is_guessed);
     }
-    matches!(value, Value::Unchecked(text) if text.bytes().any(|character| character.is_ascii_digit()))
+    matches!(value, ColumnValue::Unchecked(text) if text.bytes().any(|character| character.is_ascii_digit()))
 }

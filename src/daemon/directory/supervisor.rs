@@ -1,4 +1,4 @@
-//! Decides which pipelines of a folder run: at the start, after SIGHUP, and when one ends.
+//! Decides which pipelines of a directory run: at the start, after SIGHUP, and when one ends.
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -17,8 +17,8 @@ use tracing::{error, info, warn};
 use super::PipelineFailure;
 use crate::admin::Pipeline as PipelineStatus;
 use crate::base::pipeline_name;
-use crate::config::folder::{
-    Checked, Folder, PipelineFile, ProcessSettings, conflict, refusal, wrong_file,
+use crate::config::directory::{
+    Checked, ConfigDirectory, PipelineFile, ProcessSettings, conflict, refusal, wrong_file,
 };
 use crate::config::{ConfigError, Environment};
 use crate::daemon::exit::Exit;
@@ -82,7 +82,7 @@ impl Slot {
     }
 }
 
-type Reading = JoinHandle<Result<Folder, ConfigError>>;
+type Reading = JoinHandle<Result<ConfigDirectory, ConfigError>>;
 
 pub(super) struct Supervisor {
     path: PathBuf,
@@ -103,13 +103,13 @@ impl Supervisor {
     /// Starts the pipelines whose files are valid.
     pub(super) fn new(
         path: &Path,
-        folder: Folder,
+        directory: ConfigDirectory,
         backfills: BTreeMap<String, Backfill>,
         shared: Shared,
     ) -> Self {
         let mut supervisor = Self {
             path: path.to_path_buf(),
-            process: folder.process.clone(),
+            process: directory.process.clone(),
             shared,
             backfills,
             slots: BTreeMap::new(),
@@ -117,7 +117,7 @@ impl Supervisor {
             ends: FuturesUnordered::new(),
             workers: 1,
         };
-        supervisor.apply_folder(folder);
+        supervisor.apply_directory(directory);
         supervisor
     }
 
@@ -167,20 +167,22 @@ impl Supervisor {
     /// Reading files can be slow, and this thread also serves signals and the admin listener.
     fn read(&self) -> Reading {
         let (path, in_use) = (self.path.clone(), self.process.clone());
-        spawn_blocking(move || Folder::load(&path, &Environment::of_process(), Some(&in_use)))
+        spawn_blocking(move || {
+            ConfigDirectory::load(&path, &Environment::of_process(), Some(&in_use))
+        })
     }
 
-    fn reload(&mut self, read: Result<Result<Folder, ConfigError>, JoinError>) {
+    fn reload(&mut self, read: Result<Result<ConfigDirectory, ConfigError>, JoinError>) {
         let read = read.unwrap_or_else(|_panic| {
             let remedy = "report this as a bug in jetsink";
             Err(wrong_file(&self.path, "cannot be loaded", remedy))
         });
         match read {
-            Ok(folder) => {
-                if folder.process != self.process {
+            Ok(directory) => {
+                if directory.process != self.process {
                     warn!("SIGHUP: the changes of [admin] and [logging] need a restart");
                 }
-                self.apply_folder(folder);
+                self.apply_directory(directory);
             }
             Err(error) => {
                 let error = Arc::new(error);
@@ -192,15 +194,17 @@ impl Supervisor {
     }
 
     /// Stops the pipelines whose files are gone, reloads those that run, and starts the others.
-    fn apply_folder(&mut self, folder: Folder) {
-        for warning in &folder.warnings {
+    fn apply_directory(&mut self, directory: ConfigDirectory) {
+        for warning in &directory.warnings {
             warn!("{warning}");
         }
-        self.workers = process::workers().div_ceil(folder.pipelines.len().max(1));
-        self.pending_starts = folder.pipelines;
+        self.workers = process::workers().div_ceil(directory.pipelines.len().max(1));
+        self.pending_starts = directory.pipelines;
         let names: Vec<_> = self.slots.keys().cloned().collect();
         for name in names {
-            pipeline_name::scope(&name, || self.apply_file(&name, folder.shared.get(&name)));
+            pipeline_name::scope(&name, || {
+                self.apply_file(&name, directory.shared.get(&name))
+            });
         }
         self.start_pending();
     }
@@ -426,10 +430,10 @@ impl Supervisor {
     }
 }
 
-/// Waits for the folder, if it is being read. Cancel-safe.
+/// Waits for the directory, if it is being read. Cancel-safe.
 async fn result_of(
     reading: &mut Option<Reading>,
-) -> Result<Result<Folder, ConfigError>, JoinError> {
+) -> Result<Result<ConfigDirectory, ConfigError>, JoinError> {
     match reading {
         Some(reading) => reading.await,
         None => pending().await,

@@ -1,4 +1,9 @@
-//! Reads the stream of one pipeline, and computes the targets of its messages and dead letters.
+//! Searches one pipeline's source stream for newer messages that a redriven message would
+//! overwrite.
+//!
+//! A message's *target* is a hash of what its write replaces in the sink, such as a row or a key.
+//! Its *version* is its position in the stream; a redriven copy has the version of its original.
+//! This file reads the stream and computes both. [`TargetVersions`] stores them and decides.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::ops::RangeInclusive;
@@ -7,9 +12,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::conflict::Conflict;
+use super::conflict::OverwriteConflict;
 use super::versions::{
-    LetterFacts, MessageFacts, TargetWrite, VersionRules, Versions, WriteDecision, WritePath,
+    LetterFacts, MessageFacts, TargetVersions, TargetWrite, VersionRules, WriteDecision, WritePath,
     version_of,
 };
 use crate::base::clock::Timestamp;
@@ -24,44 +29,50 @@ use crate::message::record::Record;
 use crate::nats::{FactsReader, NatsError, StreamMessage, StreamScanner};
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::original::original_in_letter;
-use crate::operations::dead_letters::redrive::{Request, Route, Safety};
-use crate::operations::dead_letters::session::Session;
-use crate::operations::message::Message;
-use crate::operations::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
+use crate::operations::dead_letters::redrive::{RedriveRequest, RedriveRoute, Safety};
+use crate::operations::dead_letters::session::DlqSession;
+use crate::operations::message::OperationMessage;
+use crate::operations::preview::{
+    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
+};
 use crate::sinks::LastWriteWins;
 
-/// New messages are read after this time.
+/// A check reads the stream's new messages if the last read is older than this.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
-/// A stop does not end a read of up to this many messages, so the writes in flight are still checked.
+/// A read of up to this many messages completes even if the operator stops the redrive, so that the
+/// writes in flight are still checked.
 const SHORT_READ: u64 = 256;
 
-pub(super) struct Guard {
+/// The check for one pipeline with a sink in which the last write wins.
+pub(super) struct NewerMessageCheck {
     source: Arc<SourceNames>,
-    /// Only its filters count.
+    /// The configuration of the pipeline's durable, of which only the subject filters are used.
     durable: ConsumerConfig,
     has_partitions: bool,
     /// Messages from before this time were in an earlier stream of the same name.
     pub(super) exists_since: Timestamp,
     is_concurrent: bool,
+    /// Applies the pipeline's transform, on whose result the target depends.
     previewer: Previewer,
     sink: Box<dyn LastWriteWins>,
-    pub(super) versions: Versions,
-    /// `Err` once the stream could not be read, so that no further letter waits for it.
-    read: Result<Option<ReadPart>, String>,
+    pub(super) versions: TargetVersions,
+    /// The range that was read so far, if any. After a failed read this stays `Err`, so that later
+    /// letters do not each wait for a timeout.
+    read: Result<Option<ScannedRange>, String>,
 }
 
-/// The part of the stream that `versions` knows.
+/// The sequences that were added to `versions`, and the time of the last read.
 #[derive(Clone, Copy)]
-struct ReadPart {
+struct ScannedRange {
     first: u64,
     last: u64,
     at: Instant,
 }
 
-impl Guard {
+impl NewerMessageCheck {
     pub(super) async fn open(
-        session: &Session,
-        request: &Request,
+        session: &DlqSession,
+        request: &RedriveRequest,
         settings: &Settings,
         sink: Box<dyn LastWriteWins>,
     ) -> Result<Self, DlqError> {
@@ -81,11 +92,11 @@ impl Guard {
                 durable.clone_from(&found.config);
             }
         }
-        // Without the key for `hash`, all hashed targets look equal.
-        let open = |keys| Previewer::open(settings, Stages::TransformOnly, keys);
-        let with_hash_key = open(Keys::ExceptEncryption);
+        // If the key of the transform `hash` cannot be read, all hashed targets look equal.
+        let open = |keys| Previewer::open(settings, PreviewStages::TransformOnly, keys);
+        let with_hash_key = open(PreviewKeys::ExceptEncryption);
         let are_targets_exact = with_hash_key.is_ok() && sink.is_exact();
-        let previewer = with_hash_key.or_else(|_| open(Keys::SignaturesOnly));
+        let previewer = with_hash_key.or_else(|_| open(PreviewKeys::SignaturesOnly));
 
         let stream = session.connection.stream(&consumer.stream).await;
         let exists_since = match &stream {
@@ -97,11 +108,11 @@ impl Guard {
             stream.config.keeps_what_is_settled() && stream.config.evicts_per_subject()
         });
         let path = match request.route {
-            Route::ThroughPipeline => WritePath::Direct,
-            Route::Publish { .. } if settings.delivery.keeps_order_of_keys() => {
+            RedriveRoute::ThroughPipeline => WritePath::Direct,
+            RedriveRoute::Publish { .. } if settings.delivery.keeps_order_of_keys() => {
                 WritePath::OrderedCopies
             }
-            Route::Publish { .. } => WritePath::UnorderedCopies,
+            RedriveRoute::Publish { .. } => WritePath::UnorderedCopies,
         };
         Ok(Self {
             source: SourceNames::shared(&consumer.stream, &consumer.durable),
@@ -111,7 +122,7 @@ impl Guard {
             is_concurrent: path == WritePath::Direct
                 && settings.delivery.allows_concurrent_requests(),
             previewer: previewer.map_err(|error| DlqError::refused(chain(&error)))?,
-            versions: Versions::new(VersionRules {
+            versions: TargetVersions::new(VersionRules {
                 path,
                 accepted: request.accepted,
                 is_partial: sink.is_partial(),
@@ -132,15 +143,18 @@ impl Guard {
         self.is_concurrent
     }
 
+    /// Whether the pipeline would receive a message with this stream and subject.
     pub(super) fn receives(&self, stream: &str, subject: &str) -> bool {
         self.source.stream == stream && self.durable.delivers(subject)
     }
 
-    /// Describes a dead letter of this durable. `complete` is its message, if that can be sent.
+    /// Computes the target and version of a dead letter. `complete` is its message, if that can be
+    /// sent. `rejected` identifies the rejected message, and differs from `original` if that
+    /// message was a copy from an earlier redrive.
     pub(super) fn letter_facts(
         &self,
         letter: &Recovered,
-        complete: Option<Message>,
+        complete: Option<OperationMessage>,
         rejected: Identity,
         original: Identity,
     ) -> LetterFacts {
@@ -149,6 +163,8 @@ impl Guard {
         let (target, reaches_sink) = message.map_or((None, false), |message| {
             self.target_of(message.envelope(Arc::clone(&self.source)))
         });
+        // Only a failure at the delivery stage, such as a timeout, leaves open whether the sink has
+        // the message.
         let was_never_stored = Stage::ALL.iter().any(|stage| {
             *stage != Stage::Delivery && letter.summary.stage.as_deref() == Some(stage.as_str())
         });
@@ -161,11 +177,12 @@ impl Guard {
         }
     }
 
-    /// Decides about a message. Returns `None` if it overwrites nothing. `is_from_own_stream` says
-    /// whether the identity of the message is one of the pipeline's stream.
-    pub(super) async fn check(
+    /// Decides whether a message may be written. Returns `None` if it overwrites nothing. Unless
+    /// the message `is_from_own_stream`, its sequence cannot be compared with those of the
+    /// pipeline's stream.
+    pub(super) async fn decide(
         &mut self,
-        session: &Session,
+        session: &DlqSession,
         message: Envelope,
         is_from_own_stream: bool,
     ) -> Option<(TargetWrite, WriteDecision)> {
@@ -186,7 +203,7 @@ impl Guard {
         }
         if !is_from_own_stream {
             write.version.sequence = 0;
-            let conflict = Conflict::Unknown("the original was not in that stream".into());
+            let conflict = OverwriteConflict::Unknown("the original was not in that stream".into());
             let safety = conflict.safety();
             let conflict = (safety > accepted).then_some(conflict);
             return Some((write, WriteDecision { safety, conflict }));
@@ -201,11 +218,11 @@ impl Guard {
     /// `copy` is the sequence of a published copy.
     pub(super) async fn find_race(
         &mut self,
-        session: &Session,
+        session: &DlqSession,
         write: TargetWrite,
         copy: Option<u64>,
         confirmed_at: Instant,
-    ) -> Option<Conflict> {
+    ) -> Option<OverwriteConflict> {
         if write.checked_up_to == 0 {
             // The operator has accepted a write without a check.
             return None;
@@ -217,17 +234,17 @@ impl Guard {
             Ok(read) => self
                 .versions
                 .find_race(write, copy.unwrap_or(read.last).min(read.last)),
-            Err(why) => Some(Conflict::Unknown(why)),
+            Err(why) => Some(OverwriteConflict::Unknown(why)),
         }
     }
 
     /// Reads the messages from this sequence on, unless that was done within `max_age`.
     async fn refresh(
         &mut self,
-        session: &Session,
+        session: &DlqSession,
         sequence: u64,
         max_age: Duration,
-    ) -> Result<ReadPart, String> {
+    ) -> Result<ScannedRange, String> {
         let sequence = sequence.max(1);
         match self.read.clone()? {
             Some(read) if read.first <= sequence && read.at.elapsed() < max_age => Ok(read),
@@ -244,10 +261,10 @@ impl Guard {
     /// Reads what is still unknown between this sequence and the end of the stream.
     async fn read_from(
         &mut self,
-        session: &Session,
+        session: &DlqSession,
         sequence: u64,
-        earlier: Option<ReadPart>,
-    ) -> Result<ReadPart, NatsError> {
+        earlier: Option<ScannedRange>,
+    ) -> Result<ScannedRange, NatsError> {
         let scanner = StreamScanner::open(&session.connection, &self.source.stream, |_| {}).await?;
         let last = scanner.stream().state.last_seq;
         let (first, known_last) = earlier.map_or((last + 1, last), |read| (read.first, read.last));
@@ -256,7 +273,7 @@ impl Guard {
             self.scan(session, &scanner, sequence..=first - 1).await?;
         }
         self.scan(session, &scanner, known_last + 1..=last).await?;
-        // A long scan leaves new messages behind it.
+        // More messages can have arrived during a long scan.
         let newest = session
             .connection
             .stream(&self.source.stream)
@@ -264,16 +281,17 @@ impl Guard {
             .state
             .last_seq;
         self.scan(session, &scanner, last + 1..=newest).await?;
-        Ok(ReadPart {
+        Ok(ScannedRange {
             first: first.min(sequence),
             last: newest,
             at: Instant::now(),
         })
     }
 
+    /// Reads a range of the stream into `versions`.
     async fn scan(
         &mut self,
-        session: &Session,
+        session: &DlqSession,
         scanner: &StreamScanner<'_>,
         sequences: RangeInclusive<u64>,
     ) -> Result<(), NatsError> {
@@ -328,11 +346,14 @@ impl Guard {
         }
     }
 
-    /// `None` if the message does not reach the sink.
+    /// Returns the message as the sink would get it, or `None` if the transform skips or rejects
+    /// it.
     fn transformed(&self, message: Envelope) -> Option<Record> {
         match self.previewer.preview(message, SinkCheck::Nothing).outcome {
-            Outcome::Stored(stored) => Some(stored.record),
-            Outcome::Skipped | Outcome::Rejected(_) | Outcome::Refused(_) => None,
+            PreviewOutcome::Stored(stored) => Some(stored.record),
+            PreviewOutcome::Skipped | PreviewOutcome::Rejected(_) | PreviewOutcome::Refused(_) => {
+                None
+            }
         }
     }
 }
