@@ -285,7 +285,9 @@ impl Lanes {
 
     /// Until when only a full batch can begin. `None`: a new message can begin a batch at once.
     pub(in crate::runner) fn lingers_until(&self, linger: Option<Duration>) -> Option<Instant> {
-        let linger = linger.filter(|_| !self.strict);
+        if self.strict {
+            return None;
+        }
         let ends = self.lanes.iter().map(|lane| lane.lingers_until(linger));
         // `None` sorts first, so one lane that does not linger decides.
         ends.min().flatten()
@@ -316,10 +318,8 @@ impl Lanes {
             lane.bytes = lane.queue.iter().map(|work| work.envelope().weight()).sum();
             if lane.queue.is_empty() {
                 lane.reset();
-            } else if !matching.is_empty() {
-                lane.blocked_until = lane
-                    .blocked_until
-                    .filter(|_| lane.queue.front().is_some_and(has_failed));
+            } else if !matching.is_empty() && !lane.queue.front().is_some_and(has_failed) {
+                lane.blocked_until = None;
             }
             taken.extend(matching);
         }
@@ -368,7 +368,10 @@ impl Lane {
 
     /// Until when a batch that is not full waits for more messages.
     fn lingers_until(&self, linger: Option<Duration>) -> Option<Instant> {
-        let linger = linger.filter(|_| !self.has_lingered)?;
+        if self.has_lingered {
+            return None;
+        }
+        let linger = linger?;
         if linger.is_zero() {
             Some(self.last_batch_began? + MIN_BATCH_INTERVAL)
         } else {

@@ -50,7 +50,7 @@ struct Column {
     scale: Option<u8>,
     if_missing: IfMissing,
     is_key: bool,
-    /// The collation takes different values for equal.
+    /// The collation treats different values as equal.
     is_inexact: bool,
     /// The character set and the collation, if the column cannot hold all of Unicode.
     narrow_text: Option<(String, String)>,
@@ -415,7 +415,7 @@ impl Column {
 ///
 /// The clause also runs for a conflict on any other unique index, where it would drop the message
 /// or overwrite the row of another key. So it fails unless the existing row has the same identity.
-/// The columns in `inexact` have collations that take different texts for equal, so it compares
+/// The columns in `inexact` have collations that treat different texts as equal, so it compares
 /// their bytes.
 fn on_duplicate_key(table: &str, layout: &TableLayout, inexact: &[&str], flavor: Flavor) -> String {
     let old = |name: &str| format!("{table}.{}", quoted(name));

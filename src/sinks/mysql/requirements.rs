@@ -84,14 +84,14 @@ impl<'a> Inspection<'a> {
     }
 
     /// The columns of the unique index that the server cannot index whole. Without `key`, also a
-    /// column in which it would take the names of two streams for equal.
+    /// column in which it would treat the names of two streams as equal.
     fn unusable_index_columns(&self, schema: &Schema) -> Option<TableProblem> {
         let mut columns = self.inexact_index_columns(schema);
         columns.retain(|inexact| self.layout.key.is_empty() || is_unlimited(inexact.column));
         self.retyping_advice(&columns, &[])
     }
 
-    /// The text columns of `key` in which the server takes different keys for equal. The statement
+    /// The text columns of `key` in which the server treats different keys as equal. The statement
     /// refuses such a key, so jetsink can write.
     fn clashing_keys<'s>(&self, schema: &'s Schema) -> Vec<Retyping<'s>> {
         let mut columns = self.inexact_index_columns(schema);
@@ -100,7 +100,7 @@ impl<'a> Inspection<'a> {
         columns
     }
 
-    /// The columns of the unique index whose type is too long, or takes different values for equal.
+    /// The columns of the unique index whose type is too long, or treats different values as equal.
     fn inexact_index_columns<'s>(&self, schema: &'s Schema) -> Vec<Retyping<'s>> {
         let rules = self.connection.flavor.dialect().text;
         let converter = RowConverter::new(&self.layout, &schema.table, rules);

@@ -186,7 +186,7 @@ impl Schema {
             self.table.unique.push(Vec::new());
         }
         if let Some(columns) = self.table.unique.last_mut() {
-            // An index on a prefix takes different values for equal, so it must not count as one on
+            // An index on a prefix treats different values as equal, so it must not count as one on
             // the column.
             columns.push(match prefix {
                 "" => column.to_owned(),
