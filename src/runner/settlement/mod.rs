@@ -26,8 +26,8 @@ use super::returned_histories::ReturnedHistories;
 use super::work::Work;
 use crate::base::clock::Timestamp;
 use crate::delivery::{
-    BacklogStrategy, CommitProof, Committed, Confirm, DeadLetterProof, DeadLettered, Marker,
-    Presence, Settlement, SkipProof, Skipped,
+    CommitProof, Committed, Confirm, DeadLetterProof, DeadLettered, Marker, Presence, Settlement,
+    SkipProof, Skipped,
 };
 use crate::disposition::RetryHistory;
 use crate::message::envelope::Identity;
@@ -184,12 +184,6 @@ impl Settler {
     /// it.
     pub(super) fn is_ack_all(&self) -> bool {
         self.context.binding.is_ack_all()
-    }
-
-    /// Returns whether a round ends before its messages are acknowledged, so that the next round need not
-    /// wait for the server's confirmation.
-    pub(super) fn acknowledges_after_round(&self) -> bool {
-        self.is_ack_all() || self.context.settings.backlog_strategy == BacklogStrategy::EarlyPulls
     }
 
     /// Returns whether every message can still be redriven after its dead letter.

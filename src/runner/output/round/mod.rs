@@ -31,7 +31,7 @@ use tokio::time::Instant;
 
 pub(super) use self::outcome::{RoundOutcome, RoundPurpose};
 use super::admit::{CheckThreads, Checker};
-use crate::delivery::{Admitted, Committed, KeyClaim, Turn, WriteOutcome};
+use crate::delivery::{Admitted, BacklogStrategy, Committed, KeyClaim, Turn, WriteOutcome};
 use crate::disposition::RetryHistory;
 use crate::message::envelope::Identity;
 use crate::runner::context::RunnerContext;
@@ -55,6 +55,9 @@ pub(in crate::runner) struct RoundExecutor {
     strict: bool,
     /// Whether batches for other destinations may overtake a request that gets no response.
     overtakes_slow_batches: bool,
+    /// Whether a round leaves its last acknowledgements to the event loop, so that the next pull
+    /// and the next round need not wait for the server's confirmation.
+    pulls_early: bool,
     /// How a failed record comes again, if it does not stay in memory.
     redelivery: Redelivery,
     /// When the graceful stop gives up sending the messages of a slow destination.
@@ -109,6 +112,7 @@ impl RoundExecutor {
             settler: Arc::clone(settler),
             strict: settings.strict,
             overtakes_slow_batches: settings.overtakes_slow_batches,
+            pulls_early: settings.backlog_strategy == BacklogStrategy::EarlyPulls,
             redelivery,
             sending_ends: OnceLock::new(),
         }
@@ -258,7 +262,11 @@ impl<'a> Round<'a> {
                 .await;
             self.outcome.retries.extend(kept);
         }
-        self.acknowledge().await;
+        if executor.pulls_early {
+            self.outcome.unacknowledged.append(&mut self.committed);
+        } else {
+            self.acknowledge().await;
+        }
         self.outcome
     }
 
@@ -268,7 +276,7 @@ impl<'a> Round<'a> {
     async fn acknowledge(&mut self) {
         let settler = &self.executor.settler;
         let committed = std::mem::take(&mut self.committed);
-        if self.outcome.purpose == RoundPurpose::Replay || settler.acknowledges_after_round() {
+        if self.outcome.purpose == RoundPurpose::Replay || settler.is_ack_all() {
             self.outcome.unacknowledged.extend(committed);
         } else {
             settler.acknowledge(committed).await;
