@@ -9,6 +9,10 @@
 //! A message takes one *permit* of the batches. A rejected message is *parked* under a separate
 //! limit, and failed messages get extra permits, the *waiting room*. Unused parking room is the
 //! *reserve* for *witnesses*: new messages that show whether the sink works while others fail.
+//!
+//! Two other kinds of message can use the waiting room: untried messages behind a failure, and
+//! stored messages whose acknowledgements are on their way. The *bounds* are fixed at each bind,
+//! and the *limits* are the bounds plus the part of the waiting room that is in use.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

@@ -152,6 +152,7 @@ impl RestoredMessages {
             } else {
                 Timestamp(stream.last.stored_at.0.saturating_add(EPOCH_DISTANCE))
             };
+            // The two times are the latest and the earliest creation time that a row may have.
             let scope = ReadScope {
                 sequences: 0..=u64::MAX,
                 stream_created: ended,

@@ -14,8 +14,8 @@ const FREE: Budget = Budget {
     bytes: 1000,
 };
 
-/// A loop with permits for 100 messages. It can take one message at the start, and 64 after 6
-/// `arrivals`.
+/// A loop with permits for 100 messages. The crash loop guard lets it take one message at the
+/// start, and doubles that limit with each of the `arrivals`.
 fn runner(arrivals: usize) -> Runner {
     let clock = ModelClock::start();
     let ports = Ports {

@@ -105,7 +105,8 @@ impl Refusals {
         self.note_stored(committed, &failed, round.began);
         if !round.are_final && self.would_wait(&failed) && self.writer.still_accepts().await {
             round.are_final = true;
-            // Sequence 0 releases only the messages that already wait.
+            // `release` covers the waiting messages, and all messages up to a sequence. No message
+            // has sequence 0, so later refusals wait again.
             self.state.lock().release(0);
         }
         let now = Instant::now();

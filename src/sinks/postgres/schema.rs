@@ -72,7 +72,11 @@ pub(super) struct Schema {
 
 impl Schema {
     /// Reads the table.
-    pub(super) async fn read(client: &Client, name: &str, layout: &TableLayout) -> Result<Self, Error> {
+    pub(super) async fn read(
+        client: &Client,
+        name: &str,
+        layout: &TableLayout,
+    ) -> Result<Self, Error> {
         Self::read_after(client, "", name, layout).await
     }
 

@@ -33,7 +33,8 @@ pub(in crate::runner) struct RoundOutcome {
     /// Records whose requests are still in flight, with their earlier failures.
     pub(in crate::runner) in_flight: Vec<(InFlight, HashMap<Identity, RetryHistory>)>,
     /// Stored messages that the round has not acknowledged: those of a replay, or of a durable
-    /// with the ack policy `all`, where an ack must wait for all earlier messages.
+    /// with the ack policy `all`, where an ack must wait for all earlier messages. With early
+    /// pulls, the messages of the last write are here too.
     pub(in crate::runner) unacknowledged: Vec<Committed>,
     /// Messages that the transform has skipped. No round waits for their acknowledgement.
     pub(in crate::runner) skipped: Vec<Skipped>,

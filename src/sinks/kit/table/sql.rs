@@ -98,6 +98,7 @@ impl Dialect<'_> {
                 }
             }
         };
+        // The marks are named constraints that record how jetsink spells the values of the key.
         let marks = self.marks(layout, |column| definition(column).0);
         let columns = layout.columns.iter().map(|column| {
             let (type_name, is_required) = definition(column);
