@@ -87,3 +87,4 @@ pub use self::settings::{
     TemporaryFailureAction,
 };
 pub(crate) use self::turns::Turns;
+pub(crate) use crate::delivery::BacklogStrategy;
