@@ -311,6 +311,7 @@ fn settings_of(layer: &str) -> BTreeSet<String> {
     let mut types = BTreeSet::from(
         [
             "SinkTable",
+            "BacklogStrategy",
             "Backoff",
             "Order",
             "Template",
