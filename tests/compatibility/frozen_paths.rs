@@ -23,3 +23,6 @@ mod of_5407b93;
 #[rustfmt::skip]
 #[path = "releases/f9cc5e0/library/paths.rs"]
 mod of_f9cc5e0;
+#[rustfmt::skip]
+#[path = "releases/42ee9b5/library/paths.rs"]
+mod of_42ee9b5;

@@ -21,3 +21,6 @@ mod of_5407b93;
 #[rustfmt::skip]
 #[path = "releases/f9cc5e0/library/example_sink.rs"]
 mod of_f9cc5e0;
+#[rustfmt::skip]
+#[path = "releases/42ee9b5/library/example_sink.rs"]
+mod of_42ee9b5;
