@@ -253,6 +253,10 @@ codes! {
     /// code also covers columns that jetsink will add, a Parquet column whose type has changed, and
     /// an Elasticsearch alias without a write index.
     SinkTable = "sink_table", "warning or info";
+    /// PostgreSQL can [round or truncate](docs/reference/ledger.md#numeric-types) a result of a
+    /// statement in `sql`. The finding names the parameter, and the casts that settle the result.
+    /// The daemon logs it as a warning.
+    ParameterType = "parameter_type", "info";
     /// The [index](docs/guides/elasticsearch-sink.md#indices) is missing or unreadable, does not
     /// sync its writes, or has an unsuitable mapping.
     SinkIndex = "sink_index", "warning or info";

@@ -336,6 +336,8 @@ fn log(finding: &Finding) {
         Level::Info if matches!(finding.code, Code::StreamState | Code::DurableState) => {
             debug!(code, "{text}");
         }
+        // As a finding it is only for information, so that `check --connect` keeps its exit code.
+        Level::Info if finding.code == Code::ParameterType => warn!(code, "{text}"),
         Level::Info => info!(code, "{text}"),
         Level::Warning => warn!(code, "{text}"),
         Level::Refusal => error!(code, "{text}"),

@@ -1,9 +1,10 @@
 //! The connection for the setting `ledger`. Statements are prepared within each transaction, so
 //! they work behind a pooler, and the executions of a part are pipelined.
 
+mod declared_types;
 mod parameter;
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
 use futures_util::FutureExt as _;
 use tokio_postgres::error::SqlState;
@@ -11,7 +12,8 @@ use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Error};
 use tokio_util::task::AbortOnDropHandle;
 
-use self::parameter::{TextParameter, overriding_type, type_name};
+use self::declared_types::ChosenTypes;
+use self::parameter::{TextParameter, type_name};
 use super::connect::connect;
 use super::copy_text::text_literal;
 use super::error::fault_of_statement;
@@ -37,9 +39,9 @@ pub(in crate::sinks) struct PostgresLedger {
     _connection: AbortOnDropHandle<()>,
     /// The statements of the open transaction. Dropping one closes it at the server.
     prepared: Vec<tokio_postgres::Statement>,
-    /// The statements that the server refuses with their declared types, and the types that it had
-    /// inferred then. Another try in each transaction would fill the server's log.
-    inferred_only: HashMap<String, Vec<Type>>,
+    /// The types for each of the user's statements, by its name. Choosing them in each transaction
+    /// would fill the server's log with errors.
+    chosen_types: BTreeMap<String, ChosenTypes>,
 }
 
 impl LedgerConnector for PostgresSettings {
@@ -54,7 +56,7 @@ impl LedgerConnector for PostgresSettings {
             client,
             _connection: connection,
             prepared: Vec::new(),
-            inferred_only: HashMap::new(),
+            chosen_types: BTreeMap::new(),
         })
     }
 }
@@ -78,45 +80,6 @@ impl PostgresLedger {
             }
         }
         self.client.prepare_typed(sql, types).await
-    }
-
-    /// Prepares a statement with its declared numeric types, or else with the inferred types.
-    async fn prepare_as_declared(
-        &mut self,
-        statement: &Statement,
-    ) -> Result<tokio_postgres::Statement, Error> {
-        let sql = &statement.text;
-        let inferred = self.prepare_one(sql, &[]).await?;
-        let types: Vec<_> = statement
-            .declared_types
-            .iter()
-            .zip(inferred.params())
-            .map(|(declared, inferred)| overriding_type(declared.as_ref()?, inferred))
-            .map(|overriding| overriding.unwrap_or(Type::UNKNOWN))
-            .collect();
-        let was_refused = self
-            .inferred_only
-            .get(sql)
-            .is_some_and(|earlier| earlier == inferred.params());
-        if was_refused || types.iter().all(|chosen| *chosen == Type::UNKNOWN) {
-            return Ok(inferred);
-        }
-        match self.prepare_one(sql, &types).await {
-            // The class of mismatched types and of missing operators.
-            Err(error)
-                if error
-                    .code()
-                    .is_some_and(|state| state.code().starts_with("42")) =>
-            {
-                self.client
-                    .batch_execute("ROLLBACK TO jetsink_begin")
-                    .await?;
-                self.inferred_only
-                    .insert(sql.clone(), inferred.params().to_vec());
-                Ok(inferred)
-            }
-            declared => declared,
-        }
     }
 
     /// Plans a statement, which checks privileges and conflict targets. Returns the `GRANT`
@@ -325,6 +288,11 @@ impl LedgerConnection for PostgresLedger {
             self.prepared.push(prepared);
         }
         Ok(types)
+    }
+
+    fn parameter_findings(&self) -> Vec<Finding> {
+        let chosen = self.chosen_types.values();
+        chosen.flat_map(|types| types.findings.clone()).collect()
     }
 
     async fn verify(&mut self, statements: &[Statement]) -> Result<(), Fault> {

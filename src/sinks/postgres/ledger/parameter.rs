@@ -6,7 +6,6 @@ use std::fmt;
 use bytes::BytesMut;
 use tokio_postgres::types::{Format, IsNull, Kind, ToSql, Type, to_sql_checked};
 
-use crate::base::value::DataType;
 use crate::sinks::kit::table::ColumnValue;
 use crate::sinks::postgres::copy_text::input_text;
 
@@ -37,20 +36,6 @@ impl ToSql for TextParameter<'_> {
 impl fmt::Debug for TextParameter<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("TextParameter")
-    }
-}
-
-/// The type that replaces the inferred type of a parameter, because the statement would otherwise
-/// compute differently than the declared type says.
-pub(super) fn overriding_type(declared: &DataType, inferred: &Type) -> Option<Type> {
-    let inferred = type_name(inferred);
-    let is_text = matches!(&*inferred, "text" | "character varying");
-    let is_integer = matches!(&*inferred, "smallint" | "integer" | "bigint");
-    match (declared, is_text || is_integer) {
-        (DataType::Decimal(_), true) => Some(Type::NUMERIC),
-        (DataType::Float, true) => Some(Type::FLOAT8),
-        (DataType::Integer, _) if is_text => Some(Type::INT8),
-        _ => None,
     }
 }
 

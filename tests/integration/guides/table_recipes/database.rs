@@ -76,16 +76,21 @@ impl Database {
         sink
     }
 
-    /// The finding of `check --connect` that has these words.
-    pub(crate) async fn finding(&self, recipe: &str, stream: &str, words: &str) -> Finding {
+    /// The findings of `check --connect` about the destination.
+    pub(crate) async fn findings(&self, recipe: &str, stream: &str) -> Vec<Finding> {
         let source = SourceNames::shared(stream, "sink");
         let check = self.sink(recipe).chosen().check_destination(&source).await;
-        let found = check
-            .findings
+        check.findings
+    }
+
+    /// The finding of `check --connect` that has these words.
+    pub(crate) async fn finding(&self, recipe: &str, stream: &str, words: &str) -> Finding {
+        let findings = self.findings(recipe, stream).await;
+        let found = findings
             .iter()
             .find(|finding| finding.text().replace('`', "\"").contains(words));
         found
-            .unwrap_or_else(|| panic!("{words}: {:#?}", check.findings))
+            .unwrap_or_else(|| panic!("{words}: {findings:#?}"))
             .clone()
     }
 

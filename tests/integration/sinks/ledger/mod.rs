@@ -12,6 +12,7 @@ mod lost_commits;
 mod restores;
 mod rules;
 mod servers;
+mod statement_types;
 
 use jetsink::delivery::Sink;
 use serde_json::Value;

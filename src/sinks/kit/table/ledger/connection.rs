@@ -206,6 +206,12 @@ pub(in crate::sinks) trait LedgerConnection: Send + Sync + 'static {
         statements: &[Statement],
     ) -> impl Future<Output = Result<Vec<Vec<String>>, Fault>> + Send;
 
+    /// Returns notes about the parameters of the prepared statements whose types can round or
+    /// truncate a result.
+    fn parameter_findings(&self) -> Vec<Finding> {
+        Vec::new()
+    }
+
     /// Finds the mistakes and missing privileges that [`prepare`](Self::prepare) has not found in
     /// these statements, without running them.
     fn verify(

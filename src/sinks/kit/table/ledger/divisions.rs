@@ -1,7 +1,8 @@
-//! Finds the placeholders of a SQLite statement that take part in a division.
+//! Finds the placeholders of a statement that take part in a division.
 //!
 //! SQLite truncates the quotient of two integers, so a `decimal` must be bound as a real there.
 //! Elsewhere a whole number must stay an integer, because a text column would store a real as `7.0`.
+//! For PostgreSQL, the result only decides about a warning.
 
 use std::collections::HashMap;
 use std::mem::{replace, take};

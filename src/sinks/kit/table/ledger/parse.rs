@@ -26,7 +26,7 @@ pub(super) struct ParsedStatement {
     pub(super) command: &'static str,
     /// For each placeholder, the index of its parameter in the list of known names.
     pub(super) columns: Vec<usize>,
-    /// The indices of the placeholders that take part in a division. Only SQLite needs them.
+    /// The indices of the placeholders that take part in a division.
     pub(super) in_divisions: Vec<usize>,
 }
 

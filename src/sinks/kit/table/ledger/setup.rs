@@ -126,6 +126,7 @@ impl<S: LedgerConnector> LedgerSession<S> {
         check: &mut DestinationCheck,
     ) -> Result<(), Fault> {
         let program = self.verify(context).await?;
+        self.findings.extend(self.connection.parameter_findings());
         let settings = context.settings.table().clone();
         let layout = context.layout.clone();
         let try_record = move |record: &Record| program.try_row(&settings.rows(&layout, record)?);

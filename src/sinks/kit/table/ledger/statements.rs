@@ -18,9 +18,11 @@ pub(in crate::sinks) struct Statement {
     pub(super) role: StatementRole,
     /// For each placeholder, the position of its column in the layout.
     pub(super) columns: Vec<usize>,
+    /// For each placeholder of the user's statements, the name of its parameter.
+    pub(in crate::sinks) parameter_names: Vec<String>,
     /// For each placeholder of the user's statements, the `type` of its column.
     pub(in crate::sinks) declared_types: Vec<Option<DataType>>,
-    /// The indices of the placeholders that take part in a division. Only SQLite needs them.
+    /// The indices of the placeholders that take part in a division.
     pub(in crate::sinks) in_divisions: Vec<usize>,
     /// The statement runs for the messages that delete their key, and for no others.
     pub(super) is_for_deletes: bool,
@@ -56,6 +58,7 @@ impl Statement {
         if is_call && setting.must_match() {
             return Err(SqlError::MatchOfCall);
         }
+        let name = |position: &usize| Some(layout.columns.get(*position)?.name.clone());
         let declared_type =
             |position: &usize| layout.columns.get(*position)?.options.declared_type();
         Ok(Self {
@@ -67,6 +70,7 @@ impl Statement {
             } else {
                 StatementRole::Plain
             },
+            parameter_names: parsed.columns.iter().filter_map(name).collect(),
             declared_types: parsed.columns.iter().map(declared_type).collect(),
             in_divisions: parsed.in_divisions,
             columns: parsed.columns,
