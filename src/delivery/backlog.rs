@@ -9,7 +9,7 @@ pub enum BacklogStrategy {
     #[default]
     Ordinary,
     /// For a sink that needs several round trips for each batch. A batch takes up to 10,000 waiting
-    /// messages, if the durable has room and the open sink agrees
+    /// messages, if the durable has room, the writes are fast, and the open sink agrees
     /// ([`Sink::takes_large_batches`](super::Sink::takes_large_batches)).
     LargeBatches,
     /// For a sink with few messages in memory. A stored message makes room for the next message at

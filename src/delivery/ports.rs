@@ -286,8 +286,8 @@ pub trait Sink: Send + Sync {
         false
     }
 
-    /// Whether nothing at the destination is known to make a batch of 10,000 messages slow. jetsink
-    /// asks before each batch under [`LargeBatches`](super::BacklogStrategy::LargeBatches).
+    /// Whether the destination may get batches of 10,000 messages while its writes are fast. jetsink
+    /// asks after each write under [`LargeBatches`](super::BacklogStrategy::LargeBatches).
     fn takes_large_batches(&self) -> bool {
         false
     }

@@ -28,6 +28,12 @@ impl Turn {
         Self(None)
     }
 
+    /// A turn that comes when the returned guard is dropped.
+    pub(crate) fn guarded() -> (Self, TurnOver) {
+        let (sender, receiver) = oneshot::channel();
+        (Self(Some(receiver)), TurnOver(sender))
+    }
+
     /// Waits until all earlier batches have ended their first try.
     pub async fn wait(self) {
         if let Some(before) = self.0 {

@@ -13,10 +13,21 @@ use crate::delivery::{BacklogStrategy, Budget};
 /// How many messages can wait for a retry without using the permits of the batches.
 pub(crate) const WAITING_ROOM: usize = 5_000;
 
-/// The batch size under [`BacklogStrategy::LargeBatches`].
-const LARGE_BATCH_SIZE: usize = 10_000;
-/// While the sink stores one large batch, it encodes a second batch, and a third batch arrives.
-const LARGE_BATCH_PERMITS: usize = 3 * LARGE_BATCH_SIZE;
+/// How many messages one batch, and all batches together, may have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct BatchLimits {
+    pub(super) batch_size: usize,
+    pub(super) permits: usize,
+}
+
+impl BatchLimits {
+    /// The limits for a fast sink under [`BacklogStrategy::LargeBatches`]. While the sink stores
+    /// one batch, it encodes a second batch, and a third batch arrives.
+    pub(super) const LARGE: Self = Self {
+        batch_size: 10_000,
+        permits: 30_000,
+    };
+}
 
 /// Returns the `max_ack_pending` that large batches need without taking room from parked or waiting
 /// messages. Returns `None` if the settings allow no large batches.
@@ -25,22 +36,17 @@ pub(crate) fn ack_pending_for_large_batches(settings: &DeliverySettings) -> Opti
         return None;
     }
     let (_, unlimited) = fit_memory(settings, None);
-    Some((LARGE_BATCH_PERMITS + WAITING_ROOM).saturating_add(unlimited.parked.messages))
+    Some((BatchLimits::LARGE.permits + WAITING_ROOM).saturating_add(unlimited.parked.messages))
 }
 
-/// Returns the batch size and the limits of memory for large batches, if the settings and the
-/// durable allow them. The limits in bytes are the ordinary limits.
-pub(super) fn fit_large_batches(
+/// Returns whether the settings and the durable allow large batches. Their limits in bytes are the
+/// ordinary limits.
+pub(super) fn allows_large_batches(
     settings: &DeliverySettings,
     max_ack_pending: Option<usize>,
-) -> Option<(usize, MemoryLoad)> {
-    let needed = ack_pending_for_large_batches(settings)?;
-    if max_ack_pending.is_some_and(|limit| limit < needed) {
-        return None;
-    }
-    let (_, mut bounds) = fit_memory(settings, max_ack_pending);
-    bounds.batches.messages = LARGE_BATCH_PERMITS;
-    Some((LARGE_BATCH_SIZE, bounds))
+) -> bool {
+    ack_pending_for_large_batches(settings)
+        .is_some_and(|needed| max_ack_pending.is_none_or(|limit| limit >= needed))
 }
 
 /// Returns the waiting room that `max_ack_pending` leaves beside the batches and the parked
@@ -141,23 +147,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn large_batches_take_no_room_from_other_messages_and_no_more_bytes() {
+    fn large_batches_take_no_room_from_other_messages() {
         let mut settings = DeliverySettings {
             batch_size: 2000,
             ..DeliverySettings::default()
         };
-        assert_eq!(fit_large_batches(&settings, None), None);
+        assert!(!allows_large_batches(&settings, None));
         settings.backlog_strategy = BacklogStrategy::LargeBatches;
         for too_small in [1, 1000, 15_667, 36_999] {
-            assert_eq!(fit_large_batches(&settings, Some(too_small)), None);
+            assert!(!allows_large_batches(&settings, Some(too_small)));
         }
         for limit in [Some(37_000), None] {
-            let (_, ordinary) = fit_memory(&settings, limit);
-            let (batch_size, large) = fit_large_batches(&settings, limit).unwrap();
-            assert_eq!((batch_size, large.batches.messages), (10_000, 30_000));
-            assert_eq!(large.batches.bytes, ordinary.batches.bytes);
-            assert_eq!(large.parked, ordinary.parked);
-            assert_eq!(fit_waiting_room(large, limit, false).messages, WAITING_ROOM);
+            assert!(allows_large_batches(&settings, limit));
+            let (_, mut bounds) = fit_memory(&settings, limit);
+            bounds.batches.messages = BatchLimits::LARGE.permits;
+            assert_eq!(
+                fit_waiting_room(bounds, limit, false).messages,
+                WAITING_ROOM
+            );
         }
     }
 }

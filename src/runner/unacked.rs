@@ -11,7 +11,7 @@
 //! *reserve* for *witnesses*: new messages that show whether the sink works while others fail.
 //!
 //! Two other kinds of message can use the waiting room: untried messages behind a failure, and
-//! stored messages whose acknowledgements are on their way. The *bounds* are fixed at each bind,
+//! stored messages whose acknowledgements are on their way. The *bounds* are set at each bind,
 //! and the *limits* are the bounds plus the part of the waiting room that is in use.
 
 use std::collections::BTreeMap;
@@ -163,6 +163,11 @@ impl UnackedMessages {
         contents.unsettled = 0;
         contents.bounds = bounds;
         contents.frees_stored = frees_stored;
+    }
+
+    /// Changes how many messages the batches can have together. Messages beyond that number stay.
+    pub(super) fn set_permits(&self, permits: usize) {
+        self.lock().bounds.batches.messages = permits;
     }
 
     pub(super) fn set_waiting_room(&self, room: WaitingLimit) {

@@ -102,6 +102,7 @@ struct Contents {
     faults: HashMap<u64, RecordFault>,
     destination_faults: HashMap<String, DestinationFault>,
     latency: Duration,
+    time_per_record: Duration,
     writes: u64,
     probes: u64,
     rng: Rng,
@@ -133,6 +134,7 @@ impl Warehouse {
             faults: HashMap::new(),
             destination_faults: HashMap::new(),
             latency: Duration::from_millis(1),
+            time_per_record: Duration::ZERO,
             writes: 0,
             probes: 0,
             rng: Rng::seeded(1),
@@ -217,6 +219,11 @@ impl Warehouse {
         self.lock().latency = latency;
     }
 
+    /// Changes how much longer a write takes for each of its records.
+    pub fn set_time_per_record(&self, time: Duration) {
+        self.lock().time_per_record = time;
+    }
+
     /// Everything stored, in order.
     #[must_use]
     pub fn records(&self) -> Vec<StoredRecord> {
@@ -296,8 +303,9 @@ impl ScriptedSink {
             let mut contents = self.warehouse.lock();
             contents.writes += 1;
             let identities = batch.envelopes().map(Envelope::identity);
+            let records = u32::try_from(batch.len()).unwrap_or(u32::MAX);
             (
-                contents.latency,
+                contents.latency + contents.time_per_record * records,
                 identities
                     .filter(|own| contents.identities.contains(own))
                     .collect(),
@@ -569,6 +577,10 @@ impl Sink for ScriptedSink {
 
     fn guarantee(&self) -> Guarantee {
         self.warehouse.guarantee
+    }
+
+    fn takes_large_batches(&self) -> bool {
+        true
     }
 
     fn order_key(&self, record: &Record) -> Option<u64> {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use jetsink::delivery::{ConsumerFacts, Effect, Gate, Guarantee, Judgement};
+use jetsink::delivery::{BacklogStrategy, ConsumerFacts, Effect, Gate, Guarantee, Judgement};
 use jetsink::diagnostics::NotReady;
 use jetsink::disposition::{Death, LeftBehind};
 use jetsink::envelope::{Envelope, Headers, Identity};
@@ -415,7 +415,12 @@ impl World {
             .max_parked
             .unwrap_or_else(|| (limit / 4).min(wanted / 4))
             .clamp(1, limit.div_ceil(2));
-        let working = wanted.min(limit.saturating_sub(parked)).max(1) + parked;
+        let permits = if delivery.backlog_strategy == BacklogStrategy::LargeBatches {
+            30_000
+        } else {
+            wanted
+        };
+        let working = permits.min(limit.saturating_sub(parked)).max(1) + parked;
         let waiting = if delivery.strict {
             0
         } else {

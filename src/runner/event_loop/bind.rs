@@ -8,7 +8,9 @@ use super::Runner;
 use crate::delivery::Sink;
 use crate::runner::binding::{ActiveBinding, Binding};
 use crate::runner::dead_letters::PublishQueue;
-use crate::runner::limits::{fit_crash_limit, fit_large_batches, fit_memory, fit_waiting_room};
+use crate::runner::limits::{
+    BatchLimits, allows_large_batches, fit_crash_limit, fit_memory, fit_waiting_room,
+};
 
 impl Runner {
     /// Continues with this binding of the durable. Lowers limits to what the durable allows.
@@ -23,14 +25,24 @@ impl Runner {
         let now = Instant::now();
         let crash_limit = fit_crash_limit(self.context.settings.crash_limit, durable.max_deliver);
         let settings = &self.context.settings;
-        let (batch_size, bounds) = match fit_large_batches(settings, durable.max_ack_pending) {
-            Some(large) if self.output.sink_takes_large_batches() => large,
-            Some(_) | None => fit_memory(settings, durable.max_ack_pending),
+        let (batch_size, bounds) = fit_memory(settings, durable.max_ack_pending);
+        let ordinary = BatchLimits {
+            batch_size,
+            permits: bounds.batches.messages,
         };
+        let may_be_large = allows_large_batches(settings, durable.max_ack_pending)
+            && self.output.sink_takes_large_batches();
+        self.output
+            .large_batches()
+            .bind(may_be_large.then_some(ordinary));
         self.context
             .unacked
             .set_bounds(bounds, durable.settles_together, durable.max_ack_pending);
-        let permits = bounds.batches.messages;
+        let permits = if may_be_large {
+            BatchLimits::LARGE.permits
+        } else {
+            ordinary.permits
+        };
         self.intake
             .bind(source, &durable, permits, crash_limit, &mut self.output);
         self.output.bind(batch_size, durable.ack_wait, now);
@@ -66,6 +78,14 @@ impl Runner {
             self.output.begin_routine_probe(now);
         }
         self.start_due_requests();
+    }
+
+    /// Switches between ordinary and large batches, as the speed of the sink allows.
+    pub(super) fn follow_sink_speed(&mut self) {
+        if let Some(limits) = self.output.large_batches().limits(Instant::now()) {
+            self.output.set_batch_size(limits.batch_size);
+            self.context.unacked.set_permits(limits.permits);
+        }
     }
 
     fn start_background_tasks(&mut self, publish_queue: PublishQueue, sink: Arc<dyn Sink>) {

@@ -184,6 +184,7 @@ impl Runner {
 
     /// Starts every round that can start now.
     fn start_due_rounds(&mut self) {
+        self.follow_sink_speed();
         let readmitted = self.dead_letters.take_readmitted();
         if !readmitted.is_empty() {
             self.output.put_back(readmitted);

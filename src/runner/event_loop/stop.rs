@@ -119,7 +119,11 @@ impl Runner {
                     self.intake.catch_up_mut().give_back(&mut self.output);
                     self.give_back_what_cannot_be_written();
                 }
-                self.start_due_rounds();
+                // Rounds would only return their messages, which must wait for the last pull.
+                let is_writing_over = self.output.large_batches().max_write(Instant::now()) == 0;
+                if !(is_writing_over && self.intake.has_open_pulls()) {
+                    self.start_due_rounds();
+                }
                 if self.has_drained(stalled) {
                     return Ok(true);
                 }

@@ -32,6 +32,7 @@ use super::retry::{Hold, HoldChange, RetryScheduler, RoundResult, TRIAL_SIZE, Wa
 use super::settlement::Redelivery;
 use super::unacked::MemoryLoad;
 use super::work::Work;
+use super::writer::LargeBatches;
 use crate::delivery::{BacklogStrategy, Committed, Received, Skipped};
 use crate::disposition::Fault;
 use crate::telemetry::BatchEnd;
@@ -138,9 +139,17 @@ impl Output {
 
     /// Takes over the batch size that a new binding allows, and its ack wait.
     pub(super) fn bind(&mut self, batch_size: usize, ack_wait: Duration, now: Instant) {
-        self.queues.lanes.set_batch_size(batch_size);
+        self.set_batch_size(batch_size);
         self.handover.bind(ack_wait, now);
         self.rounds.refusals.note_new_binding();
+    }
+
+    pub(super) fn set_batch_size(&mut self, batch_size: usize) {
+        self.queues.lanes.set_batch_size(batch_size);
+    }
+
+    pub(super) fn large_batches(&self) -> &LargeBatches {
+        self.rounds.writer.large_batches()
     }
 
     pub(super) fn sink_takes_large_batches(&self) -> bool {
@@ -224,11 +233,8 @@ impl Output {
     fn start_batches(&mut self, max_rounds: usize, limits: RoundLimits, now: Instant) {
         let max_records = if limits.is_breaker_open {
             TRIAL_SIZE
-        } else if self.sink_takes_large_batches() {
-            usize::MAX
         } else {
-            // The lanes allow large batches if the sink still took them at the last bind.
-            self.context.settings.batch_size.max(1)
+            usize::MAX
         };
         while self.running.free(max_rounds) > 0 && !self.scheduler.health().is_trials_only {
             let linger = self.linger(limits);
@@ -525,6 +531,7 @@ impl Output {
     /// `sending_ends`.
     pub(super) fn begin_stop(&mut self, sending_ends: Instant) {
         self.rounds.stop_sending_at(sending_ends);
+        self.large_batches().begin_stop();
         self.hold.begin_stop(Instant::now());
         if self.phase == OutputPhase::Running {
             self.phase = OutputPhase::Stopping;

@@ -122,7 +122,7 @@ impl Lanes {
         }
     }
 
-    /// Sets the batch size that the bound durable allows.
+    /// Sets the batch size that the bound durable and the speed of the sink allow.
     pub(in crate::runner) fn set_batch_size(&mut self, batch_size: usize) {
         self.limits.messages = batch_size.min(self.max_records).max(1);
     }

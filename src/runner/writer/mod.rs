@@ -4,6 +4,7 @@
 //! certainty that the server gives the message to no other daemon. Their writes are aborted when
 //! that certainty ends.
 
+mod large_batches;
 mod write_timer;
 
 use std::sync::Arc;
@@ -12,10 +13,13 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
+pub(super) use self::large_batches::LargeBatches;
+use self::large_batches::TimedWrite;
 use self::write_timer::WriteTimer;
 use crate::base::log_throttle::LogThrottle;
 use crate::delivery::{
-    self, Admitted, BatchOrder, InFlight, LookupResult, Order, Sink, SinkLimits, Turn, WriteOutcome,
+    self, Admitted, BatchOrder, InFlight, LookupResult, Order, Sink, SinkLimits, Turn, TurnOver,
+    WriteOutcome,
 };
 use crate::disposition::backpressure::{Isolation, Pacer, Pacing};
 use crate::disposition::{Fault, GiveUpAfter};
@@ -41,6 +45,9 @@ pub(super) enum WriteEnd {
     /// The write was aborted because another daemon can get these records. Neither the sink nor a
     /// record is to blame.
     OwnershipLost(Vec<Admitted>),
+    /// The write has not begun, because the sink turned slow while these records awaited their
+    /// turn.
+    TooLarge(Vec<Admitted>),
 }
 
 /// Calls the sink. The loop and its rounds share it.
@@ -59,6 +66,7 @@ pub(super) struct SinkWriter {
     freeze: Arc<FreezeDetector>,
     pacer: Arc<Pacer>,
     timer: WriteTimer,
+    large_batches: LargeBatches,
     probes_when_idle: bool,
     context: Arc<RunnerContext>,
 }
@@ -84,6 +92,7 @@ impl SinkWriter {
             freeze: Arc::clone(settler.freeze()),
             pacer: Arc::new(Pacer::new(settings.rate_limit)),
             timer: WriteTimer::new(Instant::now()),
+            large_batches: LargeBatches::default(),
             probes_when_idle: settings.idle_probe,
             context: Arc::clone(context),
         }
@@ -103,6 +112,10 @@ impl SinkWriter {
 
     pub(super) fn pacer(&self) -> &Pacer {
         &self.pacer
+    }
+
+    pub(super) const fn large_batches(&self) -> &LargeBatches {
+        &self.large_batches
     }
 
     /// Writes the records as one batch, and returns the result of each. The sink first awaits
@@ -126,6 +139,16 @@ impl SinkWriter {
             isolation,
         ));
         let total_timeout = timeout.saturating_mul(batches_ahead.saturating_add(1));
+        let messages = records.len();
+        // The speed of the sink can change while a batch awaits its turn.
+        let (turn, relay) = if self.large_batches.are_allowed() {
+            let (turn_of_sink, guard) = Turn::guarded();
+            (turn_of_sink, Some((turn, guard)))
+        } else {
+            (turn, None)
+        };
+        let mut timed = None;
+        let mut is_too_large = false;
         let mut has_lost_ownership = false;
         let end = async {
             tokio::select! {
@@ -136,10 +159,13 @@ impl SinkWriter {
                     Fault::Deferred
                 }
                 reason = pacing.write_deadline(total_timeout) => Fault::aborted(&reason),
+                () = self.relay_turn(relay, messages, &mut timed) => {
+                    is_too_large = true;
+                    Fault::Deferred
+                }
             }
         };
         let began = Instant::now();
-        self.context.metrics.batch_records.observe(records.len());
         self.begin_call(began);
         let (written, in_flight) = delivery::write_paced(
             records,
@@ -150,6 +176,21 @@ impl SinkWriter {
             Arc::clone(&pacing),
         )
         .await;
+        if is_too_large {
+            self.timer.withdrawn();
+            let records = written.failed.into_iter().map(|(record, _)| record);
+            return WriteEnd::TooLarge(records.collect());
+        }
+        if let Some(timed) = timed {
+            let sink_agrees = self.sink.takes_large_batches();
+            self.large_batches.end_write(
+                timed,
+                written.committed.len(),
+                sink_agrees,
+                Instant::now(),
+            );
+        }
+        self.context.metrics.batch_records.observe(messages);
         self.context.metrics.write_seconds.observe(began.elapsed());
         batch_log::written(&written, &in_flight, began);
         if has_lost_ownership {
@@ -161,6 +202,28 @@ impl SinkWriter {
         self.end_call(may_hang && written.committed.is_empty());
         in_flight.iter().for_each(|_| self.begin_call(began));
         WriteEnd::Reported(written, in_flight)
+    }
+
+    /// Awaits the turn of a batch, passes the turn to the sink by dropping the guard, and starts to
+    /// time the write. Returns only if the batch is too large for the sink by then.
+    async fn relay_turn(
+        &self,
+        relay: Option<(Turn, TurnOver)>,
+        messages: usize,
+        timed: &mut Option<TimedWrite>,
+    ) {
+        if let Some((turn, guard)) = relay {
+            // A stop that may write no more still sends the records that it cannot give back.
+            let is_required = self.large_batches.max_write(Instant::now()) == 0;
+            turn.wait().await;
+            let now = Instant::now();
+            if messages > self.large_batches.max_write(now) && !is_required {
+                return;
+            }
+            *timed = Some(self.large_batches.begin_write(messages, now));
+            drop(guard);
+        }
+        std::future::pending().await
     }
 
     /// Waits until the ownership ends. Never returns for a sink that needs no ownership.
@@ -256,7 +319,10 @@ impl SinkWriter {
 
     /// Updates [`slow_writes`](Self::slow_writes).
     pub(super) fn check_speed(&self) {
-        self.timer.check(self.pacer.last_progress(), Instant::now());
+        let progress = self.pacer.last_progress();
+        let last_part_due = self.large_batches.last_part_due().unwrap_or(progress);
+        self.timer
+            .check(progress.max(last_part_due), Instant::now());
     }
 
     /// Returns the text for readiness while writes take too long.

@@ -16,7 +16,7 @@ use crate::base::activity::QuietPace;
 const IDLE_PROBE_INTERVAL: Duration = Duration::from_secs(6);
 
 /// After this time readiness reports a slow write. The write continues until its own deadline.
-const SLOW_WRITE_THRESHOLD: Duration = Duration::from_secs(8);
+pub(super) const SLOW_WRITE_THRESHOLD: Duration = Duration::from_secs(8);
 
 /// Times the running writes. The event loop and the writing tasks share it.
 #[derive(Debug)]
@@ -78,6 +78,15 @@ impl WriteTimer {
         state.busy_since = (state.in_flight > 0).then_some(now);
         state.last_abort = None;
         state.slow.take().is_some()
+    }
+
+    /// Notes that a write was withdrawn before it reached the sink, so it says nothing about it.
+    pub(super) fn withdrawn(&self) {
+        let mut state = self.state();
+        state.in_flight = state.in_flight.saturating_sub(1);
+        if state.in_flight == 0 && state.slow.is_none() {
+            state.busy_since = None;
+        }
     }
 
     /// Notes that jetsink has aborted a write for a `cause` outside of the sink. Readiness reports

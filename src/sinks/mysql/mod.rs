@@ -10,7 +10,6 @@ mod dialect;
 mod error;
 mod fill;
 mod insert;
-mod large_batches;
 mod ledger;
 mod literal;
 mod read_back;
@@ -26,7 +25,6 @@ mod types;
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex as SyncMutex;
 use tokio::sync::Mutex;
@@ -55,8 +53,6 @@ pub(in crate::sinks) struct Mysql {
     locks: LockContention,
     /// jetsink has just created the table.
     is_new: bool,
-    /// A copy of the newest session's flag, which can be read while a write has the session.
-    takes_large_batches: AtomicBool,
 }
 
 impl Mysql {
@@ -66,18 +62,9 @@ impl Mysql {
         Ok(Self {
             settings,
             is_new: session.has_created_table,
-            takes_large_batches: AtomicBool::new(session.takes_large_batches),
             session: Mutex::new(Some(session)),
             locks: LockContention::default(),
         })
-    }
-
-    /// Opens a new session, which reads the table again.
-    async fn reconnect(&self) -> Result<Session, Fault> {
-        let session = Session::connect(&self.settings, false).await?;
-        self.takes_large_batches
-            .store(session.takes_large_batches, Ordering::Relaxed);
-        Ok(session)
     }
 
     /// Begins a transaction in the open session, or else in a new one. An idle connection can be
@@ -94,7 +81,7 @@ impl Mysql {
                 Err(failure) => return Err(failure),
             }
         }
-        let session = self.reconnect().await;
+        let session = Session::connect(&self.settings, false).await;
         let mut session = session.map_err(Failure::Fault)?;
         session.begin(waits_for_locks).await?;
         Ok(session)
@@ -197,7 +184,7 @@ impl Database for Mysql {
     }
 
     fn takes_large_batches(&self) -> bool {
-        self.takes_large_batches.load(Ordering::Relaxed)
+        true
     }
 
     fn is_new(&self) -> bool {
@@ -259,7 +246,7 @@ impl Database for Mysql {
             let mut slot = self.session.lock().await;
             let session = match slot.take() {
                 Some(session) => session,
-                None => self.reconnect().await?,
+                None => Session::connect(&self.settings, false).await?,
             };
             Ok(slot.insert(session).literals(rows))
         })

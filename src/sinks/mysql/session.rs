@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use mysql_async::prelude::Queryable as _;
 
+use super::MysqlSettings;
 use super::connect::{Connection, cell};
 use super::counter::{Counter, KEYS_PER_QUERY};
 use super::dialect::Flavor;
@@ -12,17 +13,15 @@ use super::error::{Classifier, Failure, Verdict};
 use super::insert::{Insert, Tuples};
 use super::requirements::Inspection;
 use super::schema::definition;
-use super::{MysqlSettings, large_batches};
 use crate::disposition::Fault;
 use crate::sinks::kit::table::locks::LOCK_TIMEOUT;
 use crate::sinks::kit::table::{
     BatchRows, IntegerRows, Literals, RefusalSearch, RowVersion, StoredMessage, lifecycle,
 };
-use crate::sinks::kit::url::UrlSettings as _;
 
 /// The usual size of a statement. A larger statement costs more to repeat after a refused row.
 pub(super) const STATEMENT_BYTES: usize = 256 << 10;
-/// The size of a statement for a table that takes large batches. Each statement is a round trip.
+/// The size of a statement for a table without `key`. Each statement is a round trip.
 const LARGE_STATEMENT_BYTES: usize = 4 << 20;
 
 /// Takes the position of a message that is left out, and the reason.
@@ -55,7 +54,7 @@ pub(super) struct Session {
     insert: Insert,
     classifier: Classifier,
     pub(super) has_created_table: bool,
-    pub(super) takes_large_batches: bool,
+    has_key: bool,
     /// Whether the last transaction had a statement that the server refused.
     has_refused_rows: bool,
 }
@@ -67,7 +66,7 @@ impl Session {
         let mut inspection = Inspection::connect(settings).await?;
         let has_created_table = lifecycle::prepare(&mut inspection, may_create).await?;
         let Inspection {
-            mut connection,
+            connection,
             name,
             layout,
             schema,
@@ -76,13 +75,8 @@ impl Session {
         let schema =
             schema.ok_or_else(|| Fault::sink_down(format!("table {name} does not exist")))?;
         let table = &settings.table.table;
-        let takes_large_batches = lifecycle::in_time(settings.shown_url(), async {
-            Ok(layout.key.is_empty()
-                && large_batches::suit_table(&mut connection, table, &schema.definition).await)
-        })
-        .await?;
         Ok(Self {
-            takes_large_batches,
+            has_key: !layout.key.is_empty(),
             has_refused_rows: false,
             // If jetsink's machine dies, the server would keep the locks of the transaction until
             // `wait_timeout`, which is eight hours by default.
@@ -140,7 +134,7 @@ impl Session {
         let mut inserted = Inserted::default();
         let mut version_queries = Vec::new();
         let had_refused_rows = std::mem::take(&mut self.has_refused_rows);
-        let statement_bytes = if self.takes_large_batches && !had_refused_rows {
+        let statement_bytes = if !self.has_key && !had_refused_rows {
             // The last row can take a statement beyond this size.
             (self.connection.max_packet / 2).clamp(STATEMENT_BYTES, LARGE_STATEMENT_BYTES)
         } else {

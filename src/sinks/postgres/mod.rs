@@ -69,8 +69,6 @@ pub(in crate::sinks) struct Postgres {
     locks: LockContention,
     /// jetsink has just created the table.
     is_new: bool,
-    /// A copy of the newest session's flag, which can be read while a write has the session.
-    takes_large_batches: AtomicBool,
 }
 
 impl Postgres {
@@ -78,12 +76,10 @@ impl Postgres {
     async fn open(settings: PostgresSettings) -> Result<Self, Fault> {
         let session = Session::connect(&settings, true).await?;
         let is_new = session.has_created_table;
-        let takes_large_batches = AtomicBool::new(session.takes_large_batches);
         let session = Arc::new(Mutex::new(Some(session)));
         let database = Self {
             settings,
             is_new,
-            takes_large_batches,
             _expiry: AbortOnDropHandle::new(tokio::spawn(expire_stage(Arc::clone(&session)))),
             session,
             locks: LockContention::default(),
@@ -92,19 +88,11 @@ impl Postgres {
         Ok(database)
     }
 
-    /// Opens a new session, which reads the table again.
-    async fn reconnect(&self) -> Result<Session, Fault> {
-        let session = Session::connect(&self.settings, false).await?;
-        self.takes_large_batches
-            .store(session.takes_large_batches, Ordering::Relaxed);
-        Ok(session)
-    }
-
     /// Takes the open session, or connects. Also returns whether the session is new.
     async fn take(&self, slot: &mut Option<Session>) -> Result<(Session, bool), Fault> {
         match slot.take() {
             Some(session) => Ok((session, false)),
-            None => Ok((self.reconnect().await?, true)),
+            None => Ok((Session::connect(&self.settings, false).await?, true)),
         }
     }
 
@@ -281,7 +269,7 @@ impl Database for Postgres {
     }
 
     fn takes_large_batches(&self) -> bool {
-        self.takes_large_batches.load(Ordering::Relaxed)
+        true
     }
 
     fn is_new(&self) -> bool {

@@ -50,9 +50,6 @@ pub(super) struct Schema {
     /// A column that jetsink writes has a type or a collation that is not built in.
     pub(super) has_custom_types: bool,
     pub(super) may_use_plpgsql: bool,
-    /// Nothing makes a large insert slow, or likely to fail: the table and its partitions have no
-    /// trigger, foreign key, `CHECK` or costly index, and statements have no short timeout.
-    pub(super) takes_large_batches: bool,
     /// The problem, if the table's PostgreSQL schema is missing or forbidden. The other fields are
     /// then empty.
     pub(super) namespace: Option<TableProblem>,
@@ -113,7 +110,6 @@ impl Schema {
                     schema.has_custom_types |= layout.names().any(|written| written == name)
                 }
                 "plpgsql" => schema.may_use_plpgsql = true,
-                "large batches" => schema.takes_large_batches = true,
                 "volatile" => schema.is_fsync_off = name == "off",
                 "column" | "needed" => {
                     let column = TableColumn {
@@ -390,12 +386,6 @@ fn catalog_query(name: &str, namespace: Option<&str>, layout: &TableLayout) -> S
             ORDER BY indexrelid;
          {tree} SELECT 'partitions', attname, '' FROM pg_partitioned_table CROSS JOIN unnest(partattrs::int2[]) number
             LEFT JOIN pg_attribute ON attrelid = partrelid AND attnum = number WHERE partrelid IN (TABLE tree);
-         {tree} SELECT 'large batches', '', '' WHERE NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid IN (TABLE tree))
-            AND NOT EXISTS (SELECT FROM pg_constraint WHERE conrelid IN (TABLE tree) AND contype = 'c')
-            AND NOT EXISTS (SELECT FROM pg_index JOIN pg_class ON pg_class.oid = indexrelid JOIN pg_am ON pg_am.oid = relam
-                WHERE indrelid IN (TABLE tree) AND amname NOT IN ('btree', 'brin', 'hash'))
-            AND current_setting('statement_timeout')::interval NOT BETWEEN '1ms' AND '59s'
-            AND coalesce(current_setting('transaction_timeout', true), '0')::interval NOT BETWEEN '1ms' AND '59s';
          SELECT 'no table', '', '' FROM pg_class WHERE oid = {table} AND relkind NOT IN ('r', 'p');
          {tree} SELECT 'unlogged', oid::regclass, '' FROM pg_class WHERE relpersistence = 'u' AND relkind = 'r'
             AND (oid = {table} OR relispartition AND oid IN (TABLE tree));

@@ -7,7 +7,8 @@ use jetsink::delivery::BacklogStrategy::{EarlyPulls, LargeBatches, Ordinary};
 
 use crate::guides::table_recipes::database::Database;
 use crate::servers::{Mysql, Postgres};
-use crate::support::{Daemon, Endpoint, Proxy, Rig, RigPlan, Settings, ensure, eventually, small};
+use crate::support::audit::store;
+use crate::support::{Daemon, Endpoint, Proxy, RigPlan, Settings, ensure, eventually, small};
 
 const ORDERS: &str = "[sink.postgres]\ntable = 'orders'";
 
@@ -42,116 +43,6 @@ fn only_default_batches_without_row_locks_or_an_order_change_in_a_backlog() {
             "{more}"
         );
     }
-}
-
-/// Runs statements one after another. After each, a new sink must take large batches or not.
-async fn assert_large_batches(database: &Database, steps: &[(&str, bool)]) {
-    for (statement, expected) in steps {
-        database.sql(statement).await;
-        let sink = database.open(ORDERS, "SRC").await;
-        assert_eq!(sink.takes_large_batches(), *expected, "{statement}");
-    }
-}
-
-async fn wait_for_deliveries(rig: &Rig, count: u64) {
-    eventually("the daemon has pulled the messages", async || {
-        let info = rig.client.consumer_info("SRC", "w").await;
-        ensure(
-            info["delivered"]["stream_seq"].as_u64() >= Some(count),
-            info.to_string(),
-        )
-    })
-    .await;
-}
-
-/// Lets a backlog collect in a daemon with a new durable, and returns the rows of its largest
-/// insert. The column `inserted_at` tells the inserts apart.
-async fn largest_insert(database: &Database, port: u16) -> u64 {
-    database.sql("TRUNCATE orders").await;
-    let rig = RigPlan::unlimited_deliveries().start().await;
-    rig.client
-        .api("CONSUMER.DELETE.SRC.w", &serde_json::Value::Null)
-        .await;
-    let proxy = Proxy::start(port).await;
-    let sink = database
-        .settings(ORDERS)
-        .text()
-        .replace(&port.to_string(), &proxy.port().to_string());
-    let mut settings = rig.settings();
-    settings
-        .unset("delivery")
-        .unset("sink")
-        .set("consumer.mode", "create_if_missing")
-        .merge(&Settings::parse(&sink));
-    let mut daemon = Daemon::start(&settings, &[]);
-    daemon.ready().await;
-    proxy.slow_down(Duration::from_secs(1));
-    rig.client.publish_many("src.a", small(7000)).await;
-    wait_for_deliveries(&rig, 7000).await;
-    proxy.slow_down(Duration::ZERO);
-    rig.drained().await;
-    assert_eq!(database.sql("SELECT count(*) FROM orders").await, ["7000"]);
-    let sizes = "SELECT count(*) FROM orders GROUP BY inserted_at ORDER BY 1 DESC";
-    database.sql(sizes).await[0].parse().unwrap()
-}
-
-#[tokio::test]
-async fn postgres_takes_large_batches_only_for_a_plain_table() {
-    let server = Postgres::start().await;
-    let port = server.port();
-    let database = Database::Postgres(server);
-    assert_large_batches(&database, &[
-        ("CREATE TABLE subjects (name text PRIMARY KEY)", true),
-        ("CREATE INDEX search ON orders USING gin (payload)", false),
-        ("DROP INDEX search; CREATE INDEX ON orders (subject)", true),
-        ("ALTER TABLE orders ADD CONSTRAINT rule CHECK (subject <> '')", false),
-        ("ALTER TABLE orders DROP CONSTRAINT rule, ADD CONSTRAINT known FOREIGN KEY (subject) REFERENCES subjects", false),
-        ("ALTER TABLE orders DROP CONSTRAINT known", true),
-        ("ALTER ROLE ALL SET statement_timeout = '30s'", false),
-        ("ALTER ROLE ALL SET statement_timeout = '2min'", true),
-        ("ALTER TABLE orders ADD inserted_at timestamptz DEFAULT now()", true),
-    ]).await;
-    assert!(Box::pin(largest_insert(&database, port)).await > 2000);
-    database
-        .sql(
-            "CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
-             CREATE TRIGGER pass BEFORE INSERT ON orders FOR EACH ROW EXECUTE FUNCTION pass()",
-        )
-        .await;
-    assert!(Box::pin(largest_insert(&database, port)).await <= 2000);
-}
-
-#[tokio::test]
-async fn mysql_takes_large_batches_only_for_a_table_that_is_known_to_be_plain() {
-    let server = Mysql::start().await;
-    let port = server.port();
-    let database = Database::Mysql(server);
-    assert_large_batches(
-        &database,
-        &[
-            ("SELECT 1", true),
-            (
-                "CREATE TRIGGER pass BEFORE INSERT ON orders FOR EACH ROW SET @seen = 1",
-                false,
-            ),
-            ("REVOKE TRIGGER ON shop.* FROM sink", false),
-            (
-                "DROP TRIGGER pass; GRANT TRIGGER ON shop.orders TO sink",
-                true,
-            ),
-            (
-                "ALTER TABLE orders ADD CONSTRAINT rule CHECK (subject <> '')",
-                false,
-            ),
-            ("ALTER TABLE orders DROP CONSTRAINT rule", true),
-            (
-                "ALTER TABLE orders ADD notes json, ADD inserted_at datetime(6) DEFAULT now(6)",
-                true,
-            ),
-        ],
-    )
-    .await;
-    assert!(Box::pin(largest_insert(&database, port)).await > 2000);
 }
 
 #[tokio::test]
@@ -204,4 +95,63 @@ async fn a_slow_http_endpoint_leaves_the_backlog_at_the_server() {
     })
     .await;
     rig.drained().await;
+}
+
+mod timing {
+    use super::*;
+
+    /// Stores a backlog at a distance, and returns the rows of the largest insert. The column
+    /// `inserted_at` tells the inserts apart.
+    async fn largest_insert(database: &Database, port: u16) -> u64 {
+        let rig = RigPlan::unlimited_deliveries().start().await;
+        rig.client
+            .api("CONSUMER.DELETE.SRC.w", &serde_json::Value::Null)
+            .await;
+        rig.client.publish_many("src.a", small(25_000)).await;
+        let proxy = Proxy::start(port).await;
+        proxy.slow_down(Duration::from_millis(15));
+        let sink = database
+            .settings(ORDERS)
+            .text()
+            .replace(&port.to_string(), &proxy.port().to_string());
+        let mut settings = rig.settings();
+        settings
+            .unset("delivery")
+            .unset("sink")
+            .set("consumer.mode", "create_if_missing")
+            .merge(&Settings::parse(&sink));
+        store(&rig, &settings).await;
+        assert_eq!(database.sql("SELECT count(*) FROM orders").await, ["25000"]);
+        let sizes = "SELECT count(*) FROM orders GROUP BY inserted_at ORDER BY 1 DESC";
+        database.sql(sizes).await[0].parse().unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_fast_table_of_postgres_gets_large_batches_despite_a_trigger() {
+        let server = Postgres::start().await;
+        let port = server.port();
+        let database = Database::Postgres(server);
+        database.open(ORDERS, "SRC").await;
+        database
+            .sql(
+                "ALTER TABLE orders ADD inserted_at timestamptz DEFAULT now();
+                 CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
+                 CREATE TRIGGER pass BEFORE INSERT ON orders FOR EACH ROW EXECUTE FUNCTION pass()",
+            )
+            .await;
+        assert!(Box::pin(largest_insert(&database, port)).await > 2000);
+    }
+
+    #[tokio::test]
+    async fn a_fast_table_of_mysql_gets_large_batches_without_the_privilege_trigger() {
+        let server = Mysql::start().await;
+        let port = server.port();
+        let database = Database::Mysql(server);
+        database.open(ORDERS, "SRC").await;
+        database.sql("REVOKE TRIGGER ON shop.* FROM sink").await;
+        database
+            .sql("ALTER TABLE orders ADD inserted_at datetime(6) DEFAULT now(6)")
+            .await;
+        assert!(Box::pin(largest_insert(&database, port)).await > 2000);
+    }
 }

@@ -10,6 +10,8 @@ mod dead_letters_down;
 #[cfg(feature = "_full-tests")]
 mod dead_letters_full;
 #[cfg(feature = "_full-tests")]
+mod large_batches;
+#[cfg(feature = "_full-tests")]
 mod long_outages;
 mod order;
 #[cfg(feature = "_full-tests")]

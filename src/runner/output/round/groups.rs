@@ -1,7 +1,8 @@
 //! Divides the batch of a round (one attempt to store it) into *groups*, one for each write, and
 //! returns the unwritten groups to the event loop if the round ends early.
 //!
-//! New messages form a single group. Records that have failed before can need smaller groups.
+//! New messages form a single group. Records that have failed before can need smaller groups, and
+//! so does a large batch if the sink has turned slow.
 //! Messages are *postponed* if a transform has already produced a full batch of bytes: they are
 //! checked only when all groups before them are written.
 
@@ -45,6 +46,7 @@ impl Round<'_> {
                 return None;
             }
             if let Some(mut group) = self.groups.pop_front() {
+                self.fit_to_sink_speed(&mut group);
                 if let Some(key_order) = self.key_order {
                     self.return_untried(key_order.take_overtaking(&mut group).into_iter());
                 }
@@ -62,6 +64,23 @@ impl Round<'_> {
                     .await;
                 self.queue(admission);
             }
+        }
+    }
+
+    /// Leaves the part of a group that is too much for a slow sink to later writes. If a stop may
+    /// write no more, it empties the group and returns all messages to the event loop.
+    fn fit_to_sink_speed(&mut self, group: &mut Vec<Admitted>) {
+        let large_batches = self.executor.writer.large_batches();
+        let max_write = large_batches.max_write(Instant::now());
+        let settler = &self.executor.settler;
+        let can_go_back = |record: &Admitted| settler.can_be_redelivered(&record.identity());
+        if group.len() <= max_write || (max_write == 0 && !group.iter().all(can_go_back)) {
+            return;
+        }
+        self.groups.push_front(group.split_off(max_write));
+        if group.is_empty() {
+            self.outcome.is_cut_short = true;
+            self.return_unwritten();
         }
     }
 

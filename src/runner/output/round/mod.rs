@@ -219,6 +219,7 @@ impl<'a> Round<'a> {
                 }
                 self.handle_result(written, is_single).await;
             }
+            WriteEnd::TooLarge(records) => self.groups.push_front(records),
             // Only a new round checks which messages this daemon still owns.
             WriteEnd::OwnershipLost(records) => {
                 self.return_untried(records.into_iter());

@@ -88,7 +88,6 @@ pub(super) struct Session {
     classifier: Classifier,
     table: String,
     pub(super) has_created_table: bool,
-    pub(super) takes_large_batches: bool,
     /// The name and the SQL of the temporary table.
     stage: Stage,
     /// The temporary table may exist at the server.
@@ -148,7 +147,6 @@ impl Session {
             is_broken: false,
             _connection: connection,
             has_created_table,
-            takes_large_batches: schema.takes_large_batches,
             stage: Stage::new(
                 &table,
                 &schema.version,

@@ -111,8 +111,7 @@ pub(in crate::sinks) trait Database: Send + Sync {
     /// Returns whether jetsink has just created the table.
     fn is_new(&self) -> bool;
 
-    /// Returns whether the table had nothing that makes a large insert slow, such as a trigger, when
-    /// jetsink last connected.
+    /// Returns whether the table may get large batches while its writes are fast.
     fn takes_large_batches(&self) -> bool {
         false
     }
