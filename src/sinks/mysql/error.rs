@@ -27,6 +27,8 @@ pub(super) enum Failure {
     Message(usize, Fault),
     /// The table has changed since the session read it.
     TableChanged,
+    /// A statement has exceeded MariaDB's `max_statement_time`.
+    TimedOut(Fault),
     /// The connection is lost.
     ConnectionLost,
     /// The fault of the whole transaction.
@@ -64,7 +66,7 @@ pub(super) struct Classifier {
 impl Failure {
     pub(super) fn into_fault(self) -> Fault {
         match self {
-            Self::Message(_, fault) | Self::Fault(fault) => fault,
+            Self::Message(_, fault) | Self::TimedOut(fault) | Self::Fault(fault) => fault,
             Self::TableChanged => Fault::throttled("the definition of the table keeps changing"),
             Self::ConnectionLost => Fault::transient("the connection to MySQL was lost"),
         }
@@ -198,10 +200,9 @@ impl Classifier {
             (1118 | 1265 | 1366 | 1411 | 3819, _) | (_, "22" | "23") => {
                 return Verdict::refused(detail);
             }
+            (1969, _) => return Verdict::Failed(Failure::TimedOut(Fault::throttled(detail))),
             // Locks, resource limits and cancelled statements.
-            (1205 | 1213 | 1226 | 1317 | 1637 | 1969 | 3024 | 3101 | 3572, _) => {
-                Fault::throttled(detail)
-            }
+            (1205 | 1213 | 1226 | 1317 | 1637 | 3024 | 3101 | 3572, _) => Fault::throttled(detail),
             (1927 | 4031, _) | (_, "08") => return Verdict::Failed(Failure::ConnectionLost),
             _ => Fault::transient(detail),
         };

@@ -40,8 +40,8 @@ use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::locks::LockContention;
 use crate::sinks::kit::table::{
-    BatchRows, Database, IntegerRows, Literals, RowVersion, StoredMessage, TableLayout, TestRow,
-    literal, qualified,
+    BatchRows, Database, InsertLimit, IntegerRows, Literals, RowVersion, StoredMessage,
+    TableLayout, TestRow, literal, qualified,
 };
 
 /// One connection, and the settings to open another one.
@@ -51,6 +51,7 @@ pub(in crate::sinks) struct Mysql {
     /// late responses would confuse the next request.
     session: Mutex<Option<Session>>,
     locks: LockContention,
+    insert_limit: InsertLimit,
     /// jetsink has just created the table.
     is_new: bool,
 }
@@ -64,13 +65,18 @@ impl Mysql {
             is_new: session.has_created_table,
             session: Mutex::new(Some(session)),
             locks: LockContention::default(),
+            insert_limit: InsertLimit::default(),
         })
     }
 
     /// Begins a transaction in the open session, or else in a new one. An idle connection can be
     /// dead, lead to a former primary, or know an earlier definition of the table.
-    async fn begin(&self, slot: &mut Option<Session>) -> Result<Session, Failure> {
-        let waits_for_locks = !self.locks.are_contended();
+    async fn begin(
+        &self,
+        slot: &mut Option<Session>,
+        may_wait_for_locks: bool,
+    ) -> Result<Session, Failure> {
+        let waits_for_locks = may_wait_for_locks && !self.locks.are_contended();
         if let Some(mut session) = slot.take() {
             match session.begin(waits_for_locks).await {
                 Ok(()) => return Ok(session),
@@ -87,16 +93,46 @@ impl Mysql {
         Ok(session)
     }
 
+    /// Stores the messages of the call, or its first messages, and defers the others.
+    async fn store_or_defer(&self, rows: &BatchRows, call: &Call<'_>) -> Result<Inserted, Failure> {
+        let leave_out =
+            |position, verdict: Verdict| call.report(position, Err(verdict.into_fault()));
+        let earlier_results = call.result_count();
+        let mut part = self.insert_limit.first_part(call.positions());
+        loop {
+            let (positions, may_wait) = (part.positions.clone(), part.may_wait_for_locks());
+            match self
+                .write(rows, positions, Ending::Commit, may_wait, &leave_out)
+                .await
+            {
+                Ok(inserted) => {
+                    self.insert_limit.note_stored(&part);
+                    part.defer_others(call);
+                    return Ok(inserted);
+                }
+                Err(Failure::TimedOut(fault)) => {
+                    if !self.insert_limit.halve_after_timeout(&mut part) {
+                        return Err(Failure::Message(part.positions.start, fault));
+                    }
+                    // The rollback has undone the rows that these messages may have conflicted with.
+                    call.take_faults_after(earlier_results);
+                }
+                Err(failure) => return Err(failure),
+            }
+        }
+    }
+
     /// Inserts some messages in one transaction.
     async fn write(
         &self,
         rows: &BatchRows,
         positions: Range<usize>,
         ending: Ending,
+        may_wait_for_locks: bool,
         leave_out: LeaveOut<'_>,
     ) -> Result<Inserted, Failure> {
         let mut slot = self.session.lock().await;
-        let mut session = self.begin(&mut slot).await?;
+        let mut session = self.begin(&mut slot, may_wait_for_locks).await?;
         match session.insert(rows, positions, leave_out).await {
             Ok(inserted) => {
                 session.end(ending).await?;
@@ -120,7 +156,7 @@ impl Mysql {
         positions: &[usize],
     ) -> Result<Vec<StoredMessage>, Failure> {
         let mut slot = self.session.lock().await;
-        let mut session = self.begin(&mut slot).await?;
+        let mut session = self.begin(&mut slot, true).await?;
         let stored = session.look_up(rows, positions).await?;
         session.end(Ending::Rollback).await?;
         *slot = Some(session);
@@ -130,7 +166,7 @@ impl Mysql {
     /// The rows of a query. A value that is no integer counts as NULL.
     async fn integers(&self, sql: String) -> Result<IntegerRows, Failure> {
         let mut slot = self.session.lock().await;
-        let mut session = self.begin(&mut slot).await?;
+        let mut session = self.begin(&mut slot, true).await?;
         let rows = session.integers(&sql).await?;
         session.end(Ending::Rollback).await?;
         *slot = Some(session);
@@ -148,12 +184,8 @@ impl Database for Mysql {
         call: &'a Call<'a>,
     ) -> BoxFuture<'a, Result<Vec<RowVersion>, Fault>> {
         Box::pin(async move {
-            let leave_out =
-                |position, verdict: Verdict| call.report(position, Err(verdict.into_fault()));
             let began = Instant::now();
-            let written = self
-                .write(rows, call.positions(), Ending::Commit, &leave_out)
-                .await;
+            let written = self.store_or_defer(rows, call).await;
             if let Err(Failure::Message(position, _)) = &written {
                 call.aborted_by(*position);
             }
@@ -184,7 +216,7 @@ impl Database for Mysql {
     }
 
     fn takes_large_batches(&self) -> bool {
-        true
+        !self.insert_limit.is_set()
     }
 
     fn is_new(&self) -> bool {
@@ -203,7 +235,9 @@ impl Database for Mysql {
         Box::pin(async move {
             let failed = SyncMutex::new(None);
             let leave_out = |_, verdict| *failed.lock() = Some(verdict);
-            let written = self.write(row, 0..1, Ending::Rollback, &leave_out).await;
+            let written = self
+                .write(row, 0..1, Ending::Rollback, true, &leave_out)
+                .await;
             let written = match failed.into_inner() {
                 Some(Verdict::Conflict(_)) => return Some(TestRow::Duplicate),
                 Some(verdict) => Err(verdict.into_fault()),
@@ -232,7 +266,7 @@ impl Database for Mysql {
     fn change(&self, sql: String) -> BoxFuture<'_, Result<(), Fault>> {
         let changed = async move {
             let mut slot = self.session.lock().await;
-            let mut session = self.begin(&mut slot).await?;
+            let mut session = self.begin(&mut slot, true).await?;
             session.integers(&sql).await?;
             session.end(Ending::Commit).await?;
             *slot = Some(session);
@@ -264,7 +298,7 @@ impl Database for Mysql {
         Box::pin(async move {
             let no_rows = BatchRows::new(&TableLayout::new(&self.settings.table));
             let written = self
-                .write(&no_rows, 0..0, Ending::Rollback, &|_, _| {})
+                .write(&no_rows, 0..0, Ending::Rollback, true, &|_, _| {})
                 .await;
             written.map(drop).map_err(Failure::into_fault)
         })

@@ -33,6 +33,8 @@ pub(super) enum Failure {
     Duplicate,
     /// Another program behind the same pooler has used the name of the statement.
     NameTaken,
+    /// The statement or the transaction has exceeded a timeout of the server.
+    TimedOut(Fault),
     /// The connection is lost.
     ConnectionLost,
     /// The connection was lost during a commit, so the rows may be stored.
@@ -123,7 +125,7 @@ impl Failure {
 
     pub(super) fn into_fault(self) -> Fault {
         match self {
-            Self::Row(_, fault) | Self::Fault(fault) => fault,
+            Self::Row(_, fault) | Self::TimedOut(fault) | Self::Fault(fault) => fault,
             Self::UnsuitableMethod | Self::RetryWith(_) | Self::Duplicate => {
                 Fault::sink_down("PostgreSQL cannot store rows in this table")
             }
@@ -215,7 +217,9 @@ impl Classifier {
             }
             ("42P05" | "26000", _) => Failure::NameTaken,
             ("55P03", _) => of_row(Fault::throttled(detail)),
-            // `statement_timeout` (57014) also ends a wait for a lock.
+            ("57014" | "25P04", _) if !error.is_raised => {
+                Failure::TimedOut(Fault::throttled(detail))
+            }
             ("40001" | "40P01" | "53300" | "57014", _) => Failure::Fault(Fault::throttled(detail)),
             (_, "08" | "57") => Failure::ConnectionLost,
             _ => of_row(Fault::transient(detail)),
@@ -303,6 +307,7 @@ impl Classifier {
             "23505" => "a unique value is there already",
             "23514" => "a CHECK refuses the row",
             "25006" => "the server is read-only",
+            "25P04" => "the transaction has exceeded transaction_timeout",
             "2D000" => "a procedure must not commit or roll back",
             "40001" | "40P01" => "the transaction conflicts with that of another session",
             "42501" if error.is_row_security => "row-level security refuses the row",

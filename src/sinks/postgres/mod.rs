@@ -47,8 +47,8 @@ use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::locks::LockContention;
 use crate::sinks::kit::table::{
-    BatchRows, Database, IntegerRows, Literals, RowVersion, StoredMessage, TableLayout, TestRow,
-    lifecycle, qualified,
+    BatchRows, Database, InsertLimit, IntegerRows, Literals, RowVersion, StoredMessage,
+    TableLayout, TestRow, lifecycle, qualified,
 };
 use crate::sinks::kit::url::UrlSettings as _;
 
@@ -67,6 +67,7 @@ pub(in crate::sinks) struct Postgres {
     /// The task that drops the temporary table from time to time.
     _expiry: AbortOnDropHandle<()>,
     locks: LockContention,
+    insert_limit: InsertLimit,
     /// jetsink has just created the table.
     is_new: bool,
 }
@@ -83,6 +84,7 @@ impl Postgres {
             _expiry: AbortOnDropHandle::new(tokio::spawn(expire_stage(Arc::clone(&session)))),
             session,
             locks: LockContention::default(),
+            insert_limit: InsertLimit::default(),
         };
         lifecycle::in_time(database.settings.shown_url(), database.probe()).await?;
         Ok(database)
@@ -146,30 +148,37 @@ impl Postgres {
         };
         let report = |position, fault| call.report(position, Err(fault));
         let mut progress = Progress::new(&report);
-        let Range { start, mut end } = call.positions();
+        let mut part = self.insert_limit.first_part(call.positions());
         let conflicting_versions = loop {
-            let written = self.write(rows, start..end, method, &mut progress).await;
+            let (positions, may_wait) = (part.positions.clone(), part.may_wait_for_locks());
+            let written = self
+                .write(rows, positions, method, may_wait, &mut progress)
+                .await;
             match (written, progress.committed_until) {
-                (Ok(conflicting_versions), _) => break conflicting_versions,
+                (Ok(conflicting_versions), _) => {
+                    self.insert_limit.note_stored(&part);
+                    break conflicting_versions;
+                }
                 // The next call meets the failure again, without the committed messages.
                 (Err(_), Some(committed_until)) => {
-                    end = committed_until;
+                    part.positions.end = committed_until;
                     break Vec::new();
                 }
                 // The server has not named the row that lacks its partition.
-                (Err(Failure::Fault(fault @ Fault::PlaceDown { .. })), None) => {
-                    if end - start == 1 {
-                        call.aborted_by(start);
-                        return Err(Failure::Fault(fault));
-                    }
-                    end = start.midpoint(end);
+                (Err(Failure::Fault(Fault::PlaceDown { .. })), None) if part.halve() => {}
+                (Err(Failure::TimedOut(_)), None)
+                    if self.insert_limit.halve_after_timeout(&mut part) => {}
+                (
+                    Err(failure @ (Failure::Fault(Fault::PlaceDown { .. }) | Failure::TimedOut(_))),
+                    None,
+                ) => {
+                    call.aborted_by(part.positions.start);
+                    return Err(failure);
                 }
                 (Err(failure), None) => return Err(failure),
             }
         };
-        for position in end..call.positions().end {
-            report(position, Fault::Deferred);
-        }
+        part.defer_others(call);
         Ok(conflicting_versions)
     }
 
@@ -180,13 +189,14 @@ impl Postgres {
         rows: &BatchRows,
         positions: Range<usize>,
         mut method: InsertMethod,
+        may_wait_for_locks: bool,
         progress: &mut Progress<'_>,
     ) -> Result<Vec<RowVersion>, Failure> {
         let mut slot = self.session.lock().await;
         let mut name_collisions = 0;
         loop {
             let (mut session, is_new) = self.take(&mut slot).await.map_err(Failure::Fault)?;
-            session.waits_for_locks = !self.locks.are_contended();
+            session.waits_for_locks = may_wait_for_locks && !self.locks.are_contended();
             let written = session
                 .write(rows, positions.clone(), method, progress)
                 .await;
@@ -269,7 +279,7 @@ impl Database for Postgres {
     }
 
     fn takes_large_batches(&self) -> bool {
-        true
+        !self.insert_limit.is_set()
     }
 
     fn is_new(&self) -> bool {
@@ -282,7 +292,7 @@ impl Database for Postgres {
             let report = |_, _| is_left_out.store(true, Ordering::Relaxed);
             let mut progress = Progress::new(&report);
             match self
-                .write(row, 0..1, InsertMethod::Rehearsal, &mut progress)
+                .write(row, 0..1, InsertMethod::Rehearsal, true, &mut progress)
                 .await
             {
                 Ok(_) if is_left_out.load(Ordering::Relaxed) => Some(TestRow::Refused),
@@ -332,7 +342,7 @@ impl Database for Postgres {
             let no_rows = BatchRows::new(&TableLayout::new(&self.settings.table));
             let mut progress = Progress::new(&|_, _| {});
             let written = self
-                .write(&no_rows, 0..0, InsertMethod::Direct, &mut progress)
+                .write(&no_rows, 0..0, InsertMethod::Direct, true, &mut progress)
                 .await;
             written.map(drop).map_err(Failure::into_fault)
         })

@@ -21,4 +21,5 @@ pub(crate) mod object_store;
 pub(crate) mod postgres;
 mod reused_sequences;
 mod same_row;
+mod statement_timeouts;
 pub(crate) mod user_tables;
