@@ -70,6 +70,12 @@ pub trait Source: Send {
         false
     }
 
+    /// Whether the source pulls nothing on purpose, because it searches the stream for malformed
+    /// messages.
+    fn is_searching(&self) -> bool {
+        false
+    }
+
     /// Gives up the pin, if this daemon has it. Called last at a graceful stop.
     fn unpin(&mut self) -> BoxFuture<'_, ()> {
         Box::pin(std::future::ready(()))

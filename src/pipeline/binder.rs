@@ -170,7 +170,10 @@ impl<'a> Binder<'a> {
         let (source, watch) = if watches {
             Watched::open(&bound, given_up).await?
         } else {
-            let source = Box::pin(IsolatingSource::open(&bound, pulls, given_up)).await?;
+            let mut source = Box::pin(IsolatingSource::open(&bound, pulls, given_up)).await?;
+            if durable.can_risk_a_connection_at_start(delivery) {
+                source.skip_first_search();
+            }
             (Box::new(source) as _, Arc::new(bound.clone()) as _)
         };
         tasks.spawn(Box::pin(bound.clone().watch_quorum()));

@@ -9,12 +9,14 @@ use std::time::Duration;
 use parking_lot::RwLock;
 use tokio::sync::Notify;
 
+use super::delivery_count::may_let_lease_expire;
+use super::settings::DeliverySettings;
 use crate::base::clock::Timestamp;
 use crate::delivery::{
     Acker, BoxFuture, Budget, ConsumerWatch, DeadLetterError, DeadLetterPublisher, Presence,
     PublishReceipt, Received, Rejection, Source, SourceError,
 };
-use crate::disposition::LeftBehind;
+use crate::disposition::{Death, LeftBehind};
 use crate::message::envelope::{Envelope, Identity, Incarnation};
 
 /// A bound durable, and the ports that reach it.
@@ -56,6 +58,25 @@ pub struct Durable {
     pub settles_together: bool,
     /// What was unsettled when this process bound the durable for the first time.
     pub left_behind: Option<LeftBehind>,
+}
+
+impl Durable {
+    /// Returns whether a lost connection would cost the messages that an earlier process has left
+    /// unsettled only time: they can spare a delivery, and no newer message waits for them.
+    pub(crate) fn can_risk_a_connection_at_start(&self, settings: &DeliverySettings) -> bool {
+        // The server does not say how often a redelivered message was delivered.
+        let were_delivered_once = self
+            .left_behind
+            .is_some_and(|left_behind| left_behind.death == Death::OfProcess { redelivered: 0 });
+        let keeps_order = settings.strict
+            || settings.keeps_destination_order
+            || self.is_pinned
+            || self.settles_together;
+        were_delivered_once
+            && self.max_deliver.is_none()
+            && may_let_lease_expire(1, settings.crash_limit)
+            && !keeps_order
+    }
 }
 
 /// The binding as the tasks of the loop use it.

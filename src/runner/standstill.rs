@@ -4,8 +4,8 @@
 //! All other reasons for not being ready name something that failed. This one is for silent
 //! failures: messages wait and jetsink pulls, but none arrives; or messages are in memory and no
 //! write ends. It is checked each time the state of the durable is read, and ends when a message
-//! moves. A loop that waits on purpose (a hold, an open breaker, the parking limit, a graceful
-//! stop) has its own reason and does not count.
+//! moves. A loop that waits on purpose (a hold, an open breaker, the parking limit, a search
+//! for malformed messages, a graceful stop) does not count.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -116,6 +116,13 @@ impl IsolatingSource {
         Ok(source)
     }
 
+    /// Drops the search among the messages that an earlier process has left unsettled. If one of
+    /// them is malformed, it ends a connection, and jetsink searches then.
+    pub(crate) fn skip_first_search(&mut self) {
+        self.search = None;
+        self.end_alarm();
+    }
+
     /// Lets the pulls stay open for this long while the pipeline is quiet.
     pub(in crate::nats) fn lengthen_quiet_pulls(&mut self, expires: Duration) {
         self.source.lengthen_quiet_pulls(expires);
@@ -454,6 +461,10 @@ impl Source for IsolatingSource {
 
     fn is_standing_by(&self) -> bool {
         self.source.is_standing_by()
+    }
+
+    fn is_searching(&self) -> bool {
+        self.search.is_some()
     }
 
     fn unpin(&mut self) -> BoxFuture<'_, ()> {

@@ -66,6 +66,7 @@ impl Runner {
                 || self.has_keys_behind_dead_letters()
                 || self.probation_turn.is_held_up(Instant::now())
                 || self.intake.catch_up().is_waiting()
+                || self.intake.is_source_searching()
                 || self.output.waits_for_destination(),
             open_pulls: self.intake.open_pulls(),
         }

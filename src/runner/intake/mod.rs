@@ -421,6 +421,10 @@ impl Intake {
         self.open_pulls() > 0
     }
 
+    pub(super) fn is_source_searching(&self) -> bool {
+        self.source.is_searching()
+    }
+
     /// Ends the open pulls, so that they take no messages from other daemons.
     pub(super) fn withdraw_pulls(&mut self) {
         self.source.withdraw();

@@ -305,6 +305,39 @@ async fn a_daemon_that_is_killed_in_the_middle_of_it_goes_on_after_its_start() {
     daemon.stop().await;
 }
 
+/// Starts a daemon on five messages that an earlier client has left unsettled. The third is
+/// malformed. Returns how many connections the daemon has lost.
+async fn restart_with_malformed_among_unsettled(max_deliver: i64) -> f64 {
+    let plan = RigPlan::redelivering().durable("max_deliver", max_deliver);
+    let rig = plan.start().await;
+    let mut raw = RawClient::connect(&rig.server).await;
+    rig.client
+        .publish_many("src.a", vec![b"{}".to_vec(); 2])
+        .await;
+    raw.publish_with_block("src.a", NOT_UTF8, BODY).await;
+    rig.client
+        .publish_many("src.a", vec![b"{}".to_vec(); 2])
+        .await;
+
+    raw.pull_and_leave(5).await;
+
+    let mut daemon = Daemon::start(&rig.settings_with_usual_limits(), &[]);
+    isolated(&rig, &[3], 5).await;
+    assert_eq!(bytes(&letter(&rig, 3).await, "payload_base64"), BODY);
+    daemon.ready().await;
+    let metrics = daemon.metrics().await.unwrap();
+    metrics.sum("jetsink_client_deaths_total", &[])
+}
+
+#[tokio::test]
+async fn a_restart_searches_at_once_only_if_a_lost_connection_could_use_up_the_deliveries() {
+    let (unlimited, limited) = tokio::join!(
+        Box::pin(restart_with_malformed_among_unsettled(-1)),
+        Box::pin(restart_with_malformed_among_unsettled(20))
+    );
+    assert!(unlimited >= 1.0 && limited == 0.0, "{unlimited} {limited}");
+}
+
 #[tokio::test]
 async fn one_whose_settlement_the_server_has_lost_is_settled_again() {
     let positions = "jetstream/$G/streams/SRC/obs";
