@@ -123,7 +123,7 @@ pub(crate) async fn check_destination(settings: &Settings) -> DestinationCheck {
 }
 
 /// The sink, which knows the connection settings of `[nats]`.
-pub(super) fn sink_of(settings: &Settings) -> Box<SinkTable> {
+pub(crate) fn sink_of(settings: &Settings) -> Box<SinkTable> {
     let mut sink = settings.sink.clone();
     sink.chosen_mut().use_connection(&settings.connection);
     sink

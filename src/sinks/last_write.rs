@@ -13,6 +13,11 @@ pub trait LastWriteWins: Send + Sync {
         Box::pin(std::future::ready(true))
     }
 
+    /// True if the destination says that it has never had a value for the record's target.
+    fn was_never_written<'a>(&'a mut self, _record: &'a Record) -> BoxFuture<'a, bool> {
+        Box::pin(std::future::ready(false))
+    }
+
     /// Whether a write changes only a part of its target, as PATCH does. A newer write then does
     /// not make up for a missing older write.
     fn is_partial(&self) -> bool {
@@ -37,6 +42,7 @@ impl<F: Fn(&Record) -> Option<u64> + Send + Sync> LastWriteWins for F {
 }
 
 /// The targets of a sink that computes them from a template.
+#[cfg(any(feature = "http", feature = "mqtt"))]
 pub(super) struct TemplateTargets<F> {
     /// Computes [`LastWriteWins::target`]. `None` if the template is in an unreadable secret.
     pub(super) target: Option<F>,
@@ -44,6 +50,7 @@ pub(super) struct TemplateTargets<F> {
     pub(super) follows_from_subject: bool,
 }
 
+#[cfg(any(feature = "http", feature = "mqtt"))]
 impl<F: Fn(&Record) -> Option<u64> + Send + Sync> LastWriteWins for TemplateTargets<F> {
     fn target(&self, record: &Record) -> Option<u64> {
         self.target

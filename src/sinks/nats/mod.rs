@@ -3,6 +3,7 @@
 //! A message counts as stored when the stream has confirmed its copy. A message that comes again has the same `Nats-Msg-Id`, so the
 //! stream drops the second copy while its duplicate window lasts (docs/guides/nats-sink.md).
 
+mod bucket_keys;
 mod copy;
 mod restore_target;
 mod settings;

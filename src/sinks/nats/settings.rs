@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
+use super::bucket_keys::BucketKeys;
 use super::copy::Copies;
 use super::{NatsSink, target};
 use crate::base::secret::server_url;
@@ -15,7 +16,7 @@ use crate::base::value::secret::secret_setting;
 use crate::base::value::{Checks, Name, Server};
 use crate::delivery::{BoxFuture, Sink};
 use crate::diagnostics::{Code, Finding};
-use crate::disposition::{Destination, Refusal};
+use crate::disposition::Refusal;
 use crate::jetstream::api::StreamInfo;
 use crate::message::envelope::{Envelope, SourceNames, bucket_of};
 use crate::message::record::{BrokerRecord, Record, Template};
@@ -23,7 +24,6 @@ use crate::nats::{
     Connection, ConnectionSettings, JetStreamApi, LastTrouble, NatsError, SignIn, TlsSettings,
     apply_context, apply_urls,
 };
-use crate::sinks::last_write::TemplateTargets;
 use crate::sinks::{
     BatchDefaults, CopyRoute, DestinationCheck, LastWriteWins, OpenError, Shorthand, SinkSettings,
 };
@@ -99,7 +99,10 @@ impl NatsSettings {
         Ok(connection)
     }
 
-    async fn connect(&self, last_error: Arc<LastTrouble>) -> Result<Connection, OpenError> {
+    pub(super) async fn connect(
+        &self,
+        last_error: Arc<LastTrouble>,
+    ) -> Result<Connection, OpenError> {
         let opened = async { Connection::open(&self.connection()?, last_error).await }.await;
         opened.map_err(|error| {
             // The error names keys of `[nats]`.
@@ -246,16 +249,7 @@ impl SinkSettings for NatsSettings {
         if bucket_of(&self.stream).is_none() || self.subject.is_unique() {
             return None;
         }
-        let template = self.subject.clone();
-        Some(Box::new(TemplateTargets {
-            target: Some(move |record: &Record| {
-                let mut subject = String::new();
-                template.fill(record, &mut subject).ok()?;
-                Destination::named(&subject).as_order_key()
-            }),
-            is_partial: false,
-            follows_from_subject: self.subject.follows_from_subject(),
-        }))
+        Some(Box::new(BucketKeys::new(self)))
     }
 
     fn keys_reading_body(&self) -> Vec<String> {

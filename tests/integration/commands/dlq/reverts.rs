@@ -354,3 +354,38 @@ async fn a_letter_that_can_never_fit_holds_up_neither_its_url_nor_other_letters(
     .await;
     assert_eq!(rig.dead_letters().await, [2]);
 }
+
+#[tokio::test]
+async fn a_letter_from_a_work_queue_is_sent_if_the_bucket_has_never_had_its_key() {
+    const DAY: u64 = 86_400_000_000_000;
+    for (max_age, kept) in [(0, vec![2]), (DAY, vec![1, 2, 3])] {
+        let rig = RigPlan::default()
+            .source("retention", "workqueue")
+            .start()
+            .await;
+        let bucket = json!({ "name": "KV_o", "subjects": ["$KV.o.>"], "max_msgs_per_subject": 1,
+                             "discard": "new", "max_age": max_age });
+        rig.client.create_stream(&bucket).await;
+        let mut settings = rig.settings();
+        settings.unset("sink").merge(&Settings::parse(
+            "sink = { type = 'nats', nats = { stream = 'KV_o', subject = '$KV.o.{payload.id}' } }",
+        ));
+        rig.reject(&settings, &ORDERS).await;
+        rig.client.publish("src.a", r#"{"id":2,"new":true}"#).await;
+        store(&rig, &settings).await;
+
+        let ran = jetsink(
+            &settings,
+            &["dlq", "redrive", "--through-pipeline", "--yes"],
+        )
+        .await;
+        assert_eq!(
+            (ran.code, rig.dead_letters().await),
+            (Some(1), kept),
+            "{ran:?}"
+        );
+        let values = rig.client.messages("KV_o").await;
+        assert_eq!(values.len(), if max_age == 0 { 2 } else { 1 });
+        assert!(values.iter().all(|value| value.json()["new"] == true));
+    }
+}

@@ -31,6 +31,7 @@ use crate::nats::Confirmed;
 use crate::operations::dead_letters::session::DlqSession;
 use crate::operations::dead_letters::{DlqError, KeepReason};
 use crate::operations::message::OperationMessage;
+use crate::pipeline::sink_of;
 
 /// The checks of all pipelines in whose sinks the last write wins.
 pub(super) struct OverwriteChecks {
@@ -85,7 +86,7 @@ impl OverwriteChecks {
         let mut checks = BTreeMap::new();
         for (index, pipeline) in session.pipelines.all().iter().enumerate() {
             let settings = pipeline.settings();
-            if needs_targets && let Some(sink) = settings.sink.chosen().last_write_wins() {
+            if needs_targets && let Some(sink) = sink_of(settings).chosen().last_write_wins() {
                 checks.insert(
                     index,
                     NewerMessageCheck::open(session, request, settings, sink).await?,

@@ -211,6 +211,13 @@ impl NewerMessageCheck {
         let first = self.versions.first_needed(target, version);
         let read = self.refresh(session, first, REFRESH_INTERVAL).await;
         write.checked_up_to = read.as_ref().map_or(0, |read| read.last);
+        // The sink is asked after the stream was read, so it has all that the stream had removed.
+        if read.is_ok()
+            && self.versions.has_gap_behind(write)
+            && self.sink.was_never_written(&record).await
+        {
+            self.versions.note_never_written(write);
+        }
         Some((write, self.versions.decide(write, read.err())))
     }
 

@@ -108,6 +108,8 @@ struct TargetInRun {
     sent: u64,
     /// The newest sent version that the stream or the sink has confirmed.
     confirmed: u64,
+    /// No gap up to this sequence of the stream hides a stored version.
+    never_written_up_to: u64,
 }
 
 /// The known versions of each target of one pipeline.
@@ -217,7 +219,10 @@ impl TargetVersions {
         let conflict = self
             .newer_in_stream(write)
             .or_else(|| unread.map(OverwriteConflict::Unknown))
-            .or_else(|| self.gap_behind(write))
+            .or_else(|| {
+                self.has_gap_behind(write)
+                    .then_some(OverwriteConflict::Removed)
+            })
             .or_else(|| self.other_letter(write));
         let safety = conflict
             .as_ref()
@@ -251,12 +256,20 @@ impl TargetVersions {
         }
     }
 
-    /// Returns a conflict if a gap after the write's version could hide a newer version.
-    fn gap_behind(&self, write: TargetWrite) -> Option<OverwriteConflict> {
-        let version = write.version.sequence;
-        let is_from_this_stream = (1..=write.checked_up_to).contains(&version);
-        let has_gap = self.has_gap(version, write.checked_up_to) && !self.outlives_gaps(write);
-        (has_gap || !is_from_this_stream).then_some(OverwriteConflict::Removed)
+    /// Returns whether a gap after the write's version could hide a newer version.
+    pub(crate) fn has_gap_behind(&self, write: TargetWrite) -> bool {
+        let never_written_up_to = self.run_state(write.target).never_written_up_to;
+        let after = write.version.sequence.max(never_written_up_to);
+        let is_from_this_stream = (1..=write.checked_up_to).contains(&after);
+        let has_gap = self.has_gap(after, write.checked_up_to) && !self.outlives_gaps(write);
+        has_gap || !is_from_this_stream
+    }
+
+    /// Notes that the sink has never had a value for the target of this write. So no message that
+    /// the stream had removed by then was stored there.
+    pub(crate) fn note_never_written(&mut self, write: TargetWrite) {
+        let state = self.in_run.entry(write.target).or_default();
+        state.never_written_up_to = write.checked_up_to;
     }
 
     /// Whether a message after the first sequence, and up to the second, is unknown.
