@@ -93,7 +93,11 @@ pub(super) fn log_flaws(settings: &Settings) {
     for finding in flaws.into_iter().map(finding) {
         warn!(code = finding.code.as_str(), "{}", finding.text());
     }
-    if let Some(warning) = transform.hash_key_warning() {
+    let schema_warnings = settings.gate.policy.schema_warnings();
+    for warning in schema_warnings
+        .into_iter()
+        .chain(transform.hash_key_warning())
+    {
         warn!("{warning}");
     }
 }

@@ -141,6 +141,7 @@ pub(super) fn check(arguments: &Arguments) -> Done {
 fn warnings(settings: &Settings, connect: bool) -> Vec<String> {
     let mut warnings = settings.warnings.clone();
     warnings.extend(settings.gate.transform.hash_key_warning());
+    warnings.extend(settings.gate.policy.schema_warnings());
     if !connect {
         let findings = review_rules(settings, &reach(settings, None, None)).into_iter();
         let mistakes = findings.filter(|finding| finding.level == Level::Warning);

@@ -22,6 +22,15 @@ use serde_json::Value;
 
 /// The values of these keywords are data, not schemas.
 const DATA_KEYWORDS: [&str; 4] = ["const", "enum", "default", "examples"];
+/// The keys within these keywords are names, such as those of properties, and not keywords.
+const NAME_KEYWORDS: [&str; 6] = [
+    "properties",
+    "patternProperties",
+    "dependentSchemas",
+    "dependencies",
+    "$defs",
+    "definitions",
+];
 /// The base URI of a schema without `$id`.
 const DEFAULT_BASE: &str = "json-schema:///";
 
@@ -83,10 +92,22 @@ const MULTI_SCHEMA_KEYWORDS: [&str; 6] = [
     "patternProperties",
 ];
 
+/// Whether the search follows a property or a definition whose name is one of [`DATA_KEYWORDS`].
+/// Released versions load a schema that doubles only through such a name, so that is no refusal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum KeywordLikeNames {
+    #[default]
+    Skip,
+    Follow,
+}
+
 /// The first place in the schema to which two of its own branches lead back, as a JSON pointer.
-pub(super) fn find_doubling(schema: &Value) -> Option<String> {
-    let mut graph = SchemaGraph::default();
-    graph.add(schema, "", uri::from_str(DEFAULT_BASE).ok().as_ref());
+pub(super) fn find_doubling(schema: &Value, names: KeywordLikeNames) -> Option<String> {
+    let mut graph = SchemaGraph {
+        keyword_like_names: names,
+        ..SchemaGraph::default()
+    };
+    graph.add(schema, "", uri::from_str(DEFAULT_BASE).ok().as_ref(), false);
     graph.follow_references();
     let components = graph.components();
     let doubles = [Container::Object, Container::Array]
@@ -110,6 +131,7 @@ struct SchemaNode<'a> {
 
 #[derive(Default)]
 struct SchemaGraph<'a> {
+    keyword_like_names: KeywordLikeNames,
     nodes: Vec<SchemaNode<'a>>,
     by_pointer: HashMap<String, usize>,
     /// The first node with each base URI: the schema that declares it.
@@ -118,8 +140,14 @@ struct SchemaGraph<'a> {
 
 impl<'a> SchemaGraph<'a> {
     /// Adds `value` and all objects and arrays within it to the graph. Returns the index of its
-    /// node.
-    fn add(&mut self, value: &'a Value, pointer: &str, outer_base: Option<&Uri<String>>) -> usize {
+    /// node. `has_names` says that `value` belongs to one of the [`NAME_KEYWORDS`].
+    fn add(
+        &mut self,
+        value: &'a Value,
+        pointer: &str,
+        outer_base: Option<&Uri<String>>,
+        has_names: bool,
+    ) -> usize {
         let current = self.nodes.len();
         let id = value
             .get("$id")
@@ -138,10 +166,11 @@ impl<'a> SchemaGraph<'a> {
             base: base.clone(),
             edges: Vec::new(),
         });
+        let follows_all = has_names && self.keyword_like_names == KeywordLikeNames::Follow;
         let inner: Vec<(String, &Value)> = match value {
             Value::Object(members) => members
                 .iter()
-                .filter(|(key, _)| !DATA_KEYWORDS.contains(&key.as_str()))
+                .filter(|(key, _)| follows_all || !DATA_KEYWORDS.contains(&key.as_str()))
                 .map(named)
                 .collect(),
             Value::Array(elements) => elements
@@ -156,7 +185,13 @@ impl<'a> SchemaGraph<'a> {
             .filter(|(_, inner)| inner.is_object() || inner.is_array())
         {
             let escaped = key.replace('~', "~0").replace('/', "~1");
-            let child = self.add(inner, &format!("{pointer}/{escaped}"), base.as_ref());
+            let inner_has_names = !has_names && NAME_KEYWORDS.contains(&key.as_str());
+            let child = self.add(
+                inner,
+                &format!("{pointer}/{escaped}"),
+                base.as_ref(),
+                inner_has_names,
+            );
             self.nodes[current].edges.push((key, child));
         }
         current
@@ -359,6 +394,27 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    /// Returns the result for a schema in which no name looks like a keyword.
+    fn find_doubling(schema: &Value) -> Option<String> {
+        let place = super::find_doubling(schema, KeywordLikeNames::Follow);
+        assert_eq!(place, super::find_doubling(schema, KeywordLikeNames::Skip));
+        place
+    }
+
+    #[test]
+    fn a_property_can_have_the_name_of_a_keyword_for_data() {
+        for name in DATA_KEYWORDS {
+            let branch = json!({ "properties": { name: { "$ref": "#" } } });
+            let schema = json!({ "anyOf": [branch, branch] });
+            let found = [KeywordLikeNames::Skip, KeywordLikeNames::Follow]
+                .map(|names| super::find_doubling(&schema, names).is_some());
+            assert_eq!(found, [false, true], "{name}");
+            assert_eq!(find_doubling(&branch), None);
+            let data = json!({ "properties": { "properties": { name: schema } } });
+            assert_eq!(find_doubling(&data), None, "{name}");
+        }
+    }
 
     #[test]
     fn two_branches_that_lead_back_are_found() {

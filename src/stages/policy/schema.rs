@@ -15,7 +15,7 @@ use jsonschema::paths::Location;
 use jsonschema::{PatternOptions, ValidationError, Validator};
 use serde_json::Value;
 
-use super::branching::find_doubling;
+use super::branching::{KeywordLikeNames, find_doubling};
 use crate::base::input::{Input, InputError, SMALL_FILE, expand_home};
 use crate::base::json;
 use crate::base::position::Position;
@@ -117,12 +117,8 @@ impl CompiledJsonSchema {
             .should_validate_formats(true)
             .build(&schema)
             .map_err(|error| unusable(&error))?;
-        if let Some(place) = find_doubling(&schema) {
-            return Err(SchemaError::Doubling(if place.is_empty() {
-                "the root".into()
-            } else {
-                cut(&place)
-            }));
+        if let Some(refusal) = doubling(&schema, KeywordLikeNames::Skip) {
+            return Err(refusal);
         }
         let mut names = BTreeSet::new();
         collect_names(schema, &mut names);
@@ -178,6 +174,22 @@ impl CompiledJsonSchema {
         }
         redacted
     }
+}
+
+/// Returns the risk of a schema that loads although its time doubles with each level of a payload.
+pub(super) fn tolerated_doubling(path: &Path) -> Option<SchemaError> {
+    let schema = serde_json::from_str(&read_file(path).ok()?).ok()?;
+    let is_refused = doubling(&schema, KeywordLikeNames::Skip).is_some();
+    doubling(&schema, KeywordLikeNames::Follow).filter(|_| !is_refused)
+}
+
+fn doubling(schema: &Value, names: KeywordLikeNames) -> Option<SchemaError> {
+    let place = find_doubling(schema, names)?;
+    Some(SchemaError::Doubling(if place.is_empty() {
+        "the root".into()
+    } else {
+        cut(&place)
+    }))
 }
 
 fn read_file(path: &Path) -> Result<String, SchemaError> {
