@@ -15,6 +15,7 @@ use crate::support::{Endpoint, Rig, RigPlan};
 /// A test cannot backdate messages, so a line's number stands for its time.
 const LINES_PER_HOUR: u64 = 360;
 const MAX_LINE_BYTES: usize = 256_000;
+const MAX_PUSH_BYTES: usize = 4 << 20;
 
 #[derive(Default)]
 struct LokiModel {
@@ -76,12 +77,32 @@ async fn loki_gets_a_whole_backlog_despite_throttling_and_an_oversized_line() {
 }
 
 #[tokio::test]
+async fn no_push_of_long_lines_exceeds_the_limit_of_loki() {
+    let plan = RigPlan::unlimited_deliveries().server("max_payload: 1MB");
+    let (rig, endpoint) = (plan.start().await, Endpoint::start());
+    rig.client
+        .publish_many("src.a", vec![vec![b'x'; 100_000]; 200])
+        .await;
+    let mut settings = settings(&rig, &endpoint, recipe("/loki/"));
+    store(&rig, settings.unset("delivery.batch_size")).await;
+    let requests = endpoint.accepted();
+    let sizes: Vec<_> = requests.iter().map(|request| request.body.len()).collect();
+    assert!(sizes.iter().sum::<usize>() > 200 * 100_000, "{sizes:?}");
+    assert!(sizes.iter().all(|size| *size < MAX_PUSH_BYTES), "{sizes:?}");
+}
+
+#[tokio::test]
 async fn each_influx_line_is_a_point_of_its_own() {
     let (rig, endpoint) = (Rig::start().await, Endpoint::start());
     let lines = (0..500).map(|number| {
         format!(
             "air,room=kitchen celsius={number}{}",
-            ["", "\n"][number % 2]
+            [
+                "",
+                "\n",
+                "\nair,room=hall celsius=1",
+                "\r\nair,room=hall celsius=2\r\n"
+            ][number % 4]
         )
         .into()
     });
@@ -96,5 +117,5 @@ async fn each_influx_line_is_a_point_of_its_own() {
             points.insert((series.to_owned(), time.parse::<i64>().unwrap()));
         }
     }
-    assert_eq!(points.len(), 500);
+    assert_eq!(points.len(), 750);
 }
