@@ -362,7 +362,10 @@ fn describe_loop(envelope: &Envelope) -> String {
 /// Reads the PubAck, and checks that it comes from the expected stream.
 fn verify_ack(ack: PubAck, expected: &DeadLetterStream) -> Result<PublishReceipt, DeadLetterError> {
     if let Some(failure) = ack.error {
-        let detail = failure.to_string();
+        let detail = match &expected.name {
+            Some(stream) => format!("stream {stream}: {failure}"),
+            None => failure.to_string(),
+        };
         return Err(match failure.err_code {
             10008 | 10023 | 10028 | 10047 | 10118 => DeadLetterError::Unavailable(detail),
             10054 | 10097 => DeadLetterError::TooLarge(detail),
