@@ -123,10 +123,16 @@ pub(super) fn validate(
     delivery.ack_term_after_publish = sections.dead_letter.rejections.ack_term_after_publish;
     delivery.breaker = sections.dead_letter.rejections.breaker;
     delivery.partial_outages = sink.chosen().partial_outages();
-    delivery.keeps_destination_order = sink.chosen().overwrites_destinations()
+    let has_dead_letters = dead_letter.is_some();
+    let orders_destinations = sink.chosen().overwrites_destinations()
+        || (has_dead_letters && sink.chosen().deletes_destinations());
+    delivery.keeps_destination_order = orders_destinations
         && !places.contains_key("delivery.order")
         && !delivery.strict
         && delivery.temporary_failure_action == TemporaryFailureAction::HoldBatch;
+    delivery.holds_rejected_keys = delivery.strict
+        && has_dead_letters
+        && (orders_destinations || delivery.partial_outages.needs_key_order);
     delivery.overtakes_slow_batches = delivery.partial_outages.batches_by_destination
         && !places.contains_key("delivery.order")
         && !delivery.strict;

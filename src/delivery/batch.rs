@@ -224,6 +224,11 @@ impl WriteReport {
         self.destinations.get(index).copied().unwrap_or_default()
     }
 
+    /// Whether the sink has reported that record `index` is not stored.
+    pub(crate) fn has_failed(&self, index: usize) -> bool {
+        matches!(self.slots.get(index), Some(Some(Slot::Failed(_))))
+    }
+
     /// As [`refuse`](Self::refuse), for a record that cannot be encoded.
     pub(crate) fn refuse_unsent(&mut self, index: usize, refusal: Refusal) {
         self.fail_in(index, Fault::Refused(refusal), Origin::Encoding.into());

@@ -22,6 +22,8 @@ use crate::telemetry::{Health, Metrics, Pause};
 
 const ACKS_UNCONFIRMED: &str = "the server does not confirm acknowledgements; check that jetsink can publish to $JS.ACK.>, \
                                 and that its account imports this subject if another account owns the stream";
+const HELD_FOR_LETTER: &str = "a newer message of the same URL or key waits for the dead letter, \
+                               and with delivery.strict so do all messages behind it";
 
 /// Decides how much the loop pulls, and reports why it does not.
 #[derive(Debug)]
@@ -238,7 +240,13 @@ impl FlowControl {
         let others = others
             .into_iter()
             .filter_map(|(reason, detail)| Some((reason, detail?)));
-        dead_letters.problems().into_iter().chain(others).collect()
+        let mut letter_problems = dead_letters.problems();
+        if let Some(detail) = letter_problems.get_mut(&NotReady::DeadLetterUnavailable)
+            && output.is_held()
+        {
+            *detail = format!("{detail}; {HELD_FOR_LETTER}").into();
+        }
+        letter_problems.into_iter().chain(others).collect()
     }
 }
 

@@ -126,6 +126,9 @@ pub struct DeliverySettings {
     /// The messages of each destination keep their order, even if `order` is `any`.
     #[serde(skip)]
     pub keeps_destination_order: bool,
+    /// With `strict`, newer messages of a rejected message's URL or key wait for its dead letter.
+    #[serde(skip)]
+    pub holds_rejected_keys: bool,
     /// The batches of other destinations overtake a request that gets no response.
     #[serde(skip)]
     pub overtakes_slow_batches: bool,
@@ -212,6 +215,7 @@ impl Default for DeliverySettings {
             breaker: None,
             partial_outages: PartialOutages::default(),
             keeps_destination_order: false,
+            holds_rejected_keys: false,
             overtakes_slow_batches: false,
             last_write_wins: false,
             backlog_strategy: BacklogStrategy::Ordinary,

@@ -79,6 +79,13 @@ pub trait SinkSettings: Send + Sync {
         false
     }
 
+    /// Whether a message can delete its destination, which a late write would bring back. A
+    /// pipeline with dead letters then keeps the order as for
+    /// [`overwrites_destinations`](Self::overwrites_destinations).
+    fn deletes_destinations(&self) -> bool {
+        false
+    }
+
     /// `None` unless a redriven message can overwrite the effect of a newer one. The configuration
     /// calls this method while it loads, when there is no runtime yet.
     fn last_write_wins(&self) -> Option<Box<dyn LastWriteWins>> {

@@ -355,10 +355,12 @@ impl ScriptedSink {
         let mut committed = 0;
         let half = batch.len().div_ceil(2);
         let mut failed_keys = HashSet::new();
+        let mut is_halted = false;
         for (index, (envelope, fault)) in batch.envelopes().zip(faults).enumerate() {
             let key = self.key_of(envelope);
-            if key.is_some() && failed_keys.contains(&key) {
+            if is_halted || (key.is_some() && failed_keys.contains(&key)) {
                 report.fail(index, Fault::Deferred);
+                is_halted = batch.stops_at_first_failure();
                 continue;
             }
             let committed_before = committed;

@@ -16,9 +16,10 @@
 //! | I12 | With `give_up_after`, the messages for healthy destinations are stored within a bound and get no dead letter, while other destinations refuse, hang, throttle or are down, also across restarts that leave room for witnesses. |
 //! | I13 | With a sink that has keys and one daemon, the messages of each key are first stored in order, however the sink fails. |
 //! | I14 | Refused messages delay good ones by at most `give_up_after`, and are sent only a few times. |
+//! | I15 | Where URLs or keys keep their order, with or without `strict`, a message is stored only when each older message of its key is stored or has its dead letter, unless a daemon reports that it gave up. |
 //!
 //! I9 and I10 have seeds of their own (`blame.rs`), without crashes. So do I12 (`destinations.rs`),
-//! with the real driver and pacer, I13 (`keys.rs`) and I14 (`bursts.rs`).
+//! with the real driver and pacer, I13 (`keys.rs`), I14 (`bursts.rs`) and I15 (`held_keys.rs`).
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -59,7 +60,7 @@ pub(crate) struct Expectations {
 /// A broken invariant.
 #[derive(Clone, Debug)]
 pub(crate) struct Violation {
-    /// Which one, `I1` to `I13`.
+    /// Which one, `I1` to `I15`.
     pub(crate) invariant: &'static str,
     /// What broke it.
     pub(crate) detail: String,
@@ -116,6 +117,36 @@ pub(crate) fn key_order_is_kept<Key: Eq + Hash>(
     let mut violations = order_is_kept(entries, key);
     for violation in &mut violations {
         violation.invariant = "I13";
+    }
+    violations
+}
+
+/// I15: a message is stored only when each older message with the same `key` is stored or has its
+/// dead letter.
+pub(crate) fn keys_wait_for_letters<Key: Eq + Hash>(
+    entries: &[Entry],
+    key: impl Fn(Identity) -> Key,
+) -> Vec<Violation> {
+    let mut open: HashMap<Key, BTreeSet<Identity>> = HashMap::new();
+    let mut violations = Vec::new();
+    for entry in entries {
+        match entry.step {
+            Step::Stored { identity } => {
+                open.entry(key(identity)).or_default().insert(identity);
+            }
+            Step::DeadLettered { identity, .. } => {
+                open.entry(key(identity)).or_default().remove(&identity);
+            }
+            Step::Committed { identity } => {
+                let open = open.entry(key(identity)).or_default();
+                open.remove(&identity);
+                if let Some(older) = open.first().filter(|older| **older < identity) {
+                    let detail = format!("{identity} has overtaken {older}");
+                    violations.push(about("I15", *older, detail));
+                }
+            }
+            _ => {}
+        }
     }
     violations
 }

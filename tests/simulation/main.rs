@@ -16,6 +16,8 @@ mod bursts;
 #[cfg(test)]
 mod destinations;
 #[cfg(test)]
+mod held_keys;
+#[cfg(test)]
 mod invariants;
 #[cfg(test)]
 mod keys;
@@ -43,7 +45,7 @@ mod seeds {
     use std::sync::{Mutex, PoisonError};
 
     use crate::workload::{Case, Failure};
-    use crate::{blame, bursts, destinations, keys};
+    use crate::{blame, bursts, destinations, held_keys, keys};
 
     fn runtime() -> tokio::runtime::Runtime {
         tokio::runtime::Builder::new_current_thread()
@@ -163,6 +165,12 @@ mod seeds {
     fn seeded_runs_keep_the_order_of_each_key() {
         let seeds = seeds(40);
         run_all(&seeds, |seed| runtime().block_on(keys::run(seed)));
+    }
+
+    #[test]
+    fn seeded_runs_let_nothing_overtake_a_rejected_message_of_its_key() {
+        let seeds = seeds(200);
+        run_all(&seeds, |seed| runtime().block_on(held_keys::run(seed)));
     }
 
     #[test]

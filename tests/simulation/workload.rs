@@ -273,8 +273,9 @@ fn vary_server(seed: u64, setup: &mut Setup, plan: &mut FaultPlan, horizon: Dura
     }
 }
 
-/// Some seeds have a retry limit, the order of URLs, early pulls or quiet mode, except those of
-/// `seeds.txt`. This has a generator of its own, so that it changes nothing else of a case.
+/// Some seeds have a retry limit, the order of URLs with or without `strict`, early pulls or quiet
+/// mode, except those of `seeds.txt`. This has a generator of its own, so that it changes nothing
+/// else of a case.
 fn vary_delivery(seed: u64, setup: &mut Setup) {
     if crate::seeds::that_failed_once().contains(&seed) {
         return;
@@ -290,6 +291,9 @@ fn vary_delivery(seed: u64, setup: &mut Setup) {
         setup.guarantee = Guarantee::AtLeastOnce;
     } else if delivery.order == Order::Any && rng.below(2) == 0 {
         delivery.backlog_strategy = BacklogStrategy::EarlyPulls;
+    } else if delivery.strict && rng.below(2) == 0 {
+        delivery.holds_rejected_keys = true;
+        setup.guarantee = Guarantee::AtLeastOnce;
     }
 }
 
@@ -380,7 +384,8 @@ impl Run {
         for (&sequence, &fault) in &case.record_faults {
             world.warehouses[0].set_record_fault(sequence, Some(fault));
         }
-        world.has_destinations = case.setup.delivery.keeps_destination_order;
+        let delivery = &case.setup.delivery;
+        world.has_destinations = delivery.keeps_destination_order || delivery.holds_rejected_keys;
         world.start_all();
         let lossy = case.plan.faults.iter().any(|fault| {
             matches!(
@@ -392,7 +397,6 @@ impl Run {
                     | Disturbance::RedeliverNow
             )
         });
-        let delivery = &case.setup.delivery;
         let exact = !lossy
             && delivery.temporary_failure_action == TemporaryFailureAction::HoldBatch
             && delivery.in_progress

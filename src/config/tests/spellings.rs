@@ -247,3 +247,37 @@ fn deletes_over_http_keep_a_strict_order_unless_that_is_turned_off() {
     assert!(is_strict(sink));
     assert!(!is_strict(&format!("{sink}\ndelivery.strict = false")));
 }
+
+#[test]
+fn rejected_messages_hold_their_urls_only_where_a_dead_letter_can_end_the_wait() {
+    let template = "url = 'http://h/{subject}'";
+    let put = format!("{template}, method = 'PUT'");
+    let deletes = format!("{template}, delete_when = 'payload.gone'");
+    let fixed = "url = 'http://h/', method = 'PUT'";
+    for (http, delivery, has_dead_letters, expected) in [
+        (put.as_str(), "strict = true", true, (true, false)),
+        (&put, "strict = true", false, (false, false)),
+        (&deletes, "", true, (true, false)),
+        (&deletes, "", false, (false, false)),
+        (&deletes, "strict = false", true, (false, true)),
+        (&deletes, "strict = false", false, (false, false)),
+        (template, "strict = true", true, (false, false)),
+        (fixed, "strict = true", true, (false, false)),
+    ] {
+        let subject = if has_dead_letters {
+            "dead_letter.subject = 'dlq.a'"
+        } else {
+            ""
+        };
+        let lines = format!(
+            "sink.type = 'http'\nsink.http = {{ {http} }}\n\
+             delivery = {{ {delivery} }}\n{subject}"
+        );
+        let delivery = with_lines(&lines).unwrap().settings.delivery;
+        let found = (
+            delivery.holds_rejected_keys,
+            delivery.keeps_destination_order,
+        );
+        assert_eq!(found, expected, "{lines}");
+    }
+}

@@ -51,6 +51,8 @@ pub(crate) struct Isolation {
     /// The write can also end while a whole batch for one destination is in flight. The caller then
     /// keeps the order by holding back that destination's later batches.
     pub(crate) may_leave_batches: bool,
+    /// No request is sent while an earlier message of the write for its destination is not stored.
+    pub(crate) keeps_destination_order: bool,
 }
 
 impl Pacing {

@@ -51,7 +51,9 @@ impl WaitingLetter {
             || settings.keeps_order_of_keys()
             || (settings.last_write_wins && settings.order != Order::Any);
         // A message that still claims its key has kept all newer messages of that key waiting.
-        let holds_claim = self.rejected.claimed_key().is_some() && !self.state.is_overtaken;
+        // That is not enough for a strict order, which also concerns the messages of other keys.
+        let holds_claim =
+            self.rejected.claimed_key().is_some() && !self.state.is_overtaken && !settings.strict;
         self.rejected.rejection().stage == Stage::Sink
             && !self.state.may_be_stored
             && !self.state.has_own_problem

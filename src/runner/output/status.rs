@@ -122,7 +122,12 @@ impl Output {
 
     /// Returns whether records wait for an older message of their key.
     pub(in crate::runner) fn has_followers(&self) -> bool {
-        !self.queues.followers.is_empty()
+        !self.queues.followers.is_empty() || self.is_held()
+    }
+
+    /// Returns whether, in strict order, everything waits behind such a record.
+    pub(in crate::runner) fn is_held(&self) -> bool {
+        self.queues.lanes.is_held()
     }
 
     /// Returns how many records queue behind an older record of their destination. They use the

@@ -1,4 +1,4 @@
-//! Keeps the order of each key without `delivery.strict` (adr/0034).
+//! Keeps the order of each key (adr/0034).
 //!
 //! A record that is not stored yet can *claim* its key, such as a Kafka key or a URL. Newer records
 //! of that key, its *followers*, are then not sent before it. [`OrderingRule`] says which records
@@ -6,6 +6,9 @@
 //!
 //! A rejected message keeps its claim until its dead letter is confirmed. Until then the server can
 //! redeliver it, and a repaired pipeline would store it behind the newer records.
+//!
+//! With `delivery.strict`, a failed record stops its lane anyway, so only the claims of rejected
+//! messages make a difference. A follower then stays in its lane, and *holds* all that is behind it.
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -46,6 +49,8 @@ pub(in crate::runner) struct KeyOrder {
     /// Whether a key has its order only within a subject, because the lanes of `order = "subject"`
     /// are independent.
     is_per_subject: bool,
+    /// `delivery.strict`: no record may pass a follower.
+    strict: bool,
     rule: OrderingRule,
     survives_failures: bool,
     claims: Mutex<ClaimsByKey>,
@@ -70,14 +75,16 @@ impl ClaimEntry {
 
 impl KeyOrder {
     /// Returns `None` if no claims are needed: the sink has no keys, no order is required, or
-    /// `delivery.strict` already keeps the order of all messages.
+    /// `delivery.strict` keeps the order and no dead letter can end the claim of a rejected message.
     pub(in crate::runner) fn new(
         sink: &Arc<dyn Sink>,
         settings: &DeliverySettings,
     ) -> Option<Self> {
-        let is_needed = settings.partial_outages.needs_key_order
-            && !settings.strict
-            && settings.order != Order::Any;
+        let is_needed = if settings.strict {
+            settings.holds_rejected_keys
+        } else {
+            settings.partial_outages.needs_key_order && settings.order != Order::Any
+        };
         (is_needed || settings.has_destination_queues()).then(|| Self {
             survives_failures: settings.keeps_order_of_keys(),
             rule: match settings.order {
@@ -86,6 +93,7 @@ impl KeyOrder {
             },
             sink: Arc::clone(sink),
             is_per_subject: settings.order == Order::Subject,
+            strict: settings.strict,
             claims: Mutex::default(),
             is_interrupted: AtomicBool::new(false),
         })
@@ -206,7 +214,8 @@ impl KeyOrder {
     }
 
     /// Removes and returns each record of `write` whose key is claimed by an older record, unless
-    /// that older record precedes it in the same write and is sent first.
+    /// that older record precedes it in the same write and is sent first. With
+    /// `delivery.strict`, it also removes all records behind the first such record.
     pub(in crate::runner) fn take_overtaking(&self, write: &mut Vec<Admitted>) -> Vec<Admitted> {
         let claims = self.current_claims();
         if claims.is_empty() {
@@ -232,6 +241,10 @@ impl KeyOrder {
             }
             overtakes
         };
+        if self.strict {
+            let first_held = write.iter_mut().position(overtakes);
+            return write.split_off(first_held.unwrap_or(write.len()));
+        }
         write.extract_if(.., overtakes).collect()
     }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::key_order::KeyOrder;
 use crate::delivery::{Budget, Received, SinkLimits, Turn, TurnOver, TurnQueue};
 use crate::runner::settings::{DeliverySettings, Order};
 use crate::runner::work::{PendingRetry, Work};
@@ -36,6 +37,8 @@ pub(in crate::runner) struct Lanes {
     strict: bool,
     /// Whether a batch waits for the earlier batches of its lane.
     takes_turns: bool,
+    /// The claims that can hold a lane. `None` without `delivery.strict`.
+    key_order: Option<Arc<KeyOrder>>,
 }
 
 #[derive(Debug, Default)]
@@ -103,7 +106,11 @@ impl FirstTry {
 }
 
 impl Lanes {
-    pub(in crate::runner) fn new(settings: &DeliverySettings, limits: SinkLimits) -> Self {
+    pub(in crate::runner) fn new(
+        settings: &DeliverySettings,
+        limits: SinkLimits,
+        key_order: Option<&Arc<KeyOrder>>,
+    ) -> Self {
         let count = if settings.order == Order::Subject {
             settings.max_in_flight_batches.max(1)
         } else {
@@ -119,6 +126,7 @@ impl Lanes {
             order: settings.order,
             strict: settings.strict,
             takes_turns: settings.order != Order::Any || settings.keeps_destination_order,
+            key_order: key_order.filter(|_| settings.strict).cloned(),
         }
     }
 
@@ -168,7 +176,7 @@ impl Lanes {
         for lane in &mut self.lanes {
             lane.queue
                 .make_contiguous()
-                .sort_by_key(|work| work.envelope().stream_sequence);
+                .sort_by_key(|work| work.envelope().identity());
         }
     }
 
@@ -210,10 +218,10 @@ impl Lanes {
             messages: self.limits.messages.min(max_size),
             ..self.limits
         };
-        let lane = self
-            .lanes
-            .iter_mut()
-            .find(|lane| lane.may_start_batch(now, linger, order, strict, limits))?;
+        let key_order = self.key_order.as_deref();
+        let lane = self.lanes.iter_mut().find(|lane| {
+            lane.may_start_batch(now, linger, order, strict, limits) && !lane.is_held(key_order)
+        })?;
         let has_enough_bytes = lane.bytes >= limits.bytes;
         let work = lane.take_batch(limits);
         let limit = if work.len() >= self.limits.messages {
@@ -267,6 +275,12 @@ impl Lanes {
     /// Whether a strict lane waits for a record that failed.
     pub(in crate::runner) fn is_blocked(&self) -> bool {
         self.lanes.iter().any(|lane| lane.blocked_until.is_some())
+    }
+
+    /// Whether a strict lane waits for the dead letter of an older message.
+    pub(in crate::runner) fn is_held(&self) -> bool {
+        let key_order = self.key_order.as_deref();
+        self.lanes.iter().any(|lane| lane.is_held(key_order))
     }
 
     /// When the next waiting lane can continue; always later than `now`.
@@ -342,6 +356,14 @@ impl Lane {
     /// How many batches are in their first try.
     fn first_tries(&self) -> usize {
         Arc::strong_count(&self.first_tries) - 1
+    }
+
+    /// Whether an older message outside of the lane claims the key of its first record.
+    fn is_held(&self, key_order: Option<&KeyOrder>) -> bool {
+        let first = self.queue.front().and_then(Work::as_retry);
+        key_order
+            .zip(first)
+            .is_some_and(|(key_order, first)| key_order.is_follower(&first.record))
     }
 
     /// Whether the next batch can start. While the sink syncs one batch, it can encode a second

@@ -29,7 +29,8 @@ pub(super) struct Queues {
     pub(super) retries: Vec<PendingRetry>,
     /// Records that wait until their destination stores something again. No list is empty.
     pub(super) backlogs: BTreeMap<Destination, Vec<PendingRetry>>,
-    /// Records that wait for an older record of their key.
+    /// Records that wait for an older record of their key. With `delivery.strict`, they wait in
+    /// their lane instead.
     pub(super) followers: Followers,
     /// The keys that unstored records have claimed, so that newer records cannot overtake them.
     /// `None` unless each key keeps its order.
@@ -52,7 +53,7 @@ impl Queues {
         key_order: Option<Arc<KeyOrder>>,
     ) -> Self {
         Self {
-            lanes: Lanes::new(settings, limits),
+            lanes: Lanes::new(settings, limits, key_order.as_ref()),
             retries: Vec::new(),
             backlogs: BTreeMap::new(),
             followers: Followers::new(),
@@ -94,7 +95,7 @@ impl Queues {
                 Work::New(received) if self.is_written_alone(&received) => {
                     self.suspects.push_back(received);
                 }
-                Work::Again(retry) if self.waits_for_key(&retry) => {
+                Work::Again(retry) if !self.strict && self.waits_for_key(&retry) => {
                     self.followers.insert(retry.record.identity(), *retry);
                 }
                 Work::Again(retry) if retry.history.awaits == Awaits::Destination => {

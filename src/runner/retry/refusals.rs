@@ -78,6 +78,13 @@ impl Refusals {
         self.state.lock().is_open()
     }
 
+    /// Returns whether newer messages may pass a refused message of their key to end a mass
+    /// refusal. The refused message then needs its dead letter at once, so the earlier letters must
+    /// be confirmed.
+    pub(in crate::runner) fn may_be_overtaken(&self) -> bool {
+        self.is_open() && self.context.unacked.usage().parked.messages == 0
+    }
+
     /// Returns whether the limit has passed, and the sink has stored nothing since the mass
     /// refusal.
     pub(in crate::runner) fn has_given_up(&self) -> bool {

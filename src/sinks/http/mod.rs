@@ -158,6 +158,10 @@ impl Writer for Sender<'_> {
         draft.add(&self.sink.settings, &self.url, record)
     }
 
+    fn destination_of_refused(&self, record: &Record) -> Destination {
+        destination(&self.sink.settings, &self.url, record).unwrap_or_default()
+    }
+
     fn store<'a>(
         &'a self,
         draft: &'a mut Draft,

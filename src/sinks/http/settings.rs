@@ -224,6 +224,11 @@ impl HttpSettings {
         UrlTemplate::parse(url.expose())
             .map_err(|error| Fault::sink_down(format!("sink.http.url {error}")))
     }
+
+    /// A URL in a secret can be unreadable now. If it is no template, its messages get no keys.
+    fn may_have_url_template(&self) -> bool {
+        !matches!(self.url_template(), Ok(UrlTemplate::Fixed(_)))
+    }
 }
 
 impl UrlSettings for HttpSettings {
@@ -352,9 +357,11 @@ impl SinkSettings for HttpSettings {
     }
 
     fn overwrites_destinations(&self) -> bool {
-        // A URL in a secret can be unreadable now. If it is no template, its messages get no keys.
-        let may_be_template = !matches!(self.url_template(), Ok(UrlTemplate::Fixed(_)));
-        self.method != Method::Post && self.delete_when.is_none() && may_be_template
+        self.method != Method::Post && self.delete_when.is_none() && self.may_have_url_template()
+    }
+
+    fn deletes_destinations(&self) -> bool {
+        self.delete_when.is_some() && self.may_have_url_template()
     }
 
     fn last_write_wins(&self) -> Option<Box<dyn LastWriteWins>> {

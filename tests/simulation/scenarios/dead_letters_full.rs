@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use jetsink::delivery::Guarantee;
+use jetsink::diagnostics::NotReady;
 use jetsink::runner::{DeliverySettings, Order};
 use jetsink::testing::RecordFault;
 use jetsink::testing::model_stream::DeadLetterConduct;
@@ -17,6 +18,12 @@ const SECOND: Duration = Duration::from_secs(1);
 fn url_order(delivery: &mut DeliverySettings) {
     delivery.order = Order::Any;
     delivery.keeps_destination_order = true;
+    delivery.last_write_wins = true;
+}
+
+fn strict_url_order(delivery: &mut DeliverySettings) {
+    delivery.strict = true;
+    delivery.holds_rejected_keys = true;
     delivery.last_write_wins = true;
 }
 
@@ -72,9 +79,59 @@ async fn a_rejected_message_holds_only_its_url_until_its_letter_is_confirmed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_strict_order_flows_up_to_the_next_message_for_the_url_of_a_rejected_message() {
+    let mut world = world(DeadLetterConduct::Full, strict_url_order);
+    let bad = HashSet::from([world.publish("src.a", true)]);
+    for subject in ["src.b", "src.a", "src.c"] {
+        world.publish(subject, false);
+    }
+    world.pass(300 * SECOND).await;
+    assert_eq!(stored_sequences(&world), [2]);
+    let reasons = world.daemons[0].as_ref().unwrap().health.reasons();
+    let [(NotReady::DeadLetterUnavailable, detail)] = &reasons[..] else {
+        panic!("{reasons:?}")
+    };
+    assert!(detail.contains("delivery.strict"), "{detail}");
+    world.server.set_dead_letters(DeadLetterConduct::Works);
+    settle_and_check(&mut world, 120 * SECOND, bad, HashSet::new()).await;
+    assert_eq!(stored_sequences(&world), [2, 3, 4]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_run_of_refusals_at_one_url_does_not_stop_a_strict_order_while_letters_are_stored() {
+    let mut world = world(DeadLetterConduct::Works, strict_url_order);
+    let refused: HashSet<_> = (0..40).map(|_| world.publish("src.a", false)).collect();
+    for identity in &refused {
+        world.warehouses[0].set_record_fault(identity.sequence, Some(RecordFault::Refused));
+    }
+    world.publish("src.a", false);
+    settle_and_check(&mut world, 3 * SECOND, HashSet::new(), refused).await;
+    assert_eq!(stored_sequences(&world), [41]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_run_of_refusals_is_not_overtaken_while_letters_are_unconfirmed() {
+    for conduct in [DeadLetterConduct::Full, DeadLetterConduct::Silent] {
+        let mut world = world(conduct, strict_url_order);
+        let refused: HashSet<_> = (0..20)
+            .map(|url| world.publish(&format!("src.{url}"), false))
+            .collect();
+        for identity in &refused {
+            world.warehouses[0].set_record_fault(identity.sequence, Some(RecordFault::Refused));
+        }
+        world.publish("src.19", false);
+        world.pass(20 * SECOND).await;
+        assert!(world.warehouses[0].is_empty(), "{conduct:?}");
+        world.server.set_dead_letters(DeadLetterConduct::Works);
+        settle_and_check(&mut world, 120 * SECOND, HashSet::new(), refused).await;
+        assert_eq!(stored_sequences(&world), [21]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_repair_stores_a_refused_message_unless_that_could_do_harm() {
     type Case = (DeadLetterConduct, fn(&mut DeliverySettings), &'static [u64]);
-    let cases: [Case; 5] = [
+    let cases: [Case; 6] = [
         (DeadLetterConduct::Full, url_order, &[1, 2]),
         (DeadLetterConduct::Full, |_| {}, &[2, 1]),
         (
@@ -88,6 +145,7 @@ async fn a_repair_stores_a_refused_message_unless_that_could_do_harm() {
             &[2],
         ),
         (DeadLetterConduct::AnswerLost, url_order, &[]),
+        (DeadLetterConduct::Full, strict_url_order, &[]),
     ];
     for (conduct, change, stored) in cases {
         let mut world = world(conduct, change);

@@ -154,6 +154,7 @@ impl Round<'_> {
     /// so that the sink can keep them from delaying the other records.
     pub(super) fn isolation(&self, group: &[Admitted]) -> Isolation {
         let purpose = self.outcome.purpose;
+        let keeps_destination_order = self.keeps_destination_order();
         let write_stats = self.executor.attribution.write_stats.lock();
         let retry_class = |record: &Admitted| {
             let history = self.histories.get(&record.identity());
@@ -177,6 +178,7 @@ impl Round<'_> {
             may_hold_back: !self.executor.strict && purpose != RoundPurpose::Replay,
             may_leave_requests: matches!(purpose, RoundPurpose::Store | RoundPurpose::Retry),
             may_leave_batches: self.executor.overtakes_slow_batches,
+            keeps_destination_order,
         }
     }
 }

@@ -38,7 +38,8 @@ impl Round<'_> {
     }
 
     /// Takes the records of the next write, or returns `None` if the round has no more to write.
-    /// Records that would overtake an older record of their key go back to the event loop.
+    /// Records that would overtake an older record of their key go back to the event loop, and
+    /// with `delivery.strict` so does the rest of the batch.
     pub(super) async fn next_group(&mut self) -> Option<Vec<Admitted>> {
         loop {
             if self.key_order.is_some_and(KeyOrder::is_interrupted) {
@@ -48,7 +49,11 @@ impl Round<'_> {
             if let Some(mut group) = self.groups.pop_front() {
                 self.fit_to_sink_speed(&mut group);
                 if let Some(key_order) = self.key_order {
-                    self.return_untried(key_order.take_overtaking(&mut group).into_iter());
+                    let followers = key_order.take_overtaking(&mut group);
+                    if self.executor.strict && !followers.is_empty() {
+                        self.return_unwritten();
+                    }
+                    self.return_untried(followers.into_iter());
                 }
                 if !group.is_empty() {
                     return Some(group);

@@ -62,6 +62,15 @@ impl Round<'_> {
         }
     }
 
+    /// Returns whether the next write must send no record behind an unstored record of its
+    /// destination.
+    pub(super) fn keeps_destination_order(&self) -> bool {
+        // In strict order, only a newer record in the same write can show that a sink which refuses
+        // nearly everything works. The pipeline would otherwise wait forever.
+        let needs_witness = self.executor.strict && self.executor.refusals.may_be_overtaken();
+        self.key_order.is_some_and(KeyOrder::survives_failures) && !needs_witness
+    }
+
     pub(super) fn claim_key(&self, record: &mut Admitted) {
         if let Some(key_order) = self.key_order {
             key_order.claim(record);

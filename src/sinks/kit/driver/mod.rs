@@ -11,6 +11,7 @@ pub(super) mod simulated;
 mod summary;
 #[cfg(test)]
 mod tests;
+mod unstored;
 
 use std::sync::Arc;
 
@@ -83,6 +84,12 @@ pub(in crate::sinks) trait Writer: Send + Sync {
     /// Appends a message to the request, at the next position, and returns its destination, such as
     /// a table or a URL. A refused message gets no position, and must leave the request as it was.
     fn encode(&self, request: &mut Self::Request, record: &Record) -> Result<Destination, Refusal>;
+
+    /// Returns the destination of a message that [`encode`](Self::encode) has refused, if it has
+    /// one. Only needed if a batch can have several requests for one destination.
+    fn destination_of_refused(&self, _record: &Record) -> Destination {
+        Destination::default()
+    }
 
     /// Stores the messages that `call` names by position, which is their index in the request. That
     /// is the whole request, except with pipelining, or when the driver resends the others after

@@ -21,6 +21,7 @@ use super::background::{
 use super::call::{Call, CallResults};
 use super::request::EncodedRequest;
 use super::summary::CallSummary;
+use super::unstored::UnstoredByDestination;
 use super::{Grouping, Writer};
 use crate::delivery::{Origin, WriteBatch, WriteReport};
 use crate::disposition::backpressure::{CallRoute, DeferReason, Pacing, Permit};
@@ -53,6 +54,8 @@ struct SendingProgress {
     consecutive_failures: usize,
     /// The fault because of which no further call begins.
     halted_by: Option<Fault>,
+    /// `None` unless each destination keeps its order.
+    unstored: Option<UnstoredByDestination>,
 }
 
 /// The ways in which the wait for a call can end.
@@ -70,6 +73,8 @@ impl<'a, W: Writer> RequestSender<'a, W> {
     pub(super) fn new(writer: &'a W, batch: &'a WriteBatch, report: WriteReport) -> Self {
         let pacing = batch.pacing();
         let started_at = Instant::now();
+        let unstored = (pacing.isolation.keeps_destination_order && batch.keeps_order())
+            .then(|| UnstoredByDestination::after_encoding(writer, batch, &report));
         Self {
             writer,
             batch,
@@ -80,6 +85,7 @@ impl<'a, W: Writer> RequestSender<'a, W> {
                 report,
                 consecutive_failures: 0,
                 halted_by: None,
+                unstored,
             }),
         }
     }
@@ -93,7 +99,7 @@ impl<'a, W: Writer> RequestSender<'a, W> {
         };
         let sends: Vec<_> = requests
             .into_iter()
-            .map(|request| self.send_request(request))
+            .map(|request| self.send_in_order(request))
             .collect();
         stream::iter(sends)
             .buffer_unordered(concurrency)
@@ -102,8 +108,30 @@ impl<'a, W: Writer> RequestSender<'a, W> {
         self.state.into_inner().report
     }
 
+    /// Sends a request, unless it would overtake an unstored message of its destination. With
+    /// `delivery.strict`, the later requests then wait too.
+    async fn send_in_order(&self, mut request: EncodedRequest<'_, W::Request>) {
+        if self.would_overtake(&request.indexes) {
+            if self.batch.stops_at_first_failure() {
+                self.halt();
+            }
+            return self.defer(&request.indexes);
+        }
+        self.send_request(&mut request).await;
+        let state = &mut *self.state.lock();
+        if let Some(unstored) = &mut state.unstored {
+            unstored.note_request(&request.indexes, &state.report);
+        }
+    }
+
+    fn would_overtake(&self, indexes: &[usize]) -> bool {
+        let state = self.state.lock();
+        let unstored = state.unstored.as_ref();
+        unstored.is_some_and(|unstored| unstored.blocks(indexes, &state.report))
+    }
+
     /// Makes calls until each message of the request has a result or is deferred.
-    async fn send_request(&self, mut request: EncodedRequest<'_, W::Request>) {
+    async fn send_request(&self, request: &mut EncodedRequest<'_, W::Request>) {
         let is_pipeline = self.writer.grouping() == Grouping::Pipeline;
         let is_ordered = is_pipeline && self.writer.is_pipeline_ordered();
         // A stack of the ranges that remain. An entry with a fault is a message that aborted a

@@ -18,6 +18,10 @@ struct Model {
     grouping: Grouping,
     latency: Duration,
     fault_of: fn(u64) -> Option<Fault>,
+    /// Whether the subject of a message is its destination.
+    has_destinations: bool,
+    /// The sequence of a message that cannot be encoded.
+    unencodable: Option<u64>,
     stored: Mutex<Vec<u64>>,
 }
 
@@ -27,6 +31,8 @@ impl Model {
             grouping,
             latency: Duration::ZERO,
             fault_of,
+            has_destinations: false,
+            unencodable: None,
             stored: Mutex::default(),
         }
     }
@@ -60,8 +66,19 @@ impl Writer for Model {
 
     fn begin(&self, _messages: &[&Record]) {}
 
-    fn encode(&self, (): &mut (), _record: &Record) -> Result<Destination, Refusal> {
-        Ok(Destination::default())
+    fn encode(&self, (): &mut (), record: &Record) -> Result<Destination, Refusal> {
+        if self.unencodable == Some(record.stream_sequence) {
+            return Err(Refusal::by_sink("wrong"));
+        }
+        Ok(self.destination_of_refused(record))
+    }
+
+    fn destination_of_refused(&self, record: &Record) -> Destination {
+        if self.has_destinations {
+            Destination::named(&record.subject)
+        } else {
+            Destination::default()
+        }
     }
 
     fn store<'a>(&'a self, (): &'a mut (), call: &'a Call<'a>) -> BoxFuture<'a, Result<(), Fault>> {
@@ -163,6 +180,38 @@ async fn a_failure_stops_the_messages_behind_it_only_with_strict() {
                 fourth.failed_individually()
                     && rest.iter().all(|(_, fault)| *fault == Fault::Deferred)
             );
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_request_overtakes_an_unstored_message_of_its_destination() {
+    let refused = || {
+        Model::new(Grouping::Message, |sequence| {
+            (sequence == 2).then(|| Fault::Refused(Refusal::by_sink("wrong")))
+        })
+    };
+    let unencodable = || Model {
+        unencodable: Some(2),
+        ..Model::new(Grouping::Message, |_| None)
+    };
+    // Messages 2 and 5 have the same subject.
+    for (order, has_destinations, expected) in [
+        (BatchOrder::Strict, true, vec![1, 3, 4]),
+        (BatchOrder::Kept, true, vec![1, 3, 4, 6]),
+        (BatchOrder::Strict, false, vec![1, 3, 4, 5, 6]),
+    ] {
+        for model in [refused(), unencodable()] {
+            let model = Model {
+                has_destinations,
+                ..model
+            };
+            let mut pacing = sliced(None, TIMEOUT);
+            pacing.isolation.keeps_destination_order = true;
+            let outcome = model.write(6, order, pacing).await;
+            assert_eq!(*model.stored.lock(), expected, "{order:?}");
+            let mut unsent = outcome.failed.iter().skip(1);
+            assert!(unsent.all(|(_, fault)| *fault == Fault::Deferred));
         }
     }
 }
