@@ -47,8 +47,8 @@ impl DeadLetters {
         incoming.into_iter().map(|incoming| incoming.rejected)
     }
 
-    /// Takes the messages that get another write, oldest first. The sink had refused them, and the
-    /// dead-letter stream refuses their letters.
+    /// Takes the messages that get another write, oldest first. They had failed at the sink, and
+    /// the dead-letter stream refuses their letters.
     pub(super) fn take_readmitted(&self) -> Vec<Work> {
         let mut records = self.parking.take_readmitted();
         records.sort_unstable_by_key(Admitted::identity);

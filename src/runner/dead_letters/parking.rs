@@ -35,7 +35,7 @@ struct ParkingState {
     incoming: VecDeque<NewRejection>,
     /// How many withheld messages can be published although the breaker is open.
     released: usize,
-    /// Refused messages that get another write, and that the loop has not taken yet.
+    /// Rejected messages that get another write, and that the loop has not taken yet.
     readmitted: Vec<Admitted>,
     backlog: LetterBacklog,
     /// Why dead letters are not confirmed, for readiness.
@@ -165,8 +165,8 @@ impl Parking {
         self.wake_publisher.notify_one();
     }
 
-    /// Passes a refused record to the event loop for another write, because its dead letter cannot
-    /// be published.
+    /// Passes a rejected record to the event loop for another write, because its dead letter
+    /// cannot be published.
     pub(super) fn add_readmitted(&self, record: Admitted) {
         self.context.unacked.note_readmitted(record.identity());
         self.state.lock().readmitted.push(record);

@@ -1,7 +1,8 @@
 //! Publishes the dead letters, many at once, in the order that `schedule.rs` gives.
 //!
-//! While the stream refuses letters, the messages that the sink has refused are *readmitted* from
-//! time to time. After a repair the sink stores them, and they need no letter.
+//! While the stream refuses letters, the messages that the sink has refused or that have reached
+//! `delivery.retry.limit` are *readmitted* from time to time. After a repair the sink stores them,
+//! and they need no letter.
 //!
 //! A waiting message is *parked* if the parking limit allows: it then frees its *permit*, its room
 //! among the batches, so that pulling continues.
@@ -66,7 +67,7 @@ pub(in crate::runner) struct PublishQueue {
     withheld: VecDeque<WaitingLetter>,
     /// Confirmed dead letters whose original messages are not settled yet.
     confirmed: Vec<DeadLettered>,
-    /// When refused messages are readmitted next. `None` unless the stream refuses letters.
+    /// When messages are readmitted next. `None` unless the stream refuses letters.
     readmit_at: Option<Instant>,
     /// The parking limit is reached and has been logged.
     is_parking_full: bool,
@@ -161,7 +162,7 @@ impl PublishQueue {
         self.report_backlog();
     }
 
-    /// Returns the refused messages to the loop for another write, once in `delivery.retry.max`.
+    /// Returns the messages that may get another write to the loop, once in `delivery.retry.max`.
     fn readmit_if_due(&mut self) {
         let now = Instant::now();
         if self.readmit_at.take_if(|at| *at <= now).is_none() {

@@ -3,7 +3,7 @@
 //! The message is *parked* if possible: it then counts against a separate memory limit, and frees
 //! its *permit*, its room among the batches, so that pulling continues.
 
-use crate::base::reason::Stage;
+use crate::base::reason::{ReasonCode, Stage};
 use crate::delivery::{Order, Rejected};
 use crate::runner::settings::DeliverySettings;
 use crate::runner::unacked::UnackedMessages;
@@ -54,7 +54,11 @@ impl WaitingLetter {
         // That is not enough for a strict order, which also concerns the messages of other keys.
         let holds_claim =
             self.rejected.claimed_key().is_some() && !self.state.is_overtaken && !settings.strict;
-        self.rejected.rejection().stage == Stage::Sink
+        let rejection = self.rejected.rejection();
+        // A plain limit needs no evidence, so its messages can be victims of an outage.
+        let has_reached_limit =
+            rejection.reason == ReasonCode::AttemptsExhausted && settings.retry.limit.is_some();
+        (rejection.stage == Stage::Sink || has_reached_limit)
             && !self.state.may_be_stored
             && !self.state.has_own_problem
             && (holds_claim || !has_order)

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use jetsink::delivery::Guarantee;
+use jetsink::testing::model_stream::DeadLetterConduct;
 use jetsink::testing::{Conduct, DestinationFault, RecordFault};
 
 use super::{dead_letter_sequences, publish, settle_and_check};
@@ -11,12 +12,17 @@ use crate::world::{Setup, World};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-fn world(strict: bool, has_destinations: bool) -> World {
+fn setup() -> Setup {
     let mut setup = Setup {
         guarantee: Guarantee::AtLeastOnce,
         ..Setup::default()
     };
     setup.delivery.retry.limit = Some(3);
+    setup
+}
+
+fn world(strict: bool, has_destinations: bool) -> World {
+    let mut setup = setup();
     setup.delivery.strict = strict;
     let mut world = World::new(setup);
     world.has_destinations = has_destinations;
@@ -52,6 +58,40 @@ async fn an_outage_with_unclear_errors_makes_letters_promptly() {
         settle_and_check(&mut world, MINUTE, HashSet::new(), doomed).await;
         assert_eq!(dead_letter_sequences(&world).len(), 100);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_flow_resumes_after_an_outage_although_the_dead_letter_stream_stays_full() {
+    for has_destinations in [false, true] {
+        let mut setup = setup();
+        setup.durable.max_ack_pending = 40;
+        let mut world = World::new(setup);
+        world.has_destinations = has_destinations;
+        world.server.set_dead_letters(DeadLetterConduct::Full);
+        world.warehouses[0].set_conduct(Conduct::Transient { probe_passes: true });
+        publish(&world, 200);
+        world.start_all();
+        world.pass(2 * MINUTE).await;
+        assert!(world.server.facts().unwrap().pending > 0, "the flow stops");
+        world.warehouses[0].set_conduct(Conduct::Works);
+        settle_and_check(&mut world, MINUTE, HashSet::new(), HashSet::new()).await;
+        assert_eq!(world.warehouses[0].len(), 200);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_gets_no_further_attempt_if_its_letter_may_be_stored() {
+    let mut world = world(false, true);
+    world.server.set_dead_letters(DeadLetterConduct::AnswerLost);
+    world.warehouses[0].set_record_fault(1, Some(RecordFault::TransientTimes(3)));
+    let doomed = publish(&world, 1).into_iter().collect();
+    world.start_all();
+    world.pass(MINUTE).await;
+    world.server.set_dead_letters(DeadLetterConduct::Full);
+    world.pass(5 * MINUTE).await;
+    world.server.set_dead_letters(DeadLetterConduct::Works);
+    settle_and_check(&mut world, MINUTE, HashSet::new(), doomed).await;
+    assert!(world.warehouses[0].is_empty());
 }
 
 #[tokio::test(start_paused = true)]
