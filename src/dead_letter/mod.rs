@@ -50,6 +50,8 @@ const SEALED_PART: &str = "sealed:";
 const NOT_INCLUDED: &str = "not_included";
 /// This header of one part has the digest of the next part.
 const NEXT_SHA256: &str = "Jetsink-Next-Part-Sha256";
+/// The header for the field `had_unclear_try`, in a letter that is not JSON.
+const HAD_UNCLEAR_TRY: &str = "Jetsink-Had-Unclear-Try";
 /// The most parts of one dead letter.
 const MAX_PARTS: usize = 1000;
 /// The numbers of parts that jetsink tries where two are too few. The steps are wide, so that a repeated dead letter is cut at the
@@ -72,6 +74,15 @@ pub struct Letter<'a> {
     pub failed_at: Timestamp,
     /// The sink's name; `None` where the message never reached the sink.
     pub sink: Option<&'a str>,
+}
+
+/// What the pipeline knows about a rejected message besides its [`Letter`].
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Circumstances {
+    /// A transform hides values in the body.
+    pub(crate) is_masked: bool,
+    /// A write of the message has failed with an unclear error, so the destination may have it.
+    pub(crate) had_unclear_try: bool,
 }
 
 /// What decides how much of the original a dead letter contains.
@@ -112,16 +123,15 @@ pub fn render(
     settings: &RecordSettings,
     budget: SizeBudget,
 ) -> Result<Vec<Part>, TooLarge> {
-    render_with(letter, None, false, settings, budget)
+    render_with(letter, None, Circumstances::default(), settings, budget)
 }
 
 /// As [`render`]. If a rule of encryption covers the message, `sealed` is its encrypted body, which
 /// is empty if it has none. The letter then has nothing else that comes from the body.
-/// `is_masked`: a transform hides values in the body.
 pub(crate) fn render_with(
     letter: &Letter<'_>,
     sealed: Option<&Bytes>,
-    is_masked: bool,
+    circumstances: Circumstances,
     settings: &RecordSettings,
     budget: SizeBudget,
 ) -> Result<Vec<Part>, TooLarge> {
@@ -138,7 +148,9 @@ pub(crate) fn render_with(
         _ => None,
     };
     let settings = nested_settings.as_ref().unwrap_or(settings);
-    let record = Record::of(letter, sealed, settings).masked(is_masked);
+    let is_masked = circumstances.is_masked;
+    let mut record = Record::of(letter, sealed, settings).masked(is_masked);
+    record.had_unclear_try = circumstances.had_unclear_try;
     // The JSON objects of the metadata can be large. They are left out before the message itself is.
     let without_metadata = record.clone().without_objects();
     let mut records = vec![record.clone(), without_metadata.clone()];

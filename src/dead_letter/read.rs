@@ -14,7 +14,9 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use super::text::part_sha256;
-use super::{MAX_PARTS, NEXT_SHA256, NOT_INCLUDED, Part, SCHEMA, SEALED_PART, SEALED_SCHEMA};
+use super::{
+    HAD_UNCLEAR_TRY, MAX_PARTS, NEXT_SHA256, NOT_INCLUDED, Part, SCHEMA, SEALED_PART, SEALED_SCHEMA,
+};
 use crate::base::clock::Timestamp;
 use crate::message::envelope::Headers;
 
@@ -92,6 +94,9 @@ pub struct Summary {
     pub idempotency_key: Option<String>,
     /// The sink that refused the original.
     pub sink: Option<String>,
+    /// A write of the original has failed with an unclear error, so the destination may have it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub had_unclear_try: bool,
     /// How often the server had delivered the original.
     pub delivery_count: Option<u64>,
     /// Bytes of the original's body.
@@ -286,6 +291,7 @@ pub fn summarise(headers: &Headers, body: &[u8]) -> Option<Summary> {
         message_id: header("Jetsink-Message-Id"),
         idempotency_key: header("Jetsink-Idempotency-Key"),
         sink: header("Jetsink-Sink"),
+        had_unclear_try: headers.get(HAD_UNCLEAR_TRY).is_some(),
         delivery_count: number(headers, "Jetsink-Delivery-Count"),
         body_bytes: number(headers, "Jetsink-Payload-Original-Bytes"),
         has_body: body_unavailable.is_none(),

@@ -44,6 +44,8 @@ pub(super) struct Record<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     error_type: Option<&'static str>,
     pub(super) failed_at: String,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) had_unclear_try: bool,
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "by_name")]
     pub(super) headers: Option<Headers>,
     /// A header block that no client can read. It replaces `headers`.
@@ -162,6 +164,7 @@ impl<'a> Record<'a> {
                 .include_error
                 .then_some(rejection.error_type.as_str()),
             failed_at: letter.failed_at.rfc3339(),
+            had_unclear_try: false,
             headers: headers.filter(|_| headers_base64.is_none()),
             headers_base64,
             headers_redacted,

@@ -799,7 +799,11 @@ fn a_letter_without_a_masked_body_has_no_hash_of_it() {
                 include_payload,
                 ..RecordSettings::default()
             };
-            let parts = render_with(&letter, None, is_masked, &settings, budget).unwrap();
+            let circumstances = Circumstances {
+                is_masked,
+                ..Circumstances::default()
+            };
+            let parts = render_with(&letter, None, circumstances, &settings, budget).unwrap();
             let in_header =
                 header(&parts[0], "Jetsink-Payload-Sha256").is_some_and(|found| found == hash);
             let in_body = String::from_utf8_lossy(&parts[0].body).contains(&hash);

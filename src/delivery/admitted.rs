@@ -36,6 +36,9 @@ pub struct Admitted {
     pub(super) key_claim: Option<KeyClaim>,
     /// Whether the delivery comes from [`Rejected::readmit`].
     pub(super) was_rejected: bool,
+    /// Whether a write has failed with an unclear error, so that the destination may have the
+    /// record.
+    pub(super) had_unclear_try: bool,
 }
 
 impl Admitted {
@@ -56,6 +59,7 @@ impl Admitted {
             last_failure: None,
             key_claim: None,
             was_rejected: false,
+            had_unclear_try: false,
         }
     }
 
@@ -141,6 +145,11 @@ impl Admitted {
         self.key_claim.as_ref().map(KeyClaim::key_hash)
     }
 
+    /// Notes that a write of an earlier delivery has failed with an unclear error.
+    pub(crate) const fn note_unclear_try(&mut self) {
+        self.had_unclear_try = true;
+    }
+
     /// Where the last failed write sent the record.
     pub(crate) fn destination(&self) -> Destination {
         self.last_failure
@@ -187,6 +196,7 @@ impl Admitted {
         let mut rejected = Rejected::new(envelope, self.handle, rejection);
         rejected.key_claim = self.key_claim;
         rejected.is_repeat = self.was_rejected;
+        rejected.had_unclear_try = self.had_unclear_try;
         rejected
     }
 
@@ -320,6 +330,8 @@ impl WriteOutcome {
         fault: Fault,
         context: FaultContext,
     ) {
+        // Even with a requested delay, a transient fault leaves the outcome open.
+        record.had_unclear_try |= matches!(fault, Fault::Transient { .. });
         match &mut record.last_failure {
             // The record was not sent, so the explanation of its last failure still holds.
             Some(last) if fault == Fault::Deferred => {

@@ -440,6 +440,20 @@ pub trait DeadLetterPublisher: Send + Sync {
         failed_at: Timestamp,
     ) -> BoxFuture<'a, Result<PublishReceipt, DeadLetterError>>;
 
+    /// As [`publish`](Self::publish), for a message that the destination may have, because a write
+    /// of it has failed with an unclear error.
+    ///
+    /// # Errors
+    /// As [`publish`](Self::publish).
+    fn publish_after_unclear_try<'a>(
+        &'a self,
+        envelope: &'a Envelope,
+        rejection: &'a Rejection,
+        failed_at: Timestamp,
+    ) -> BoxFuture<'a, Result<PublishReceipt, DeadLetterError>> {
+        self.publish(envelope, rejection, failed_at)
+    }
+
     /// Whether every message can still be redriven after its dead letter: the letter has the
     /// payload, or the stream keeps the original. jetsink gives up on a destination only if so.
     fn preserves_messages(&self) -> bool {

@@ -68,6 +68,9 @@ pub struct Rejected {
     pub(super) key_claim: Option<KeyClaim>,
     /// Whether the delivery was rejected before, and then readmitted.
     pub(super) is_repeat: bool,
+    /// Whether a write has failed with an unclear error, so that the destination may have the
+    /// message.
+    pub(super) had_unclear_try: bool,
 }
 
 impl Rejected {
@@ -78,6 +81,7 @@ impl Rejected {
             rejection,
             key_claim: None,
             is_repeat: false,
+            had_unclear_try: false,
         }
     }
 
@@ -121,6 +125,7 @@ impl Rejected {
         let mut admitted = Admitted::new(record, content, self.handle, None);
         admitted.key_claim = self.key_claim;
         admitted.was_rejected = true;
+        admitted.had_unclear_try = self.had_unclear_try;
         Ok(admitted)
     }
 
@@ -157,10 +162,12 @@ impl Rejected {
         publisher: &dyn DeadLetterPublisher,
         failed_at: Timestamp,
     ) -> Result<DeadLettered, (Box<Self>, DeadLetterError)> {
-        match publisher
-            .publish(&self.envelope, &self.rejection, failed_at)
-            .await
-        {
+        let published = if self.had_unclear_try {
+            publisher.publish_after_unclear_try(&self.envelope, &self.rejection, failed_at)
+        } else {
+            publisher.publish(&self.envelope, &self.rejection, failed_at)
+        };
+        match published.await {
             Ok(receipt) => Ok(DeadLettered {
                 handle: self.handle,
                 reason: self.rejection.reason,

@@ -38,6 +38,8 @@ pub(crate) struct RetryHistory {
     /// Whether the record has failed alone with an unclear error, or with "down" although the sink
     /// can be reached.
     pub(crate) may_be_bad: bool,
+    /// Whether any write of the record has failed with an unclear error.
+    pub(crate) had_unclear_try: bool,
     /// The sink refused the record at its last try, but refuses so many records that the sink
     /// itself is the likelier cause.
     pub(crate) was_refused: bool,
@@ -106,6 +108,7 @@ impl Default for RetryHistory {
             is_at_fault: false,
             failures_alone: 0,
             may_be_bad: false,
+            had_unclear_try: false,
             was_refused: false,
             parent_wait: None,
             max_batch_size: usize::MAX,
@@ -195,6 +198,7 @@ impl RetryHistory {
             successes,
         });
         self.failures_alone = self.failures_alone.saturating_add(is_alone.into());
+        self.had_unclear_try |= cause == RetryCause::Unclear;
         self.may_be_bad |= is_alone && matches!(cause, RetryCause::Unclear | RetryCause::SinkDown);
     }
 

@@ -45,6 +45,38 @@ fn a_letter_is_read_back() {
 }
 
 #[test]
+fn an_unclear_try_is_read_back_from_each_form() {
+    for (format, size) in [
+        (Format::Json, 10),
+        (Format::Original, 10),
+        (Format::Json, 65_500),
+    ] {
+        for had_unclear_try in [false, true] {
+            let letter = Letter {
+                envelope: &envelope(vec![1; size], &[]),
+                rejection: &rejection("x"),
+                failed_at: Timestamp(1),
+                sink: None,
+            };
+            let settings = RecordSettings {
+                format,
+                ..RecordSettings::default()
+            };
+            let circumstances = Circumstances {
+                had_unclear_try,
+                ..Circumstances::default()
+            };
+            let parts = render_with(&letter, None, circumstances, &settings, WORK_QUEUE).unwrap();
+            let summary = parse(&parts).unwrap().summary;
+            assert_eq!(
+                summary.had_unclear_try, had_unclear_try,
+                "{format:?} {size}"
+            );
+        }
+    }
+}
+
+#[test]
 fn a_chain_of_parts_is_read_back() {
     let envelope = envelope(vec![1; 65_500], &[("A", b"b")]);
     let halves = rendered(&envelope, &rejection("x"), &original(), WORK_QUEUE).unwrap();

@@ -67,6 +67,16 @@ impl DeadLetterPublisher for AwaitedPublisher {
         self.current().publish(envelope, rejection, failed_at)
     }
 
+    fn publish_after_unclear_try<'a>(
+        &'a self,
+        envelope: &'a Envelope,
+        rejection: &'a Rejection,
+        failed_at: Timestamp,
+    ) -> BoxFuture<'a, Result<PublishReceipt, DeadLetterError>> {
+        self.current()
+            .publish_after_unclear_try(envelope, rejection, failed_at)
+    }
+
     fn preserves_messages(&self) -> bool {
         self.current().preserves_messages()
     }

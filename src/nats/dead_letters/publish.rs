@@ -13,7 +13,8 @@ use tracing::{debug, info, warn};
 use crate::base::clock::Timestamp;
 use crate::base::reason::Stage;
 use crate::dead_letter::{
-    Letter, LetterSubject, MAX_DEPTH, Part, SizeBudget, TooLarge, author, depth, render_with,
+    Circumstances, Letter, LetterSubject, MAX_DEPTH, Part, SizeBudget, TooLarge, author, depth,
+    render_with,
 };
 use crate::delivery::{BoxFuture, DeadLetterError, DeadLetterPublisher, PublishReceipt, Rejection};
 use crate::jetstream::api::PubAck;
@@ -139,6 +140,7 @@ impl NatsPublisher {
         &self,
         envelope: &Envelope,
         rejection: &Rejection,
+        had_unclear_try: bool,
         failed_at: Timestamp,
     ) -> Result<PublishReceipt, DeadLetterError> {
         // The depth is 1 if the message is a dead letter, 2 for a dead letter of that, and so on.
@@ -179,7 +181,10 @@ impl NatsPublisher {
         let parts = render_with(
             &letter,
             sealed.as_ref(),
-            is_masked,
+            Circumstances {
+                is_masked,
+                had_unclear_try,
+            },
             &self.settings.record,
             budget,
         )
@@ -397,7 +402,18 @@ impl DeadLetterPublisher for NatsPublisher {
         rejection: &'a Rejection,
         failed_at: Timestamp,
     ) -> BoxFuture<'a, Result<PublishReceipt, DeadLetterError>> {
-        Box::pin(self.publish_all(envelope, rejection, failed_at))
+        let had_unclear_try = false;
+        Box::pin(self.publish_all(envelope, rejection, had_unclear_try, failed_at))
+    }
+
+    fn publish_after_unclear_try<'a>(
+        &'a self,
+        envelope: &'a Envelope,
+        rejection: &'a Rejection,
+        failed_at: Timestamp,
+    ) -> BoxFuture<'a, Result<PublishReceipt, DeadLetterError>> {
+        let had_unclear_try = true;
+        Box::pin(self.publish_all(envelope, rejection, had_unclear_try, failed_at))
     }
 
     fn preserves_messages(&self) -> bool {

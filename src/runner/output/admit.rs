@@ -203,7 +203,7 @@ impl Checker {
     }
 
     /// Counts and queues a new record that has passed the checks.
-    fn accept(&self, admission: &mut Admission, record: Admitted) {
+    fn accept(&self, admission: &mut Admission, mut record: Admitted) {
         let metrics = &self.context.metrics;
         if let Some(warning) = record.warning() {
             metrics.policy_warnings.increment(warning.reason);
@@ -218,6 +218,9 @@ impl Checker {
             metrics.unknown_fields.add(record.unknown_fields());
         }
         let history = self.settler.take_history(&record.identity());
+        if history.is_some_and(|history| history.had_unclear_try) {
+            record.note_unclear_try();
+        }
         self.parking.note_passed();
         if !admission.postponed.is_empty() {
             let retry = PendingRetry {
