@@ -12,7 +12,7 @@ use super::settings::SizeLimits;
 use crate::base::position::Position;
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::delivery::Rejection;
-use crate::message::envelope::{Body, Envelope, Headers, Metadata, SharedMetadata};
+use crate::message::envelope::{Body, Envelope, Headers, Metadata, RequestKey, SharedMetadata};
 use crate::message::record::{JsonBody, PayloadMode, RecordContent, RecordEncoder};
 
 /// An upper bound for the bytes of a record without its texts, and for the envelope around a
@@ -58,6 +58,9 @@ pub(super) fn check<'a>(
         .map(|(_, value)| value.len())
         .max()
         .unwrap_or(0);
+    // Limits that admit the copies of an earlier release must also admit them with this header.
+    let (exempt_lines, exempt_bytes) =
+        RequestKey::header_bytes(headers).map_or((0, 0), |bytes| (1, bytes));
     // Labels of rules and defaults were checked by the configuration.
     let labels = if reading.has_labels_header {
         reading.metadata.labels.as_slice()
@@ -84,7 +87,7 @@ pub(super) fn check<'a>(
             Code::PayloadTooLarge,
         ),
         (
-            headers.len(),
+            headers.len() - exempt_lines,
             limits.max_header_count,
             "there are {} header lines",
             Code::HeaderCountTooLarge,
@@ -102,7 +105,7 @@ pub(super) fn check<'a>(
             Code::HeaderValueTooLarge,
         ),
         (
-            headers.total_bytes(),
+            headers.total_bytes() - exempt_bytes,
             limits.max_headers_bytes,
             "the headers have {} bytes",
             Code::HeadersTooLarge,
@@ -316,6 +319,28 @@ mod tests {
             "{}",
             rejection.detail
         );
+    }
+
+    #[test]
+    fn one_short_request_key_does_not_count_among_the_headers() {
+        let key = ("Jetsink-Request-Key", "1");
+        let long = "1".repeat(65);
+        for (lines, count, bytes) in [
+            (&[("A", "b"), key][..], 1, 2),
+            (&[key, key], 1, 20),
+            (&[(key.0, &long)], 1, 84),
+        ] {
+            let message = envelope(b"", lines);
+            assert_boundary(
+                &message,
+                ReasonCode::HeaderCountTooLarge,
+                count,
+                |own, to| own.max_header_count = to,
+            );
+            assert_boundary(&message, ReasonCode::HeadersTooLarge, bytes, |own, to| {
+                own.max_headers_bytes = to
+            });
+        }
     }
 
     #[test]

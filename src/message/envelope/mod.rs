@@ -8,6 +8,7 @@ mod identity;
 mod metadata;
 mod mqtt;
 mod origin;
+mod request_key;
 mod trace;
 
 use std::fmt;
@@ -21,6 +22,7 @@ pub use identity::{Identity, Incarnation, SourceNames};
 pub use metadata::{Metadata, SharedMetadata};
 pub use mqtt::{Mqtt, Qos, subject_to_topic};
 pub use origin::{ORIGIN_HEADERS, Origin};
+pub(crate) use request_key::{REQUEST_KEY_HEADER, RejectedRequest, RequestKey};
 pub use trace::{SpanIds, TRACEPARENT, TraceParent};
 
 use crate::base::clock::Timestamp;

@@ -21,7 +21,7 @@ use super::url::UrlTemplate;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::json;
 use crate::disposition::{Destination, Fault, Refusal};
-use crate::message::envelope::{EDITED_HEADER, Envelope, TRACEPARENT, TraceParent};
+use crate::message::envelope::{EDITED_HEADER, Envelope, RequestKey, TRACEPARENT, TraceParent};
 use crate::message::expression::Expression;
 use crate::message::record::{FillError, Record, RecordContent, RecordEncoder, Template};
 use crate::sinks::kit::web_client::WebClient;
@@ -331,7 +331,7 @@ fn insert(headers: &mut HeaderMap, name: HeaderName, value: &str) {
 }
 
 /// Names the message: stream, sequence and time. It is the same over retries and restarts, so that the endpoint can recognize a
-/// repeat. It has no dot, which would end the id in a signature.
+/// repeat. A redriven copy can have the id of an earlier message. It has no dot, which would end the id in a signature.
 fn message_id(envelope: &Envelope) -> String {
     let mut id = "jetsink-".to_owned();
     for byte in envelope.source.stream.bytes() {
@@ -341,9 +341,12 @@ fn message_id(envelope: &Envelope) -> String {
             let _written = write!(id, "%{byte:02X}");
         }
     }
-    let Timestamp(stored_at) = envelope.stored_at;
-    let _written = write!(id, "-{}-{stored_at}", envelope.stream_sequence);
-    if is_direct_edit(envelope) {
+    let key = RequestKey::read(&envelope.headers, &envelope.source.stream);
+    let kept = key.and_then(|key| key.kept_for(&envelope.source.consumer));
+    let named = kept.unwrap_or_else(|| envelope.identity());
+    let _written = write!(id, "-{}-{}", named.sequence, named.stored_at.0);
+    // An edit removes the key's header, so a message that has it was edited by an earlier redrive.
+    if key.is_none() && is_direct_edit(envelope) {
         id.push_str("-edited-");
         push_digest(&mut id, Sha256::new_with_prefix(&envelope.payload));
     }

@@ -250,7 +250,7 @@ impl DestinationStreams {
             .expected_newest(&reader, stream, original, message)
             .await?
             && !self.republishes(stream).await
-            && !message.expect(
+            && !message.append_if_fits(
                 EXPECTED_NEWEST,
                 newest.to_string(),
                 self.connection.max_payload(),

@@ -14,7 +14,7 @@ use super::recipients::is_from_watcher;
 use super::{Prediction, RedriveRoute};
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::dead_letter::{Recovered, Summary};
-use crate::message::envelope::{EDITED_HEADER, Headers};
+use crate::message::envelope::{EDITED_HEADER, Headers, REQUEST_KEY_HEADER};
 use crate::operations::dead_letters::KeepReason;
 use crate::operations::dead_letters::session::DlqSession;
 use crate::operations::discards::DiscardRecorder;
@@ -69,8 +69,8 @@ impl PayloadEdit {
         }
     }
 
-    /// Replaces the payload, drops a `Content-Encoding` that no longer fits, and marks the message
-    /// as edited.
+    /// Replaces the payload, drops the key of earlier requests and a `Content-Encoding` that no
+    /// longer fits, and marks the message as edited.
     pub(super) fn apply(&self, headers: &mut Headers, payload: &mut Bytes) {
         payload.clone_from(&self.payload);
         for (name, value) in std::mem::replace(headers, Headers::new()).iter() {
@@ -78,6 +78,7 @@ impl PayloadEdit {
                 headers.append(name, value.clone());
             }
         }
+        drop(headers.remove_last(REQUEST_KEY_HEADER));
         if headers.get(EDITED_HEADER).is_none() {
             headers.append(EDITED_HEADER, "true");
         }

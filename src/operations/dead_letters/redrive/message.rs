@@ -18,12 +18,15 @@ use sha2::{Digest as _, Sha256};
 
 use super::copies::OriginalId;
 use crate::base::clock::Timestamp;
+use crate::base::reason::Stage;
 use crate::base::subject::{LONGEST_SUBJECT, is_service};
 use crate::base::text::on_one_line;
 use crate::config::parse_duration;
+use crate::dead_letter::Summary;
 use crate::message::envelope::{
-    EDITED_HEADER, Headers, ORIGIN_HEADERS, ORIGINAL_ID_HEADER, Origin, REDRIVE_COUNT_HEADER,
-    REDRIVE_ID, is_command, is_id_of_jetsink,
+    EDITED_HEADER, Headers, Identity, ORIGIN_HEADERS, ORIGINAL_ID_HEADER, Origin,
+    REDRIVE_COUNT_HEADER, REDRIVE_ID, REQUEST_KEY_HEADER, RejectedRequest, RequestKey, is_command,
+    is_id_of_jetsink,
 };
 use crate::operations::dead_letters::KeepReason;
 use crate::operations::message::OperationMessage;
@@ -73,6 +76,8 @@ pub(super) struct CopyContext<'a> {
     pub(super) stored_at: Timestamp,
     /// Where its original was stored, if the dead letter says it.
     pub(super) origin: Option<Origin<'a>>,
+    /// The key with which the http sink sends the copy, if the dead letter says enough to choose it.
+    pub(super) request_key: Option<RequestKey>,
     /// The time of the redrive.
     pub(super) now: Timestamp,
     /// Bytes of headers and body that the server accepts.
@@ -191,9 +196,38 @@ pub(super) fn rebuild(
         .into_iter()
         .map(build)
         .chain(received.is_empty().then(bare));
-    candidates.find(|message| message.wire_bytes() <= letter.max_payload).ok_or_else(|| {
+    let mut copy = candidates.find(|message| message.wire_bytes() <= letter.max_payload).ok_or_else(|| {
         KeepReason("the headers that a redrive adds would take it above the server's max_payload; use --through-pipeline".into())
-    })
+    })?;
+    if let Some((key, origin)) = letter.request_key.zip(letter.origin)
+        && let Some(value) = key.header_value(&copy.headers, origin.stream)
+    {
+        copy.append_if_fits(REQUEST_KEY_HEADER, value, letter.max_payload);
+    }
+    Ok(copy)
+}
+
+/// Chooses the key with which the http sink sends the copy of a letter's original, which has these
+/// headers.
+pub(super) fn request_key(
+    letter: &Summary,
+    headers: &Headers,
+    is_edited: bool,
+) -> Option<RequestKey> {
+    if is_edited {
+        return Some(RequestKey::Own);
+    }
+    // Such a message has had no clear response, or its tries are not known.
+    let was_given_up = letter.stage.as_deref() == Some(Stage::Delivery.as_str());
+    Some(RequestKey::of_copy(RejectedRequest {
+        identity: Identity {
+            sequence: letter.stream_sequence?,
+            stored_at: letter.stored_at?,
+        },
+        key: RequestKey::read(headers, letter.stream.as_deref()?),
+        durable: letter.consumer.as_deref()?,
+        may_be_delivered: was_given_up || letter.had_unclear_try,
+    }))
 }
 
 /// Returns the subject to publish the copy to. Fails if that is impossible or would do harm.
@@ -298,9 +332,8 @@ impl OperationMessage {
         wire_bytes(&self.headers, &self.payload)
     }
 
-    /// Adds a `Nats-Expected-*` header. Returns false and changes nothing if that would exceed
-    /// `max_payload`.
-    pub(super) fn expect(&mut self, name: &str, value: String, max_payload: usize) -> bool {
+    /// Adds a header. Returns false and changes nothing if that would exceed `max_payload`.
+    pub(super) fn append_if_fits(&mut self, name: &str, value: String, max_payload: usize) -> bool {
         self.headers.append(name, value);
         let fits = self.wire_bytes() <= max_payload;
         if !fits {
@@ -411,6 +444,7 @@ fn repeated_headers(received: &Headers, keep_message_id: bool, with_commands: bo
         let is_condition = name.starts_with("Nats-Expected-");
         let is_replaced = is_condition
             || name.eq_ignore_ascii_case(COUNT_HEADER)
+            || name == REQUEST_KEY_HEADER
             || ORIGIN_HEADERS.contains(&name);
         if is_replaced || (is_id && (keep_message_id || is_id_of_jetsink(value))) {
             continue;
@@ -442,6 +476,7 @@ mod tests {
         sequence: 7,
         stored_at: Timestamp(9),
         origin: None,
+        request_key: None,
         now: Timestamp(10),
         max_payload: 1024,
     };
@@ -598,6 +633,49 @@ mod tests {
         assert_eq!(id(8, "a", false), id(7, "a", false));
         assert_ne!(id(7, "b", false), id(7, "a", false));
         assert_ne!(id(7, "a", true), id(7, "a", false));
+    }
+
+    #[test]
+    fn a_copy_has_only_its_own_request_key_and_only_if_that_fits() {
+        let key = RequestKey::Kept(Identity {
+            sequence: 3,
+            stored_at: Timestamp(1),
+        });
+        let letter = CopyContext {
+            origin: Some(Origin {
+                stream: "A",
+                sequence: 3,
+                stored_at: Timestamp(1),
+            }),
+            request_key: Some(key),
+            ..LETTER
+        };
+        let forged = || original(&[(REQUEST_KEY_HEADER, "forged")], 10);
+        let copy = rebuild(forged(), letter, &options()).unwrap();
+        assert_eq!(RequestKey::read(&copy.headers, "A"), Some(key));
+        let tight = CopyContext {
+            max_payload: copy.wire_bytes() - 1,
+            ..letter
+        };
+        let smaller = rebuild(forged(), tight, &options()).unwrap();
+        assert_eq!(smaller.headers.get(REQUEST_KEY_HEADER), None);
+        assert_eq!(Origin::of(&smaller.headers), letter.origin);
+    }
+
+    #[test]
+    fn a_letter_of_an_earlier_release_keeps_the_key_unless_its_rejection_was_clear() {
+        for (stage, is_kept) in [("delivery", true), ("sink", false), ("policy", false)] {
+            let letter = Summary {
+                stream: Some("A".into()),
+                stream_sequence: Some(3),
+                stored_at: Some(Timestamp(1)),
+                consumer: Some("hook".into()),
+                stage: Some(stage.into()),
+                ..Summary::default()
+            };
+            let key = request_key(&letter, &Headers::new(), false).unwrap();
+            assert_eq!(key.kept_for("hook").is_some(), is_kept, "{stage}");
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@ mod console;
 mod edge_cases;
 mod edit;
 mod folder;
+mod idempotency_keys;
 mod incident;
 mod init;
 pub(crate) mod list;

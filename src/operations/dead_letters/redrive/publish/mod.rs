@@ -16,7 +16,9 @@ use super::audience::Audience;
 use super::copies::{KnownCopy, OriginalId, PublishedCopies};
 use super::destinations::{AddressedMessage, Captured, DestinationStreams};
 use super::forecast::Forecasts;
-use super::message::{COUNT_HEADER, CopyContext, PublishOptions, original_id, rebuild};
+use super::message::{
+    COUNT_HEADER, CopyContext, PublishOptions, original_id, rebuild, request_key,
+};
 use super::overwrites::OverwriteVerdict;
 use super::pacing::Pacing;
 use super::pass::{PendingLetter, RedrivePass, RedrivenLetter};
@@ -374,6 +376,7 @@ impl CopyPublisher {
             sequence: letter.sequence,
             stored_at: letter.stored_at,
             origin: origin(summary),
+            request_key: request_key(summary, &original.headers, pass.request.edit.is_some()),
             now: SystemClock.now(),
             max_payload: pass.session.connection.max_payload(),
         };
