@@ -9,3 +9,14 @@ pub(crate) fn describe_lost_commits(first: u64, last: u64) -> String {
          apply them with: jetsink audit -c FILE --repair {first}..{last}"
     )
 }
+
+/// Describes the same gap for a ledger that may have begun after these messages were stored. A
+/// repair would then apply them again, so none is advised.
+pub(crate) fn describe_unexplained_gap(first: u64, last: u64) -> String {
+    format!(
+        "the ledger lacks acknowledged messages. Either they were stored before the ledger was \
+         added, or the database was restored or failed over. \
+         List them with: jetsink audit -c FILE --sequence {first}..{last}; \
+         look for them in your tables, because a repair would apply a stored message again"
+    )
+}

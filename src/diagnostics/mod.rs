@@ -22,7 +22,7 @@ pub(crate) mod watcher_remedy;
 pub use self::code::Code;
 pub(crate) use self::condition::{EVENT_LIFETIME, Lifetime, Part, Row};
 pub use self::finding::{Finding, Level};
-pub(crate) use self::lost_commits::describe_lost_commits;
+pub(crate) use self::lost_commits::{describe_lost_commits, describe_unexplained_gap};
 pub use self::not_ready::NotReady;
 pub(crate) use self::not_ready::PAST_LIMIT_TEXT;
 pub use self::warning::Warning;

@@ -3,8 +3,10 @@
 //!
 //! This needs a ledger, the table in which the sink lists the messages that it has applied. If the
 //! durable has acknowledged messages beyond the ledger's newest entry, a short audit checks whether
-//! they should have entries.
+//! they should have entries. If earlier messages lack their entries too, the ledger began late, and
+//! the warning advises no repair.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +18,7 @@ use super::{AuditError, Auditor, OtherDaemons, SinkReaders};
 use crate::base::clock::Timestamp;
 use crate::config::Settings;
 use crate::delivery::BoxFuture;
-use crate::diagnostics::describe_lost_commits;
+use crate::diagnostics::{describe_lost_commits, describe_unexplained_gap};
 use crate::jetstream::api::StreamInfo;
 use crate::nats::{BoundConsumer, Connection};
 use crate::operations::progress::ProgressReporter;
@@ -25,12 +27,12 @@ use crate::sinks::{ReadBackError, ReadScope, SequenceCollector};
 /// The search delays the first pull by at most this time.
 const TIMEOUT: Duration = Duration::from_secs(10);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The length of each of the two audited ranges: one after the ledger's newest entry, and one
-/// before the durable's position.
+/// The length of each audited range. The ranges lie at the start of the stream, on both sides of the
+/// ledger's newest entry, and before the durable's position.
 const AUDITED_SEQUENCES: u64 = 1000;
 
 /// Returns a warning if the ledger lacks an acknowledged message after its newest entry. If the
-/// search fails or times out, it logs the cause and returns `None`.
+/// search fails or times out, it logs the cause and returns what it has found so far.
 pub(crate) fn find_lost_commits<'a>(
     settings: &'a Settings,
     bound: &'a BoundConsumer,
@@ -40,8 +42,10 @@ pub(crate) fn find_lost_commits<'a>(
         if !settings.sink.chosen().has_ledger() {
             return None;
         }
-        let cause = match timeout(TIMEOUT, Box::pin(search(settings, bound, stream))).await {
-            Ok(Ok(warning)) => return warning,
+        let mut warning = None;
+        let searching = Box::pin(search(settings, bound, stream, &mut warning));
+        let cause = match timeout(TIMEOUT, searching).await {
+            Ok(Ok(())) => return warning,
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("the search took longer than {TIMEOUT:?}"),
         };
@@ -49,16 +53,17 @@ pub(crate) fn find_lost_commits<'a>(
             cause,
             "jetsink cannot check whether the database has gone back in time; jetsink audit would show it"
         );
-        None
+        warning
     })
 }
 
-/// Compares the ledger with the durable's position, and returns the warning if commits are lost.
+/// Compares the ledger with the durable's position, and sets `warning` if entries are missing.
 async fn search(
     settings: &Settings,
     bound: &BoundConsumer,
     stream: &StreamInfo,
-) -> Result<Option<String>, AuditError> {
+    warning: &mut Option<String>,
+) -> Result<(), AuditError> {
     let last = bound.info.delivered.stream_seq.min(stream.state.last_seq);
     let created = Timestamp(stream.created_at());
     // A server can move a stream's creation time forward, so look for proof of an earlier time.
@@ -75,7 +80,7 @@ async fn search(
     let newest = newest_entry(&mut sink_readers, scope).await?;
     // The gap after the newest entry is harmless if unacknowledged messages can explain it.
     let Some(newest) = newest.filter(|newest| last - newest > bound.info.num_ack_pending) else {
-        return Ok(None);
+        return Ok(());
     };
     let first = newest + 1;
     let ranges = [
@@ -85,7 +90,7 @@ async fn search(
     // The audit has its own connection, so that a denied permission does not affect the pipeline's
     // readiness.
     let connection = Connection::open(&settings.connection, Arc::new(())).await?;
-    let plan = Box::pin(async {
+    let audited = Box::pin(async {
         let mut auditor = Auditor::new(
             &connection,
             settings,
@@ -94,16 +99,48 @@ async fn search(
             &SilentProgress,
         )
         .await?;
-        auditor.plan_repair(&ranges).await
+        if lacks_entries(&mut auditor, &ranges).await? {
+            // This warning remains if the time is up before the repair is known to be safe.
+            *warning = Some(describe_unexplained_gap(first, last));
+            if !began_late(&mut auditor, stream.state.first_seq, newest).await? {
+                *warning = Some(describe_lost_commits(first, last));
+            }
+        }
+        Ok(())
     })
     .await;
     connection.close(CLOSE_TIMEOUT).await;
-    let plan = plan?;
+    audited
+}
+
+/// Whether a message between the stream's `oldest` message and the `newest` entry lacks its entry.
+/// Pruning cannot explain that, since it spares the entries of messages that the stream still has.
+async fn began_late(
+    auditor: &mut Auditor<'_>,
+    oldest: u64,
+    newest: u64,
+) -> Result<bool, AuditError> {
+    let recent = oldest.max(newest.saturating_sub(AUDITED_SEQUENCES));
+    let end_of_oldest = recent.min(oldest + AUDITED_SEQUENCES);
+    // One audit of both ranges would also read all the entries between them.
+    for range in [recent..newest, oldest..end_of_oldest] {
+        if !range.is_empty() && lacks_entries(auditor, &[range.start..=range.end - 1]).await? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Whether a repair of these ranges would write a message. The repair is only planned, never run.
+async fn lacks_entries(
+    auditor: &mut Auditor<'_>,
+    ranges: &[RangeInclusive<u64>],
+) -> Result<bool, AuditError> {
+    let plan = Box::pin(auditor.plan_repair(ranges)).await?;
     if let Some(warning) = plan.tally.warnings.texts().next() {
         return Err(ReadBackError::Unavailable(warning.to_owned()).into());
     }
-    // The repair is only planned, never run. The messages that it would write are the lost commits.
-    Ok((plan.writable() > 0).then(|| describe_lost_commits(first, last)))
+    Ok(plan.writable() > 0)
 }
 
 /// The highest sequence of the scope that has an entry. It is usually near the end, so the search

@@ -70,11 +70,10 @@ async fn a_start_warns_only_of_missing_messages_and_its_advice_repairs_them_in_s
             log.split_once("--repair ")
                 .map(|(_, rest)| rest.chars().take(4).collect::<String>())
         };
-        // Message 1 is from before the ledger, 5 is skipped, 6 is discarded and 7 has a dead letter.
+        // Message 5 is skipped, 6 is discarded and 7 has a dead letter.
         for number in 1..=7 {
             rig.client.publish("src.a", number.to_string()).await;
         }
-        lose_next(&rig.client, "SRC").await;
         assert_eq!(advice_of_run().await, None);
         jetsink(
             &settings,
@@ -91,8 +90,42 @@ async fn a_start_warns_only_of_missing_messages_and_its_advice_repairs_them_in_s
             .assert_success();
         assert_eq!(
             database.sql("SELECT n FROM paid ORDER BY n").await,
-            ["2", "3", "4"]
+            ["1", "2", "3", "4"]
         );
         assert_eq!(advice_of_run().await, None);
+    }
+}
+
+#[tokio::test]
+async fn a_start_advises_no_repair_while_an_earlier_message_lacks_its_entry_in_sqlite() {
+    for key in ["", "key = ['n']"] {
+        let database = Database::sqlite();
+        database.create("paid (n int)").await;
+        let rig = Rig::start().await;
+        let settings = database.pipeline(&rig, &recipe("paid", key));
+        let log_of_run = async || {
+            let ran = jetsink(&settings, &["run", "--until-end"]).await;
+            ran.assert_success().combined()
+        };
+        for number in 1..=4 {
+            rig.client.publish("src.a", number.to_string()).await;
+        }
+        // Message 1 is from before the ledger, which alone is no cause for a warning.
+        lose_next(&rig.client, "SRC").await;
+        log_of_run().await;
+        let log = log_of_run().await;
+        assert!(!log.contains("the ledger lacks"), "{log}");
+
+        go_back_to(&database, "paid", 2).await;
+        let log = log_of_run().await;
+        assert!(
+            log.contains("--sequence 3..4") && !log.contains("--repair"),
+            "{log}"
+        );
+
+        // Pruning can have deleted the entry of a message that has left the stream.
+        rig.client.delete_many("SRC", &[1]).await;
+        let log = log_of_run().await;
+        assert!(log.contains("--repair 3..4"), "{log}");
     }
 }
