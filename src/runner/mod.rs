@@ -81,7 +81,7 @@ pub use self::event_loop::Runner;
 pub(crate) use self::limits::{WAITING_ROOM, ack_pending_for_large_batches};
 pub use self::outcome::{Ended, RunError};
 pub use self::ports::Ports;
-pub(crate) use self::replay::{Added, Replay};
+pub(crate) use self::replay::{Added, Replay, WriteCheck};
 pub use self::settings::{
     AckConfirmation, BreakerSettings, DeliverySettings, Order, RejectionSettings,
     TemporaryFailureAction,

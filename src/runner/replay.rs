@@ -19,7 +19,7 @@ use super::ports::Ports;
 use super::settings::DeliverySettings;
 use super::work::PendingRetry;
 use crate::base::activity::Activity;
-use crate::delivery::{Admitted, Committed, Order, Recalled, Received, Rejected, Sink};
+use crate::delivery::{Admitted, BoxFuture, Committed, Order, Recalled, Received, Rejected, Sink};
 use crate::disposition::{Destination, RetryCause};
 use crate::message::envelope::{Envelope, Identity};
 use crate::telemetry::Metrics;
@@ -84,6 +84,19 @@ pub(crate) struct WriteError {
 #[derive(Debug, thiserror::Error)]
 #[error("the sink cannot say whether it has the message")]
 pub(crate) struct RecallError;
+
+/// Decides immediately before each try whether a record is still written.
+pub(crate) trait WriteCheck: Send {
+    fn permits(&mut self, record: Identity) -> BoxFuture<'_, bool>;
+}
+
+struct PermitAll;
+
+impl WriteCheck for PermitAll {
+    fn permits(&mut self, _record: Identity) -> BoxFuture<'_, bool> {
+        Box::pin(std::future::ready(true))
+    }
+}
 
 impl Replay {
     /// Creates a replay. `rate_limit` is `delivery.rate_limit`, and `order` applies within each
@@ -158,10 +171,15 @@ impl Replay {
     /// Writes the batch. Each record that fails gets another try alone, since the cause may have
     /// been another record, or may have passed.
     pub(crate) async fn flush(&mut self) -> Flushed {
+        self.flush_checked(&mut PermitAll).await
+    }
+
+    /// As [`flush`](Self::flush), but drops each record that `check` no longer permits.
+    pub(crate) async fn flush_checked(&mut self, check: &mut dyn WriteCheck) -> Flushed {
         let batch = std::mem::take(&mut self.batch);
         self.bytes = 0;
         let mut flushed = Flushed::default();
-        for (retry, _) in self.round(batch, &mut flushed).await {
+        for (retry, _) in self.round(batch, check, &mut flushed).await {
             let identity = retry.record.identity();
             let destination = retry.record.destination();
             let known = self.failing.as_ref().and_then(|all| all.get(&destination));
@@ -169,7 +187,7 @@ impl Replay {
                 flushed.left_out.push((identity, Arc::clone(detail)));
                 continue;
             }
-            let Err(error) = self.retry_alone(retry.record, &mut flushed).await else {
+            let Err(error) = self.retry_alone(retry.record, check, &mut flushed).await else {
                 continue;
             };
             let failing = self.failing.as_mut().filter(|all| {
@@ -190,10 +208,11 @@ impl Replay {
     async fn retry_alone(
         &self,
         mut record: Admitted,
+        check: &mut dyn WriteCheck,
         flushed: &mut Flushed,
     ) -> Result<(), WriteError> {
         let mut pauses = (1..=THROTTLED_RETRIES).map(Duration::from_secs);
-        while let Some((retry, detail)) = self.round(vec![record], flushed).await.pop() {
+        while let Some((retry, detail)) = self.round(vec![record], check, flushed).await.pop() {
             let is_throttled = retry.history.cause() == Some(RetryCause::Throttled);
             match pauses.next() {
                 Some(pause) if is_throttled => sleep(pause).await,
@@ -211,9 +230,19 @@ impl Replay {
     /// returns the others with their errors.
     async fn round(
         &self,
-        records: Vec<Admitted>,
+        candidates: Vec<Admitted>,
+        check: &mut dyn WriteCheck,
         flushed: &mut Flushed,
     ) -> Vec<(PendingRetry, Arc<str>)> {
+        let mut records = Vec::with_capacity(candidates.len());
+        for record in candidates {
+            if check.permits(record.identity()).await {
+                records.push(record);
+            }
+        }
+        if records.is_empty() {
+            return Vec::new();
+        }
         let identities: Vec<_> = records.iter().map(Admitted::identity).collect();
         let (stored, failed) = self.rounds.replay(records).await;
         flushed.stored.extend(stored);
@@ -242,7 +271,7 @@ mod tests {
     use super::*;
     use crate::base::clock::SystemClock;
     use crate::base::reason::ReasonCode;
-    use crate::delivery::{BoxFuture, Guarantee, SinkLimits, Turn, WriteBatch, WriteReport};
+    use crate::delivery::{Guarantee, SinkLimits, Turn, WriteBatch, WriteReport};
     use crate::disposition::{Fault, Refusal};
     use crate::stages::{Gate, GateSettings};
     use crate::testing::builders;

@@ -92,6 +92,12 @@ pub trait SinkSettings: Send + Sync {
         None
     }
 
+    /// The limit of a sink that sends a request for each destination, and queues further requests.
+    /// A redrive checks only so many messages at a time. `None`: the sink sends a batch at once.
+    fn max_requests_in_flight(&self) -> Option<usize> {
+        None
+    }
+
     /// Whether the open sink has
     /// [`Guarantee::OnceWithOneWriter`](crate::delivery::Guarantee::OnceWithOneWriter). jetsink
     /// then warns of `delivery.in_progress = false`.

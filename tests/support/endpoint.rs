@@ -10,7 +10,8 @@ use axum::routing::any;
 use axum::{Router, body::Bytes, response::Response};
 use tokio::net::TcpListener;
 use tokio::runtime::{self, Runtime};
-use tokio::time::sleep;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
 
 use super::{DEADLINE, free_port};
 
@@ -32,6 +33,25 @@ struct Memory {
     judge: Mutex<Judge>,
     delay: Mutex<Duration>,
     head_status: Mutex<StatusCode>,
+    next_held: Mutex<Option<Arc<HeldRequest>>>,
+}
+
+/// A request that gets no response until the test releases it.
+#[derive(Default)]
+pub(crate) struct HeldRequest {
+    arrived: Notify,
+    released: Notify,
+}
+
+impl HeldRequest {
+    pub(crate) async fn has_arrived(&self) {
+        let arrived = timeout(DEADLINE, self.arrived.notified()).await;
+        arrived.expect("no request arrives");
+    }
+
+    pub(crate) fn release(&self) {
+        self.released.notify_one();
+    }
 }
 
 /// An endpoint on a loopback port that it keeps over restarts.
@@ -51,6 +71,7 @@ impl Endpoint {
             judge: Mutex::new(accepts),
             delay: Mutex::new(Duration::ZERO),
             head_status: Mutex::new(StatusCode::METHOD_NOT_ALLOWED),
+            next_held: Mutex::default(),
         };
         let mut endpoint = Self {
             port: free_port(),
@@ -109,6 +130,13 @@ impl Endpoint {
         *self.memory.delay.lock().unwrap() = delay;
     }
 
+    /// Holds the next request back.
+    pub(crate) fn hold_next(&self) -> Arc<HeldRequest> {
+        let held = Arc::<HeldRequest>::default();
+        *self.memory.next_held.lock().unwrap() = Some(Arc::clone(&held));
+        held
+    }
+
     /// What the endpoint has accepted.
     pub(crate) fn accepted(&self) -> Vec<Request> {
         self.memory
@@ -149,6 +177,11 @@ async fn receive(
         headers,
         body,
     };
+    let held = memory.next_held.lock().unwrap().take();
+    if let Some(held) = held {
+        held.arrived.notify_one();
+        held.released.notified().await;
+    }
     let delay = *memory.delay.lock().unwrap();
     if !delay.is_zero() {
         sleep(delay).await;

@@ -389,6 +389,10 @@ impl SinkSettings for HttpSettings {
         }))
     }
 
+    fn max_requests_in_flight(&self) -> Option<usize> {
+        Some(self.concurrency)
+    }
+
     fn keys_reading_body(&self) -> Vec<String> {
         let url =
             matches!(self.url_template(), Ok(UrlTemplate::PerMessage(url)) if url.reads_body());

@@ -13,6 +13,7 @@ mod copies;
 pub(super) mod destinations;
 mod edit;
 mod forecast;
+mod last_check;
 mod message;
 #[cfg(test)]
 mod model_test;
@@ -160,7 +161,7 @@ impl RedriveSender {
     async fn confirm(&mut self, pass: &mut RedrivePass<'_>) -> Result<(), DlqError> {
         match self {
             Self::Publish(publisher) => publisher.confirm(pass).await,
-            Self::Pipeline(pipeline) => pipeline.write(pass).await,
+            Self::Pipeline(pipeline) => pipeline.confirm(pass).await,
         }
     }
 

@@ -214,7 +214,7 @@ impl RedrivePass<'_> {
 
     /// Records the confirmed writes, and warns if a newer message arrived between a check and its
     /// write.
-    async fn report_races(&mut self, confirmed: &[RedrivenLetter]) {
+    pub(super) async fn report_races(&mut self, confirmed: &[RedrivenLetter]) {
         let confirmed_at = Instant::now();
         for RedrivenLetter { pending, receipt } in confirmed {
             self.overwrites.note_confirmed(&pending.verdict);
@@ -225,7 +225,7 @@ impl RedrivePass<'_> {
             };
             if let Some(text) = self
                 .overwrites
-                .find_race(self.session, &pending.verdict, copy, confirmed_at)
+                .find_race(self.session, pending, copy, confirmed_at)
                 .await
             {
                 self.outcome.raced += 1;
@@ -244,7 +244,6 @@ impl RedrivePass<'_> {
         if let (Some(_), Some(edited)) = (&self.request.edit, confirmed.first()) {
             Box::pin(edit::record(self.session, &edited.pending.letter.summary)).await;
         }
-        self.report_races(confirmed).await;
         let (deletions, ended) = delete(self.session, &mut self.requests, letters).await;
         let failed_before = self.outcome.not_deleted;
         for (message, deletion) in confirmed.iter().zip(deletions) {

@@ -79,9 +79,9 @@ impl ThroughPipeline {
     }
 
     /// Writes the batches, and deletes the dead letters whose messages are committed.
-    pub(super) async fn write(&mut self, pass: &mut RedrivePass<'_>) -> Result<(), DlqError> {
+    pub(super) async fn confirm(&mut self, pass: &mut RedrivePass<'_>) -> Result<(), DlqError> {
         for redrive in self.redrives.values_mut().flatten() {
-            redrive.write(pass).await?;
+            redrive.confirm(pass).await?;
         }
         Ok(())
     }

@@ -3,11 +3,12 @@
 //! the committed messages.
 //!
 //! In some sinks, a write replaces the value of a *target*, such as a row or a key. There each
-//! message is first compared with newer messages, and a batch has at most one write for each
-//! target.
+//! message is compared with newer messages, both for its batch and before its write. A batch has at
+//! most one write for each target.
 
 use std::sync::Arc;
 
+use super::last_check::{LastCheck, max_overwriting};
 use super::overwrites::OverwriteVerdict;
 use super::pass::{PendingLetter, RedrivePass, RedrivenLetter};
 use super::{Prediction, RedriveDestination, skips};
@@ -32,19 +33,19 @@ use crate::stages::Gate;
 
 /// How many dead letters are deleted together if the sink has their messages already.
 const MAX_FOUND: usize = 256;
-/// The most writes in a batch that can replace a value. A small batch keeps the time short between
-/// the check for newer messages and the write.
-const MAX_OVERWRITING: usize = 16;
-/// The same limit if the writes of a batch are concurrent.
-const MAX_CONCURRENT_OVERWRITING: usize = 192;
+/// After a write, the letters are deleted if there are this many. Small batches thus share the wait
+/// for the server.
+const MIN_DELETED_TOGETHER: usize = 16;
 
 pub(super) struct PipelineRedrive {
     pipeline: KnownPipeline,
     mode: SinkAccess,
     /// The dead letters whose messages wait in the current batch.
     batched: Vec<(Identity, PendingLetter)>,
-    /// The dead letters whose messages the sink had already. They are not deleted yet.
-    found: Vec<RedrivenLetter>,
+    /// The most messages in a batch that can replace a value.
+    max_overwriting: usize,
+    /// The dead letters whose messages are in the sink. They are not deleted yet.
+    stored: Vec<RedrivenLetter>,
     /// The sink has failed, and the other pipelines of the directory go on without it.
     has_failed: bool,
 }
@@ -93,7 +94,8 @@ impl PipelineRedrive {
             has_failed: false,
             mode,
             batched: Vec::new(),
-            found: Vec::new(),
+            max_overwriting: max_overwriting(settings),
+            stored: Vec::new(),
         })
     }
 
@@ -163,10 +165,10 @@ impl PipelineRedrive {
             }
             Added::AlreadyStored(proof) => {
                 pass.overwrites.note_confirmed(&pending.verdict);
-                self.found
+                self.stored
                     .push(RedrivenLetter::found_in_sink(pending, &proof));
-                if self.found.len() >= MAX_FOUND {
-                    pass.delete(&std::mem::take(&mut self.found)).await?;
+                if self.stored.len() >= MAX_FOUND {
+                    self.delete_stored(pass).await?;
                 }
             }
             Added::Skipped => return Err(skips::kept()),
@@ -183,6 +185,10 @@ impl PipelineRedrive {
         letter: &Summary,
         envelope: &Envelope,
     ) -> Result<OverwriteVerdict, DlqError> {
+        if !self.has_room_for(envelope) {
+            self.write(pass).await?;
+            self.require_working()?;
+        }
         let mut verdict = pass
             .overwrites
             .check_write(pass.session, letter, envelope)
@@ -191,7 +197,7 @@ impl PipelineRedrive {
             .batched
             .iter()
             .any(|(_, pending)| pending.verdict.shares_target(&verdict));
-        if shares_target || !self.has_room_for(envelope) {
+        if shares_target {
             self.write(pass).await?;
             self.require_working()?;
             verdict = pass
@@ -206,33 +212,36 @@ impl PipelineRedrive {
         let SinkAccess::Write(open) = &self.mode else {
             return true;
         };
-        let limit = if self
-            .pipeline
-            .settings()
-            .delivery
-            .allows_concurrent_requests()
-        {
-            MAX_CONCURRENT_OVERWRITING
-        } else {
-            MAX_OVERWRITING
-        };
         let overwriting = self
             .batched
             .iter()
             .filter(|(_, pending)| pending.verdict.can_overwrite());
-        overwriting.count() < limit && open.replay.has_room_for(envelope)
+        overwriting.count() < self.max_overwriting && open.replay.has_room_for(envelope)
     }
 
     /// Writes the batch, and deletes the dead letters whose messages are committed.
-    pub(super) async fn write(&mut self, pass: &mut RedrivePass<'_>) -> Result<(), DlqError> {
+    pub(super) async fn confirm(&mut self, pass: &mut RedrivePass<'_>) -> Result<(), DlqError> {
+        let written = self.write(pass).await;
+        written.and(self.delete_stored(pass).await)
+    }
+
+    async fn delete_stored(&mut self, pass: &mut RedrivePass<'_>) -> Result<(), DlqError> {
+        pass.delete(&std::mem::take(&mut self.stored)).await
+    }
+
+    /// Writes the batch. A few of its dead letters may be left for the next deletion.
+    async fn write(&mut self, pass: &mut RedrivePass<'_>) -> Result<(), DlqError> {
         let SinkAccess::Write(open) = &mut self.mode else {
             return Ok(());
         };
-        pass.delete(&std::mem::take(&mut self.found)).await?;
         if self.batched.is_empty() {
             return Ok(());
         }
-        let flushed = open.replay.flush().await;
+        let mut last_check = LastCheck {
+            pass,
+            batched: &mut self.batched,
+        };
+        let flushed = open.replay.flush_checked(&mut last_check).await;
         let mut confirmed = Vec::new();
         for (identity, pending) in std::mem::take(&mut self.batched) {
             let mut refusals = flushed.refused.iter();
@@ -255,7 +264,11 @@ impl PipelineRedrive {
                 pass.outcome.kept += 1;
             }
         }
-        pass.delete(&confirmed).await?;
+        pass.report_races(&confirmed).await;
+        self.stored.append(&mut confirmed);
+        if self.stored.len() >= MIN_DELETED_TOGETHER {
+            self.delete_stored(pass).await?;
+        }
         flushed.error.map_or(Ok(()), |error| {
             self.fail(
                 pass.session,

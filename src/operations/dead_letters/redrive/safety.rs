@@ -40,10 +40,20 @@ pub(crate) struct SafetyCounts {
 
 impl SafetyCounts {
     pub(super) const fn add(&mut self, safety: Safety) {
+        *self.count_of(safety) += 1;
+    }
+
+    /// Moves a counted letter to the class that a later check has found.
+    pub(super) const fn reclassify(&mut self, counted: Safety, found: Safety) {
+        *self.count_of(counted) -= 1;
+        self.add(found);
+    }
+
+    const fn count_of(&mut self, safety: Safety) -> &mut u64 {
         match safety {
-            Safety::Safe => self.safe += 1,
-            Safety::Outdated => self.outdated += 1,
-            Safety::Uncertain => self.uncertain += 1,
+            Safety::Safe => &mut self.safe,
+            Safety::Outdated => &mut self.outdated,
+            Safety::Uncertain => &mut self.uncertain,
         }
     }
 }

@@ -1,17 +1,18 @@
 //! A redrive into a sink in which the last write wins.
 
 use std::collections::BTreeMap;
-use std::sync::mpsc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
 use jetsink::disposition::Rng;
-use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use crate::support::audit::store;
+use crate::support::wait::pace;
 use crate::support::{
-    DEADLINE, Daemon, Endpoint, Jetsink, Rig, RigPlan, Settings, ensure, eventually, jetsink,
+    CommandOutput, Daemon, Endpoint, Jetsink, Rig, RigPlan, Settings, ensure, eventually, jetsink,
 };
 
 const ORDERS: [&str; 3] = [r#"{"id":1}"#, r#"{"id":2}"#, r#"{"id":1,"new":true}"#];
@@ -119,38 +120,80 @@ async fn the_copy_of_an_old_message_is_not_newer_and_overwrite_forces_a_write() 
     assert_eq!(endpoint.accepted()[2].body, ORDERS[0]);
 }
 
+/// Redrives through the pipeline, and publishes these messages during the first request.
+async fn redrive_beside(
+    rig: &Rig,
+    endpoint: &Endpoint,
+    settings: &Settings,
+    newer: &[&str],
+) -> CommandOutput {
+    let held = endpoint.hold_next();
+    let producer = async {
+        held.has_arrived().await;
+        for body in newer {
+            rig.client.publish("src.a", *body).await;
+        }
+        // A retry at once could still rely on the redrive's last read of the stream.
+        pace(Duration::from_millis(100)).await;
+        held.release();
+    };
+    let words = ["dlq", "redrive", "--through-pipeline", "--yes"];
+    tokio::join!(jetsink(settings, &words), producer).0
+}
+
 #[tokio::test]
 async fn a_newer_message_that_arrives_during_the_write_is_named() {
     let (rig, endpoint) = (Rig::start().await, Endpoint::start());
     let settings = with_put(&rig, &endpoint);
     rig.reject(&settings, &ORDERS[..1]).await;
-    let (arrive, arrived) = mpsc::channel();
-    let (release, released) = mpsc::channel();
-    let released = Mutex::new(released);
+    let ran = redrive_beside(&rig, &endpoint, &settings, &[ORDERS[2]; 2]).await;
+    assert_eq!(ran.code, Some(1), "{ran:?}");
+    for part in [
+        "subject src.a",
+        "by now, message 3 is newer",
+        "publish the value of message 3",
+    ] {
+        assert!(ran.err.contains(part), "{ran:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_letter_that_becomes_outdated_behind_another_write_stays() {
+    for (key, value) in [
+        ("sink.http.concurrency", toml::Value::from(1)),
+        ("delivery.order", "stream".into()),
+        ("delivery.rate_limit", 10.into()),
+    ] {
+        let (rig, endpoint) = (Rig::start().await, Endpoint::start());
+        let mut settings = with_put(&rig, &endpoint);
+        let other = r#"{"id":3}"#;
+        rig.reject(&settings, &[ORDERS[1], ORDERS[0], other]).await;
+        settings.set(key, value);
+        let ran = redrive_beside(&rig, &endpoint, &settings, &[ORDERS[2]]).await;
+        assert!(ran.text().contains("2 safe, 1 outdated"), "{key}: {ran:?}");
+        let sent = endpoint.accepted().into_iter().map(|request| request.body);
+        assert_eq!(Vec::from_iter(sent), [ORDERS[1], other], "{key}");
+        assert_eq!(rig.dead_letters().await, [2]);
+    }
+}
+
+#[tokio::test]
+async fn a_letter_that_becomes_outdated_before_its_retry_stays() {
+    let (rig, endpoint) = (Rig::start().await, Endpoint::start());
+    let settings = with_put(&rig, &endpoint);
+    rig.reject(&settings, &ORDERS[..1]).await;
+    let has_failed = AtomicBool::new(false);
     endpoint.answer(move |_| {
-        arrive.send(()).unwrap();
-        released.lock().recv_timeout(DEADLINE).unwrap();
-        StatusCode::OK.into_response()
+        if has_failed.swap(true, Ordering::Relaxed) {
+            StatusCode::OK.into_response()
+        } else {
+            StatusCode::INTERNAL_SERVER_ERROR.into_response()
+        }
     });
-    let producer = async {
-        eventually("the request arrives", async || {
-            arrived.try_recv().map_err(|error| error.to_string())
-        })
-        .await;
-        rig.client.publish("src.a", ORDERS[2]).await;
-        release.send(()).unwrap();
-    };
-    let (ran, ()) = tokio::join!(
-        jetsink(
-            &settings,
-            &["dlq", "redrive", "--through-pipeline", "--yes"]
-        ),
-        producer
-    );
-    assert!(
-        ran.code == Some(1) && ran.err.contains("by now, message 2 is newer"),
-        "{ran:?}"
-    );
+    let ran = redrive_beside(&rig, &endpoint, &settings, &[ORDERS[2]]).await;
+    assert!(ran.text().contains("kept 1; 0 safe, 1 outdated"), "{ran:?}");
+    assert!(endpoint.accepted().is_empty());
+    assert_eq!(rig.dead_letters().await, [1]);
 }
 
 async fn redrive_counts(settings: &Settings, flags: &str) -> [u64; 4] {

@@ -2,6 +2,8 @@
 //! advice for the operator. A message's *target* is what its write replaces in the sink, such as a
 //! row or a key.
 
+use crate::base::text::on_one_line;
+use crate::message::envelope::SourceNames;
 use crate::operations::dead_letters::redrive::Safety;
 
 /// Why a message must not be written now. The numbers are sequences of the source stream.
@@ -49,6 +51,32 @@ impl OverwriteConflict {
             }
             Self::BehindOlder(_) => Safety::Safe,
         }
+    }
+
+    /// Says why a letter is not sent to the sink of this durable.
+    pub(super) fn as_cause(&self, source: &SourceNames) -> String {
+        format!(
+            "the last write wins in the sink of durable {} on {}, and {self}",
+            source.consumer, source.stream
+        )
+    }
+
+    /// Words the warning for a conflict that was found only after the message with this subject had
+    /// been sent.
+    pub(super) fn as_race(&self, source: &SourceNames, subject: &str) -> String {
+        let value = if let Self::Newer(sequence) = self {
+            format!(
+                "the value of message {sequence} of stream {}",
+                source.stream
+            )
+        } else {
+            "the current value".to_owned()
+        };
+        on_one_line(&format!(
+            "sent with subject {subject}, but it may have replaced a newer value in the sink of durable {}: \
+             by now, {self}; publish {value} again, unless a newer value has followed",
+            source.consumer
+        ))
     }
 
     pub(crate) const fn remedy(&self) -> Remedy {

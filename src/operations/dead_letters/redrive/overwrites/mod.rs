@@ -10,6 +10,7 @@
 pub(super) mod conflict;
 mod newer_messages;
 pub(super) mod order;
+mod recheck;
 mod survey;
 pub(super) mod versions;
 
@@ -22,11 +23,13 @@ use self::conflict::OverwriteConflict;
 use self::newer_messages::NewerMessageCheck;
 pub(super) use self::survey::survey;
 use self::versions::{TargetVersions, TargetWrite, version_of};
+use super::pass::PendingLetter;
 use super::recipients::advice_against_copy;
 use super::{RedriveRequest, RedriveRoute, Safety};
 use crate::base::clock::Timestamp;
 use crate::dead_letter::Summary;
 use crate::message::envelope::{Envelope, Identity};
+use crate::message::record::Record;
 use crate::nats::Confirmed;
 use crate::operations::dead_letters::session::DlqSession;
 use crate::operations::dead_letters::{DlqError, KeepReason};
@@ -46,6 +49,8 @@ pub(super) struct OverwriteChecks {
 pub(super) struct OverwriteVerdict {
     /// The writes of the message, by the index of the pipeline.
     writes: Vec<(usize, TargetWrite)>,
+    /// The record of each write, with which a later check can ask the sink about its target.
+    records: Vec<Record>,
     /// The risk of replacing a newer value in the letter's own pipeline.
     pub(super) safety: Safety,
     /// Why the letter must stay.
@@ -205,19 +210,16 @@ impl OverwriteChecks {
     pub(super) async fn find_race(
         &mut self,
         session: &DlqSession,
-        verdict: &OverwriteVerdict,
+        sent: &PendingLetter,
         copy: Option<u64>,
         confirmed_at: Instant,
     ) -> Option<String> {
-        for (index, write) in &verdict.writes {
+        for (index, write) in &sent.verdict.writes {
             let check = self.checks.get_mut(index)?;
             if let Some(conflict) =
                 Box::pin(check.find_race(session, *write, copy, confirmed_at)).await
             {
-                let durable = &check.source().consumer;
-                return Some(format!(
-                    "sent, but it may have replaced a newer value in the sink of durable {durable}: by now, {conflict}; check that value"
-                ));
+                return Some(conflict.as_race(check.source(), &sent.letter.summary.subject));
             }
         }
         None
@@ -250,7 +252,7 @@ async fn add_decision(
 ) {
     let source = Arc::clone(check.source());
     let is_from_own_stream = letter.stream.as_ref() == Some(&source.stream);
-    let Some((write, decision)) =
+    let Some((write, record, decision)) =
         Box::pin(check.decide(session, message, is_from_own_stream)).await
     else {
         return;
@@ -261,6 +263,7 @@ async fn add_decision(
         return;
     }
     verdict.writes.push((index, write));
+    verdict.records.push(record);
     let is_own_pipeline = session
         .pipelines
         .of_letter(letter)
@@ -276,10 +279,7 @@ async fn add_decision(
         conflict,
         OverwriteConflict::Removed | OverwriteConflict::BehindOlder(_)
     );
-    let cause = format!(
-        "the last write wins in the sink of durable {} on {}, and {conflict}",
-        source.consumer, source.stream
-    );
+    let cause = conflict.as_cause(&source);
     if is_own_pipeline
         || (verdict.kept.is_none() && matches!(conflict, OverwriteConflict::BehindOlder(_)))
     {

@@ -37,11 +37,15 @@ use crate::operations::preview::{
 };
 use crate::sinks::LastWriteWins;
 
-/// A check reads the stream's new messages if the last read is older than this.
-const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
+/// A read of the stream's new messages serves the checks for as long as it took, within these
+/// bounds. So a distant server does not cost a round trip for each letter.
+const MIN_READ_LIFETIME: Duration = Duration::from_millis(10);
+const MAX_READ_LIFETIME: Duration = Duration::from_millis(100);
 /// A read of up to this many messages completes even if the operator stops the redrive, so that the
 /// writes in flight are still checked.
 const SHORT_READ: u64 = 256;
+/// Up to this many new messages need fewer round trips one by one than in a scan.
+const MAX_SINGLE_READS: u64 = 4;
 
 /// The check for one pipeline with a sink in which the last write wins.
 pub(super) struct NewerMessageCheck {
@@ -59,6 +63,8 @@ pub(super) struct NewerMessageCheck {
     /// The range that was read so far, if any. After a failed read this stays `Err`, so that later
     /// letters do not each wait for a timeout.
     read: Result<Option<ScannedRange>, String>,
+    /// How long the last read serves a check before a write.
+    pub(super) read_lifetime: Duration,
 }
 
 /// The sequences that were added to `versions`, and the time of the last read.
@@ -131,6 +137,7 @@ impl NewerMessageCheck {
             }),
             sink,
             read: stream.map(|_| None).map_err(|error| chain(&error)),
+            read_lifetime: MIN_READ_LIFETIME,
         })
     }
 
@@ -177,15 +184,15 @@ impl NewerMessageCheck {
         }
     }
 
-    /// Decides whether a message may be written. Returns `None` if it overwrites nothing. Unless
-    /// the message `is_from_own_stream`, its sequence cannot be compared with those of the
-    /// pipeline's stream.
+    /// Decides whether a message may be written. Returns `None` if it overwrites nothing, and
+    /// otherwise also the record that the sink would get. Unless the message `is_from_own_stream`,
+    /// its sequence cannot be compared with those of the pipeline's stream.
     pub(super) async fn decide(
         &mut self,
         session: &DlqSession,
         message: Envelope,
         is_from_own_stream: bool,
-    ) -> Option<(TargetWrite, WriteDecision)> {
+    ) -> Option<(TargetWrite, Record, WriteDecision)> {
         let version = self.version(&message);
         let record = self.transformed(message)?;
         let target = self.sink.target(&record)?;
@@ -199,26 +206,45 @@ impl NewerMessageCheck {
         };
         let accepted = self.versions.rules().accepted;
         if accepted == Safety::Outdated {
-            return Some((write, WriteDecision::default()));
+            return Some((write, record, WriteDecision::default()));
         }
         if !is_from_own_stream {
             write.version.sequence = 0;
             let conflict = OverwriteConflict::Unknown("the original was not in that stream".into());
             let safety = conflict.safety();
             let conflict = (safety > accepted).then_some(conflict);
-            return Some((write, WriteDecision { safety, conflict }));
+            return Some((write, record, WriteDecision { safety, conflict }));
         }
-        let first = self.versions.first_needed(target, version);
-        let read = self.refresh(session, first, REFRESH_INTERVAL).await;
+        let max_age = match self.versions.rules().path {
+            // A direct write is checked again.
+            WritePath::Direct => MAX_READ_LIFETIME,
+            WritePath::OrderedCopies | WritePath::UnorderedCopies => self.read_lifetime,
+        };
+        let decision = self
+            .decide_write(session, &mut write, &record, max_age)
+            .await;
+        Some((write, record, decision))
+    }
+
+    /// Compares a write with the stream as it was at most `max_age` ago.
+    pub(super) async fn decide_write(
+        &mut self,
+        session: &DlqSession,
+        write: &mut TargetWrite,
+        record: &Record,
+        max_age: Duration,
+    ) -> WriteDecision {
+        let first = self.versions.first_needed(write.target, write.version);
+        let read = self.refresh(session, first, max_age).await;
         write.checked_up_to = read.as_ref().map_or(0, |read| read.last);
         // The sink is asked after the stream was read, so it has all that the stream had removed.
         if read.is_ok()
-            && self.versions.has_gap_behind(write)
-            && self.sink.was_never_written(&record).await
+            && self.versions.has_gap_behind(*write)
+            && self.sink.was_never_written(record).await
         {
-            self.versions.note_never_written(write);
+            self.versions.note_never_written(*write);
         }
-        Some((write, self.versions.decide(write, read.err())))
+        self.versions.decide(*write, read.err())
     }
 
     /// Searches the messages that arrived between the check of a write and its confirmation.
@@ -256,10 +282,12 @@ impl NewerMessageCheck {
         match self.read.clone()? {
             Some(read) if read.first <= sequence && read.at.elapsed() < max_age => Ok(read),
             earlier => {
+                let began = Instant::now();
                 let read = Box::pin(self.read_from(session, sequence, earlier))
                     .await
                     .map_err(|error| chain(&error));
                 self.read = read.clone().map(Some);
+                self.read_lifetime = began.elapsed().clamp(MIN_READ_LIFETIME, MAX_READ_LIFETIME);
                 read
             }
         }
@@ -272,6 +300,11 @@ impl NewerMessageCheck {
         sequence: u64,
         earlier: Option<ScannedRange>,
     ) -> Result<ScannedRange, NatsError> {
+        if let Some(read) = earlier.filter(|read| read.first <= sequence)
+            && let Some(read) = self.read_few(session, read).await?
+        {
+            return Ok(read);
+        }
         let scanner = StreamScanner::open(&session.connection, &self.source.stream, |_| {}).await?;
         let last = scanner.stream().state.last_seq;
         let (first, known_last) = earlier.map_or((last + 1, last), |read| (read.first, read.last));
@@ -293,6 +326,26 @@ impl NewerMessageCheck {
             last: newest,
             at: Instant::now(),
         })
+    }
+
+    /// Extends a range to the end of the stream, unless that needs a scan.
+    async fn read_few(
+        &mut self,
+        session: &DlqSession,
+        read: ScannedRange,
+    ) -> Result<Option<ScannedRange>, NatsError> {
+        let stream = &self.source.stream;
+        let last = session.connection.stream(stream).await?.state.last_seq;
+        if !(read.last..=read.last + MAX_SINGLE_READS).contains(&last) {
+            return Ok(None);
+        }
+        for sequence in read.last + 1..=last {
+            if let Some(message) = session.pages.get_from(stream, sequence).await? {
+                self.versions.add_message(self.message_facts(message));
+            }
+        }
+        let at = Instant::now();
+        Ok(Some(ScannedRange { last, at, ..read }))
     }
 
     /// Reads a range of the stream into `versions`.

@@ -340,7 +340,9 @@ impl TargetVersions {
     pub(crate) fn find_race(&self, write: TargetWrite, up_to: u64) -> Option<OverwriteConflict> {
         let arrival = self.late_arrivals.get(&write.target).copied();
         if let Some(newer) = arrival.filter(|newer| *newer <= up_to) {
-            return Some(OverwriteConflict::Newer(newer));
+            // The operator is told to publish this message again, so it must be the newest.
+            let newest = newer.max(self.newest_stored(write.target));
+            return Some(OverwriteConflict::Newer(newest));
         }
         let gaps_count = self.rules.accepted == Safety::Safe
             && (arrival.is_some() || !self.outlives_gaps(write));

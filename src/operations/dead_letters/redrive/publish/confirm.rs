@@ -102,6 +102,7 @@ impl CopyPublisher {
                 }
             }
         }
+        pass.report_races(&confirmed).await;
         ended.and(pass.delete(&confirmed).await)?;
         if self.verdicts.as_ref().is_some_and(Verdicts::is_full) {
             self.await_verdicts(pass).await

@@ -249,6 +249,10 @@ impl CopyPublisher {
             )));
         }
         self.check_recipient(pass.session, summary).await?;
+        if !pass.is_dry_run && copy.is_none() {
+            // This comes before the check, so that no checked copy waits for others.
+            self.make_room(pass, &addressed.message).await?;
+        }
         let mut verdict = OverwriteVerdict::default();
         if let Some(stream) = &addressed.stream
             && copy.is_none()
@@ -401,7 +405,27 @@ impl CopyPublisher {
         Ok(message)
     }
 
-    /// Publishes a copy. If too much is in flight, awaits the earlier confirmations first.
+    /// Awaits the earlier confirmations if too much is in flight for this copy.
+    async fn make_room(
+        &mut self,
+        pass: &mut RedrivePass<'_>,
+        message: &OperationMessage,
+    ) -> Result<(), DlqError> {
+        let max_in_flight = if self.destinations.any_removes_settled() {
+            MAX_IN_FLIGHT_TO_CONSUMERS
+        } else {
+            MAX_IN_FLIGHT
+        };
+        if must_go_alone(message)
+            || self.sent.len() >= max_in_flight
+            || self.bytes + message.payload.len() > MAX_BYTES_IN_FLIGHT
+        {
+            self.confirm(pass).await?;
+        }
+        Ok(())
+    }
+
+    /// Publishes a copy.
     async fn send(
         &mut self,
         pass: &mut RedrivePass<'_>,
@@ -410,20 +434,7 @@ impl CopyPublisher {
         original: Option<OriginalId>,
     ) -> Result<(), DlqError> {
         let message = &addressed.message;
-        let max_in_flight = if self.destinations.any_removes_settled() {
-            MAX_IN_FLIGHT_TO_CONSUMERS
-        } else {
-            MAX_IN_FLIGHT
-        };
-        // The server may not recognise a repeat of this message. It is sent alone, so that a crash
-        // can repeat only one.
-        let alone = message.is_bare() || message.hides_id();
-        if alone
-            || self.sent.len() >= max_in_flight
-            || self.bytes + message.payload.len() > MAX_BYTES_IN_FLIGHT
-        {
-            self.confirm(pass).await?;
-        }
+        let alone = must_go_alone(message);
         if message.is_bare() {
             let sequence = pending.letter.sequence;
             pass.session.note(
@@ -450,6 +461,12 @@ impl CopyPublisher {
             Ok(())
         }
     }
+}
+
+/// Whether the server may not recognise a repeat of this message. It is then sent alone, so that a
+/// crash can repeat only one.
+fn must_go_alone(message: &OperationMessage) -> bool {
+    message.is_bare() || message.hides_id()
 }
 
 /// Where the original was stored, if the dead letter says it.
