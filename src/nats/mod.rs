@@ -13,7 +13,7 @@
 //! | `isolation` | works around a fault of the client: some messages end its connection |
 //! | `advisories` | dead-letters messages that exceeded `max_deliver` |
 //! | `dead_letters` | verifies the dead-letter stream, and publishes to it |
-//! | `streams` | reads and creates streams without a durable |
+//! | `streams` | reads, creates and locks streams without a durable |
 //! | `probe` | fetches the state and tests the permissions that [`preflight`](crate::jetstream::preflight) assesses |
 
 mod ack;
@@ -74,6 +74,7 @@ pub use settings::{
 };
 pub(crate) use streams::follow::StreamFollower;
 pub(crate) use streams::likely::{likely_streams, unknown_stream};
+pub(crate) use streams::lock::{LOCK_LIFETIME, LockConsumer, LockOwner};
 pub(crate) use streams::outage::Outages;
 pub(crate) use streams::pages::PageRequest;
 pub use streams::pages::{Page, StreamPages, StreamState};

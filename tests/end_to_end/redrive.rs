@@ -336,6 +336,9 @@ async fn a_redrive_that_is_killed_and_run_again_stores_nothing_twice() {
         })
         .await;
         child.kill().await.unwrap();
+        // The next redrive would otherwise wait until the lock has expired.
+        let lock = "CONSUMER.DELETE.DLQ.jetsink_redrive_lock";
+        rig.client.api(lock, &json!(null)).await;
     }
     assert!(
         left(&rig).await > 0,

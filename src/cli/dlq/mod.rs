@@ -121,6 +121,7 @@ impl Failure {
             DlqError::Nats(_) | DlqError::NotCreated { .. } => EXIT_UNAVAILABLE,
             DlqError::Output(_)
             | DlqError::Kept(_)
+            | DlqError::Overlap(_)
             | DlqError::Stalled(_)
             | DlqError::Refused(_) => 1,
         };

@@ -10,7 +10,9 @@ mod stream;
 mod transform;
 
 pub use account::{AccountInfo, AccountLimits};
-pub(crate) use consumer::{ADVISORIES_ACK_WAIT, ADVISORIES_DESCRIPTION, PIPELINE_DESCRIPTION};
+pub(crate) use consumer::{
+    ADVISORIES_ACK_WAIT, ADVISORIES_DESCRIPTION, PIPELINE_DESCRIPTION, REDRIVE_LOCK,
+};
 pub use consumer::{ConsumerConfig, ConsumerInfo, SequenceInfo, WholeConsumer};
 pub use response::{ConsumerList, Failure, PubAck, StreamNames, StreamSnapshot};
 pub use stream::{

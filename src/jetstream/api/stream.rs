@@ -218,6 +218,13 @@ impl StreamConfig {
         self.retention == "limits"
     }
 
+    /// Whether a command may add a consumer for a while. A work queue refuses a further consumer,
+    /// and on an interest stream it changes which messages are kept. With `max_consumers`, a daemon
+    /// could then not create its durable.
+    pub(crate) fn tolerates_temporary_consumers(&self) -> bool {
+        self.keeps_what_is_settled() && limit(self.max_consumers).is_none()
+    }
+
     /// Whether it deletes a message after one settlement.
     #[must_use]
     pub fn is_work_queue(&self) -> bool {

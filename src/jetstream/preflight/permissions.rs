@@ -5,7 +5,7 @@ use super::facts::{Facts, FetchResult, Outcome};
 use super::plan::Plan;
 use crate::base::closed_set::closed_set;
 use crate::diagnostics::{Code, Finding};
-use crate::jetstream::api::OWN_API;
+use crate::jetstream::api::{OWN_API, REDRIVE_LOCK};
 
 closed_set! {
     /// Publish or subscribe.
@@ -146,6 +146,8 @@ const OVER_A_LEAF: &str = "to read stored messages over a leaf link";
 
 const DISCARDS: &str = "to record discards for audits; omit for read-only users";
 
+const LOCK: &str = "to keep two redrives from overlapping; omit for read-only users";
+
 const CONSUMER: &[Row] = &[
     (
         Required,
@@ -222,6 +224,10 @@ const DEAD_LETTERS: &[Row] = &[
         "{api}.CONSUMER.INFO.{durable}",
         "for redrive --wait, to see which messages are settled",
     ),
+    (TellsMore, "{api}.CONSUMER.INFO.{dead}.{lock}", LOCK),
+    (TellsMore, "{api}.CONSUMER.CREATE.{dead}.{lock}", LOCK),
+    (TellsMore, "{api}.CONSUMER.MSG.NEXT.{dead}.{lock}", LOCK),
+    (TellsMore, "{api}.CONSUMER.DELETE.{dead}.{lock}", LOCK),
     (TellsMore, "{api}.STREAM.INFO.JETSINK_DISCARDS", DISCARDS),
     (TellsMore, "{api}.STREAM.CREATE.JETSINK_DISCARDS", DISCARDS),
     (TellsMore, "$JETSINK.DISCARDS", DISCARDS),
@@ -363,6 +369,7 @@ fn expand_placeholders(subject: &str, plan: &Plan) -> Option<String> {
             "{dead}",
             letters.map(|letters| letters.stream.clone().unwrap_or_else(|| "*".into())),
         ),
+        ("{lock}", Some(REDRIVE_LOCK.to_owned())),
         (
             "{advisory_stream}",
             advisories.map(|(stream, _)| stream.clone()),

@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::diagnostics::Finding;
 use crate::jetstream::api::{
-    AccountInfo, ConsumerConfig, ConsumerInfo, ConsumerList, StreamInfo, StreamNames,
+    AccountInfo, ConsumerConfig, ConsumerInfo, ConsumerList, REDRIVE_LOCK, StreamInfo, StreamNames,
 };
 use crate::jetstream::preflight::{
     DeadLetterFacts, Facts, FetchResult, NoJetStream, Outcome, Plan, ServerFacts, Trial,
@@ -335,6 +335,7 @@ impl FactsReader {
         facts
     }
 
+    /// The consumers of a stream, without the lock of a redrive.
     pub(crate) async fn consumers(&self, stream: &str) -> FetchResult<Vec<ConsumerInfo>> {
         let operation = format!("CONSUMER.LIST.{stream}");
         let mut found = Vec::new();
@@ -351,6 +352,7 @@ impl FactsReader {
                 || found.len() + consumers.len() >= page.total.min(MAX_CONSUMERS);
             found.extend(consumers);
             if is_last {
+                found.retain(|consumer| consumer.name != REDRIVE_LOCK);
                 return FetchResult::Found(found);
             }
         }

@@ -30,7 +30,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The server deletes the consumer after this time if jetsink does not.
 const INACTIVE_THRESHOLD: Duration = Duration::from_secs(30);
 /// The server removes a consumer by itself if the request to delete it gets no response.
-const DELETE_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const DELETE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Delivers the messages from one sequence on, and leaves none out.
 #[derive(Debug)]
@@ -200,6 +200,6 @@ impl BulkReader {
     }
 }
 
-fn nanoseconds(duration: Duration) -> u64 {
+pub(super) fn nanoseconds(duration: Duration) -> u64 {
     duration.as_nanos().try_into().unwrap_or(u64::MAX)
 }

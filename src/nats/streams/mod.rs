@@ -1,9 +1,10 @@
-//! Reads and creates streams without a durable.
+//! Reads, creates and locks streams without a durable.
 
 mod bulk;
 pub(super) mod follow;
 pub(super) mod leaf;
 pub(super) mod likely;
+pub(super) mod lock;
 mod newest;
 pub(super) mod outage;
 pub(super) mod pages;

@@ -16,7 +16,7 @@ use super::bulk::BulkReader;
 use super::outage::{Notify, Outages};
 use super::pages::{PageRequest, StreamPages};
 use super::stored::{StreamMessage, StreamReader};
-use crate::jetstream::api::{StreamInfo, StreamState, limit};
+use crate::jetstream::api::{StreamInfo, StreamState};
 use crate::nats::client::connect::Connection;
 use crate::nats::error::{ApiError, NatsError};
 
@@ -67,10 +67,7 @@ impl<'a> StreamScanner<'a> {
     ) -> Result<Self, NatsError> {
         let (pages, _) = StreamPages::open(connection, name).await?;
         let stream = connection.stream(name).await?;
-        // A work queue refuses a further consumer, and on an interest stream its deliveries remove
-        // messages. With `max_consumers`, a daemon could then not create its durable.
-        let allows_bulk =
-            stream.config.keeps_what_is_settled() && limit(stream.config.max_consumers).is_none();
+        let allows_bulk = stream.config.tolerates_temporary_consumers();
         Ok(Self {
             connection: connection.clone(),
             stream,

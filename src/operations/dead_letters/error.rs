@@ -3,6 +3,7 @@
 
 use std::io;
 use std::path::Path;
+use std::time::Duration;
 
 use crate::nats::{NatsError, SendError};
 
@@ -10,6 +11,27 @@ use crate::nats::{NatsError, SendError};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct KeepReason(pub(crate) String);
+
+/// Why a redrive has ended because of another redrive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum OverlapError {
+    #[error(
+        "stopped: this redrive has lost its lock, so another may be sending the same dead letters; run the command again"
+    )]
+    LockLost,
+    #[error(
+        "stopped: somebody else has taken dead letter {0}, so its message may have been sent twice; \
+         make sure that no other redrive is running, and run the command again"
+    )]
+    LetterTaken(u64),
+    #[error(
+        "nothing was sent: another redrive has the lock, and has deleted no dead letter for {0:?}; \
+         run the command again when that redrive has ended"
+    )]
+    OtherStalled(Duration),
+    #[error("nothing was sent: the redrive was stopped while it waited for the lock")]
+    WaitCancelled,
+}
 
 /// Why an operation, or its work on one dead letter, ended early.
 #[derive(Debug, thiserror::Error)]
@@ -29,6 +51,8 @@ pub(crate) enum DlqError {
     Output(#[from] io::Error),
     #[error(transparent)]
     Kept(#[from] KeepReason),
+    #[error(transparent)]
+    Overlap(#[from] OverlapError),
     /// A redrive has waited in vain for room in a stream.
     #[error("{0}")]
     Stalled(String),

@@ -38,4 +38,4 @@ pub(crate) mod selection;
 pub(crate) mod session;
 pub(crate) mod stats;
 
-pub(crate) use self::error::{DlqError, KeepReason, separate_kept};
+pub(crate) use self::error::{DlqError, KeepReason, OverlapError, separate_kept};

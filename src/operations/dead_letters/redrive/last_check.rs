@@ -27,6 +27,9 @@ impl WriteCheck for LastCheck<'_, '_> {
     fn permits(&mut self, message: Identity) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             let pass = &mut *self.pass;
+            if pass.lock.permit_write().await.is_err() {
+                return false;
+            }
             let mut batched = self.batched.iter_mut();
             let Some((_, pending)) = batched.find(|(identity, _)| *identity == message) else {
                 return false;

@@ -4,6 +4,8 @@
 //! publishes a *copy* to a stream, or `pipeline` writes the original directly into the sink. If a
 //! write can replace a newer value, `overwrites` first sorts and checks the letters.
 //!
+//! `lock` keeps other redrives of the dead-letter stream waiting meanwhile.
+//!
 //! A letter is deleted only when its message is confirmed. A copy's message id is derived from its
 //! original. So the stream drops the duplicates if the command is killed and run again, or if
 //! several pipelines have rejected the same original.
@@ -14,6 +16,7 @@ pub(super) mod destinations;
 mod edit;
 mod forecast;
 mod last_check;
+mod lock;
 mod message;
 #[cfg(test)]
 mod model_test;
@@ -28,7 +31,9 @@ mod safety;
 mod skips;
 mod verdicts;
 
+use std::collections::BTreeSet;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use roaring::RoaringTreemap;
@@ -36,6 +41,7 @@ use tokio::time::Instant;
 
 pub(crate) use self::edit::PayloadEdit;
 pub(crate) use self::forecast::{Prediction, forecast};
+use self::lock::RedriveLock;
 pub(crate) use self::message::{DEFAULT_MAX_REDRIVES, PublishOptions};
 use self::overwrites::{OverwriteChecks, survey};
 pub(crate) use self::pass::RedriveCounts;
@@ -47,6 +53,7 @@ pub(crate) use self::verdicts::VerdictCounts;
 use super::durables::CountsByDurable;
 use super::letter::{FoundLetter, Letter};
 use super::original::OriginalFinder;
+use super::previewed::PreviewedLetters;
 use super::reader::{LetterReader, ReadTally};
 use super::selection::ChosenLetters;
 use super::session::DlqSession;
@@ -94,6 +101,8 @@ pub(crate) struct RedrivePlan {
     request: RedriveRequest,
     /// `None` for the route through the pipeline.
     publisher: Option<Box<CopyPublisher>>,
+    /// The letters that were counted for the operator's confirmation, if there was one.
+    inspected: Option<PreviewedLetters>,
 }
 
 /// How a redrive ended.
@@ -215,6 +224,7 @@ impl RedrivePlan {
         let mut letters = LetterReader::chosen(&self.request.chosen, session).await?;
         letters.begin_phase("counting", limit, session);
         let mut durables = CountsByDurable::default();
+        let inspected = self.inspected.insert(PreviewedLetters::default());
         while durables.letters() < limit
             && let Some((letter, _)) = letters.next(session).await?
         {
@@ -226,6 +236,7 @@ impl RedrivePlan {
                 continue;
             }
             durables.add(&letter.summary);
+            inspected.insert(&letter);
         }
         if let Some(publisher) = &mut self.publisher {
             if self.request.replaces_unselected() {
@@ -236,19 +247,67 @@ impl RedrivePlan {
         Ok(durables)
     }
 
-    /// Sends the messages. An error means that nothing was sent.
+    /// Waits for other redrives, and sends the messages. An error means that nothing was sent.
     pub(crate) async fn run(
-        self,
+        mut self,
         session: &mut DlqSession,
         planned: &mut DryRunCallback<'_>,
     ) -> Result<RedriveReport, DlqError> {
-        let Self { request, publisher } = self;
+        if self.request.is_dry_run {
+            let mut lock = RedriveLock::FOR_DRY_RUN;
+            return Box::pin(self.send(session, &mut lock, planned)).await;
+        }
+        let mut acquired = Box::pin(lock::acquire(session)).await?;
+        let report = async {
+            if acquired.has_waited {
+                self.choose_remaining(session).await?;
+            }
+            self.send(session, &mut acquired.lock, planned).await
+        };
+        let report = Box::pin(report).await;
+        acquired.lock.release().await;
+        report
+    }
+
+    /// Narrows the choice to the confirmed letters that another redrive has left. Otherwise a limit
+    /// would reach further letters, and a named letter that is gone would be an error.
+    async fn choose_remaining(&mut self, session: &mut DlqSession) -> Result<(), DlqError> {
+        match &mut self.request.chosen {
+            // The other redrive has not sent the new payload, so the operator needs the error.
+            ChosenLetters::Sequences(_) if self.request.edit.is_some() => {}
+            ChosenLetters::Sequences(named) => {
+                let mut letters = LetterReader::in_order(named.iter().copied().collect());
+                let mut remaining = BTreeSet::new();
+                while let Some((letter, _)) = letters.next(session).await? {
+                    remaining.insert(letter.sequence);
+                }
+                *named = remaining;
+            }
+            chosen @ (ChosenLetters::Selected(_) | ChosenLetters::Previewed(_)) => {
+                if let Some(inspected) = self.inspected.take() {
+                    *chosen = ChosenLetters::Previewed(Arc::new(inspected));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn send(
+        self,
+        session: &mut DlqSession,
+        lock: &mut RedriveLock,
+        planned: &mut DryRunCallback<'_>,
+    ) -> Result<RedriveReport, DlqError> {
+        let Self {
+            request, publisher, ..
+        } = self;
         let mut letters = LetterReader::chosen(&request.chosen, session).await?;
         let mut pass = RedrivePass {
             originals: OriginalFinder::new(&session.connection),
             overwrites: Box::pin(OverwriteChecks::open(session, &request)).await?,
             requests: Requests::open(&session.connection).await?,
             session,
+            lock,
             request: &request,
             is_dry_run: request.is_dry_run,
             outcome: RedriveCounts::default(),
@@ -284,13 +343,15 @@ impl RedrivePlan {
         // Also after an error: the dead letters of messages in flight are deleted only when those
         // are confirmed.
         let confirmed = sender.end(&mut pass, &selected).await;
+        let overlap = pass.lock.require_running().map_err(DlqError::from);
+        let ended = sent.and(confirmed).and(overlap);
         pass.finish();
         Ok(RedriveReport {
             outcome: pass.outcome,
             durables: pass.durables,
             tally: survey_tally.unwrap_or_else(|| letters.tally()),
             uses_stdout: matches!(&sender, RedriveSender::Pipeline(pipeline) if pipeline.writes_to_stdout()),
-            ended: sent.and(confirmed),
+            ended,
         })
     }
 }
@@ -339,6 +400,7 @@ impl RedriveRequest {
         Ok(RedrivePlan {
             request: self,
             publisher,
+            inspected: None,
         })
     }
 
@@ -357,6 +419,7 @@ impl RedriveRequest {
         let mut confirmed_at = Instant::now();
         let mut sent = 0;
         while sent < self.limit {
+            pass.lock.require_running()?;
             let Some((letter, message)) = letters.next(pass.session).await? else {
                 break;
             };

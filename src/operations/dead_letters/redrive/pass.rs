@@ -6,9 +6,11 @@
 use serde::Serialize;
 use tokio::time::Instant;
 
+use super::lock::RedriveLock;
 use super::overwrites::{OverwriteChecks, OverwriteVerdict};
 use super::verdicts::VerdictCounts;
 use super::{Prediction, RedriveDestination, RedriveRequest, Safety, SafetyCounts, edit};
+use crate::base::clock::{Clock as _, SystemClock};
 use crate::dead_letter::Recovered;
 use crate::delivery::Committed;
 use crate::nats::{Confirmed, Requests, StreamMessage};
@@ -58,6 +60,7 @@ pub(crate) struct RedriveCounts {
 /// The state of one pass over the chosen dead letters.
 pub(super) struct RedrivePass<'a> {
     pub(super) session: &'a mut DlqSession,
+    pub(super) lock: &'a mut RedriveLock,
     pub(super) request: &'a RedriveRequest,
     pub(super) originals: OriginalFinder,
     pub(super) overwrites: OverwriteChecks,
@@ -256,6 +259,9 @@ impl RedrivePass<'_> {
                 Deletion::GoneAlready => {
                     let text = "sent again; the dead letter was gone already, deleted by a limit of the stream or by another client";
                     self.session.note(sequence, text.to_owned());
+                    if message.receipt != Receipt::Unselected {
+                        self.lock.note_gone(&pending.letter, SystemClock.now());
+                    }
                 }
                 Deletion::Failed(why) => {
                     self.outcome.not_deleted += 1;

@@ -8,6 +8,7 @@ mod idempotency_keys;
 mod incident;
 mod init;
 pub(crate) mod list;
+mod lock;
 mod manage;
 mod newer_version;
 mod pacing;

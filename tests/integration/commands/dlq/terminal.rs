@@ -8,6 +8,7 @@ use jetsink::testing::builders::envelope;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::timeout;
 
+use super::lock::{delete_lock, hold_lock};
 use crate::support::{DEADLINE, Rig, Terminal, ensure, eventually, letter, start_dlq};
 
 async fn letters(rig: &Rig, numbers: RangeInclusive<u64>) {
@@ -151,4 +152,19 @@ async fn an_interrupted_discard_tells_what_it_did() {
         discarded,
         "one audit line for each letter"
     );
+}
+
+#[tokio::test]
+async fn a_redrive_that_has_waited_sends_only_letters_that_were_confirmed() {
+    let rig = Rig::start().await;
+    letters(&rig, 1..=4).await;
+    hold_lock(&rig).await;
+    let mut terminal = Terminal::dlq(&rig.server, &["redrive", "--stream", "DLQ", "--limit", "2"]);
+    terminal.shows("redrive 2 dead letters").await;
+    terminal.types("yes");
+    terminal.shows("waiting for another redrive").await;
+    rig.client.delete_many("DLQ", &[1]).await;
+    delete_lock(&rig).await;
+    assert_eq!(terminal.ends().await, Some(0), "{}", terminal.text());
+    assert_eq!(rig.dead_letters().await, [3, 4]);
 }

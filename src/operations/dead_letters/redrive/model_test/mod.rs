@@ -1,15 +1,18 @@
 //! Runs the decisions of a redrive against seeded histories, without a server. An operator redrives
-//! once with any selection, and then follows all advice that names no risk.
+//! once with any selection, and then follows all advice that names no risk. A second redrive can
+//! start during the first.
 //!
 //! The test asserts both sides: the redrive does no harm, and it sends every letter that the rules
 //! of docs/reference/redrives.md call safe. `JETSINK_REDRIVE_SEEDS` sets the number of seeds.
 
+mod overlap;
 mod redrive;
 mod rules;
 mod world;
 
 use std::collections::BTreeMap;
 
+use self::overlap::Overlap;
 use self::redrive::{ModelRedrive, RunPlan};
 use self::world::ModelWorld;
 use super::overwrites::versions::WritePath;
@@ -22,6 +25,10 @@ enum Violation {
     PatchLost,
     /// A copy has made a limit remove an unread message.
     MessageLost,
+    /// A letter was sent after another redrive had sent and deleted it.
+    SentTwice,
+    /// A redrive has stopped although it still had its lock.
+    NeedlessStop,
     SafeLetterKept,
     NeedlessStall,
 }
@@ -29,7 +36,8 @@ enum Violation {
 fn run_seed(seed: u64) -> ModelWorld {
     let mut world = ModelWorld::draw(seed);
     let first = RunPlan::draw(&mut world);
-    let has_advice = ModelRedrive::run(&mut world, first);
+    let overlap = Overlap::draw(&mut world);
+    let has_advice = ModelRedrive::run(&mut world, first, overlap);
     if has_advice {
         let advised = RunPlan {
             path: WritePath::Direct,
@@ -37,7 +45,7 @@ fn run_seed(seed: u64) -> ModelWorld {
             refused_percent: 0,
             ..first
         };
-        ModelRedrive::run(&mut world, advised);
+        ModelRedrive::run(&mut world, advised, None);
     }
     world
 }
@@ -64,6 +72,9 @@ fn a_redrive_does_no_harm_and_sends_every_safe_letter() {
         "uncertain",
         "behind",
         "race",
+        "withheld",
+        "waited",
+        "took over",
         "not rewritten",
         "max_msgs",
         "max_bytes",

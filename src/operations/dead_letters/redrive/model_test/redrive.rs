@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::Violation;
+use super::overlap::Overlap;
 use super::rules::GuideRules;
 use super::world::{DURABLE, ModelMessage, ModelWorld, SubjectLayout};
 use crate::base::clock::Timestamp;
@@ -71,7 +72,7 @@ const fn identity(sequence: u64) -> Identity {
 
 impl<'a> ModelRedrive<'a> {
     /// Returns whether the operator has a reason to redrive again, without accepting a risk.
-    pub(super) fn run(world: &'a mut ModelWorld, plan: RunPlan) -> bool {
+    pub(super) fn run(world: &'a mut ModelWorld, plan: RunPlan, overlap: Option<Overlap>) -> bool {
         let (mut redrive, chosen) = Self::open(world, plan);
         let world = &*redrive.world;
         let all_fit = plan.live_percent == 0
@@ -80,6 +81,8 @@ impl<'a> ModelRedrive<'a> {
                 .is_none()
             && (world.config.max_age == 0 || world.consumers[0].speed > 0);
         let all_run = world.consumers.iter().all(|consumer| consumer.speed > 0);
+        let mut overlap = overlap;
+        let mut waiting = None;
         for message in chosen {
             if redrive.decide(message).is_none() {
                 continue;
@@ -91,11 +94,38 @@ impl<'a> ModelRedrive<'a> {
                 redrive.has_advice = true;
                 break;
             }
-            if let Some(write) = redrive.decide(message) {
-                redrive.send(message, write);
+            let Some(write) = redrive.decide(message) else {
+                continue;
+            };
+            let sent = redrive.rules.redriven.len();
+            if let Some(overlap) = overlap.take_if(|overlap| overlap.after_letters == sent) {
+                waiting = redrive.start_second(overlap);
+                if !overlap.first_continues() {
+                    redrive.has_advice = true;
+                    if waiting.is_some() {
+                        redrive.world.violations.insert(Violation::NeedlessStop);
+                    }
+                    break;
+                }
             }
+            redrive.send(message, write);
         }
-        redrive.finish()
+        redrive.finish();
+        let second_has_advice =
+            waiting.is_some_and(|second| ModelRedrive::run(redrive.world, second, None));
+        redrive.has_advice || second_has_advice
+    }
+
+    /// Runs the second redrive if this one's lock expires. Otherwise returns it, since it waits.
+    fn start_second(&mut self, overlap: Overlap) -> Option<RunPlan> {
+        if !overlap.second_takes_over() {
+            self.world.events.insert("waited");
+            return Some(overlap.second);
+        }
+        self.world.events.insert("took over");
+        self.finish();
+        ModelRedrive::run(self.world, overlap.second, None);
+        None
     }
 
     fn open(world: &'a mut ModelWorld, plan: RunPlan) -> (Self, Vec<ModelMessage>) {
@@ -222,7 +252,26 @@ impl<'a> ModelRedrive<'a> {
         false
     }
 
-    fn send(&mut self, message: ModelMessage, write: TargetWrite) {
+    /// Lets a producer publish while a direct write waits in its batch. Returns the write unless
+    /// its last check withholds it.
+    fn wait_in_batch(&mut self, message: ModelMessage) -> Option<TargetWrite> {
+        if self.world.chance(self.plan.live_percent) {
+            self.world.produce();
+            self.pass_second();
+        }
+        let write = self.decide(message);
+        if write.is_none() {
+            self.world.events.insert("withheld");
+        }
+        write
+    }
+
+    fn send(&mut self, message: ModelMessage, mut write: TargetWrite) {
+        let mut letters = self.world.letters.iter();
+        if !letters.any(|letter| letter.message.sequence == message.sequence) {
+            self.world.violations.insert(Violation::SentTwice);
+            return;
+        }
         if self
             .rules
             .is_behind_patch(self.world, message, &self.world.history.iter())
@@ -230,6 +279,12 @@ impl<'a> ModelRedrive<'a> {
             self.world.violations.insert(Violation::PatchLost);
         }
         self.versions.note_sent(write);
+        if self.plan.path == WritePath::Direct {
+            let Some(checked) = self.wait_in_batch(message) else {
+                return;
+            };
+            write = checked;
+        }
         let has_traffic = self.world.chance(self.plan.live_percent);
         if has_traffic {
             self.world.produce();
@@ -271,7 +326,7 @@ impl<'a> ModelRedrive<'a> {
     }
 
     /// Starts a stopped daemon after a while, lets it work off its backlog, and checks the sink.
-    fn finish(mut self) -> bool {
+    fn finish(&mut self) {
         for version in self.versions.not_rewritten() {
             let target = self.world.history[usize::try_from(version - 1).unwrap()].target;
             self.world.events.insert("not rewritten");
@@ -289,6 +344,5 @@ impl<'a> ModelRedrive<'a> {
                 self.world.violations.insert(Violation::TargetWentBack);
             }
         }
-        self.has_advice
     }
 }

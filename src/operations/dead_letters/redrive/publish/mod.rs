@@ -433,6 +433,7 @@ impl CopyPublisher {
         addressed: AddressedMessage,
         original: Option<OriginalId>,
     ) -> Result<(), DlqError> {
+        pass.lock.permit_write().await?;
         let message = &addressed.message;
         let alone = must_go_alone(message);
         if message.is_bare() {

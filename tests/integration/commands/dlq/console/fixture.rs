@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use crate::support::{DEADLINE, Rig, Settings, eventually, letter, start_dlq};
 
-pub(super) struct Console {
+pub(crate) struct Console {
     child: Child,
     /// The address that it has printed.
     pub(super) url: String,
@@ -25,14 +25,14 @@ pub(super) struct Console {
 }
 
 #[derive(Debug)]
-pub(super) struct Response {
+pub(crate) struct Response {
     pub(super) status: u16,
     pub(super) head: String,
     pub(super) body: String,
 }
 
 impl Console {
-    pub(super) async fn start(rig: &Rig, flags: &[&str]) -> Self {
+    pub(crate) async fn start(rig: &Rig, flags: &[&str]) -> Self {
         let mut child = start_dlq(&rig.server, &[&["ui"], flags].concat());
         let mut lines = BufReader::new(child.stdout.as_mut().unwrap()).lines();
         let Some(url) = timeout(DEADLINE, lines.next_line()).await.unwrap().unwrap() else {
@@ -78,7 +78,7 @@ impl Console {
     }
 
     /// Submits a form as a page of the console does.
-    pub(super) async fn post(&self, page: &str, form: &str) -> Response {
+    pub(crate) async fn post(&self, page: &str, form: &str) -> Response {
         let host = format!("Host: {}", self.host);
         let origin = format!("Origin: http://{}", self.host);
         self.send(
@@ -90,7 +90,7 @@ impl Console {
     }
 
     /// Waits until a page contains a text, and returns its HTML.
-    pub(super) async fn shows(&self, page: &str, text: &str) -> String {
+    pub(crate) async fn shows(&self, page: &str, text: &str) -> String {
         eventually(text, async || {
             let html = self.get(page).await.body;
             if html.contains(text) {
@@ -103,7 +103,7 @@ impl Console {
     }
 
     /// Starts a job, waits for the heading of its preview, and returns `id=N`.
-    pub(super) async fn preview(&self, form: &str, heading: &str) -> String {
+    pub(crate) async fn preview(&self, form: &str, heading: &str) -> String {
         let started = self.post("preview", form).await;
         let mut lines = started.head.lines();
         let id = lines.find_map(|line| line.strip_prefix("location: job?"));
@@ -138,7 +138,7 @@ pub(super) fn configure(rig: &Rig, settings: &Settings) -> String {
 
 /// Stores a dead letter with the body `{"number":N}` for each number. Every 50th has the reason
 /// `sink_refused`, the others `payload_too_large`.
-pub(super) async fn store_letters(rig: &Rig, numbers: RangeInclusive<u64>) {
+pub(crate) async fn store_letters(rig: &Rig, numbers: RangeInclusive<u64>) {
     let parts = numbers.flat_map(|number| {
         let rejection = if number % 50 == 0 {
             (Stage::Sink, ReasonCode::SinkRefused)
@@ -151,7 +151,7 @@ pub(super) async fn store_letters(rig: &Rig, numbers: RangeInclusive<u64>) {
     rig.client.store_parts("dlq.src", parts.collect()).await;
 }
 
-pub(super) async fn count(rig: &Rig, stream: &str) -> u64 {
+pub(crate) async fn count(rig: &Rig, stream: &str) -> u64 {
     let info = rig.client.stream_info(stream).await;
     info["state"]["messages"].as_u64().unwrap()
 }

@@ -6,5 +6,5 @@ mod causes;
 mod confirming;
 mod editing;
 mod encrypted;
-mod fixture;
+pub(super) mod fixture;
 mod folder;
