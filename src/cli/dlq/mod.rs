@@ -7,6 +7,7 @@
 //! | `source_stream` | the advice for a `--stream` that names a source stream |
 //! | `print` | formats dead letters as a table or as JSON |
 //! | `terminal` | writes results, notes and progress |
+//! | `interrupt` | lets a redrive finish its writes after Ctrl-C |
 //!
 //! The other files are one command each: its flags and its output. The work is done in
 //! `operations::dead_letters`.
@@ -15,6 +16,7 @@ mod discard;
 mod export;
 mod import;
 mod init;
+mod interrupt;
 mod ls;
 mod print;
 mod redrive;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::json;
 
+use super::interrupt::Interrupts;
 use super::print::json_line;
 use super::selection::{Change, ask};
 use super::target::Target;
@@ -22,8 +23,9 @@ use crate::operations::dead_letters::KeepReason;
 use crate::operations::dead_letters::letter::Letter;
 use crate::operations::dead_letters::redrive::{
     DEFAULT_MAX_REDRIVES, PayloadEdit, PublishOptions, RedriveCounts, RedriveDestination,
-    RedriveReport, RedriveRequest, RedriveRoute, Safety, VerdictCounts,
+    RedrivePlan, RedriveReport, RedriveRequest, RedriveRoute, Safety, VerdictCounts,
 };
+use crate::operations::dead_letters::session::DlqSession;
 
 /// No server accepts a larger message.
 const MAX_PAYLOAD_BYTES: u64 = 64 << 20;
@@ -145,16 +147,26 @@ fn read_edit(path: &Path, is_forced: bool) -> Result<PayloadEdit, Failure> {
 }
 
 pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let interrupts = if arguments.dry_run {
+        Interrupts::default()
+    } else {
+        Interrupts::listen()
+            .map_err(|error| Failure::refused(format!("cannot handle signals: {error}")))?
+    };
     if arguments.change.needs_one_stream() {
-        return Box::pin(run_on(arguments, arguments.target.clone())).await;
+        return Box::pin(run_on(arguments, arguments.target.clone(), &interrupts)).await;
     }
     arguments
         .target
-        .for_each_stream(|target| run_on(arguments, target))
+        .for_each_stream(|target| run_on(arguments, target, &interrupts))
         .await
 }
 
-async fn run_on(arguments: &Arguments, target: Target) -> Result<(), Failure> {
+async fn run_on(
+    arguments: &Arguments,
+    target: Target,
+    interrupts: &Interrupts,
+) -> Result<(), Failure> {
     let terminal = Terminal::shared();
     let mut session = target.open_with_keys(&terminal, &arguments.keys).await?;
     let narrowed = session
@@ -168,6 +180,19 @@ async fn run_on(arguments: &Arguments, target: Target) -> Result<(), Failure> {
         let durables = plan.inspect(&mut session).await?;
         ask(&session, "redrive", &how, &durables)?;
     }
+    session.stop = interrupts.stop.clone();
+    let work = run_plan(arguments, plan, session, &terminal, &how);
+    interrupts.with_grace(Box::pin(work)).await
+}
+
+/// Runs the redrive, and prints its result. `how` says where the messages go.
+async fn run_plan(
+    arguments: &Arguments,
+    plan: RedrivePlan,
+    mut session: DlqSession,
+    terminal: &Terminal,
+    how: &str,
+) -> Result<(), Failure> {
     let mut print_line =
         |letter: &Letter, safety: Safety, destination: &Result<RedriveDestination, KeepReason>| {
             terminal.print(&line(
@@ -188,7 +213,7 @@ async fn run_on(arguments: &Arguments, target: Target) -> Result<(), Failure> {
         if arguments.format == Format::Text {
             terminal.print(&dry_run_summary(
                 &outcome,
-                &how,
+                how,
                 !session.pipelines.is_absent(),
             ))?;
         }

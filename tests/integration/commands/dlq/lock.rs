@@ -1,9 +1,11 @@
 //! Redrives that overlap, and the lock that keeps them apart.
 
 use std::collections::BTreeMap;
+use std::os::unix::process::ExitStatusExt as _;
 use std::process::Output;
 
 use futures_util::future::join_all;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Child;
@@ -48,6 +50,11 @@ async fn says_that_it_waits(redrive: &mut Child) {
 async fn ended(redrive: Child) -> Output {
     let output = timeout(DEADLINE, redrive.wait_with_output()).await;
     output.expect("the redrive does not end").unwrap()
+}
+
+fn signal(redrive: &Child, signal: Signal) {
+    let id = Pid::from_raw(redrive.id().unwrap().try_into().unwrap()).unwrap();
+    kill_process(id, signal).unwrap();
 }
 
 /// Starts a redrive of 1,000 letters that cannot end before the test does, and awaits a copy.
@@ -182,6 +189,24 @@ async fn a_redrive_that_has_lost_its_lock_stops_and_leaves_the_next_lock_alone()
         assert_eq!(consumers(&rig).await, 1);
     })
     .await;
+}
+
+#[tokio::test]
+async fn an_interrupted_redrive_finishes_its_writes_and_releases_its_lock() {
+    for interrupt in [Signal::INT, Signal::TERM] {
+        let rig = Rig::start().await;
+        let redrive = slow_redrive(&rig).await;
+        signal(&redrive, interrupt);
+        assert_eq!(
+            ended(redrive).await.status.signal(),
+            Some(interrupt.as_raw())
+        );
+        assert_eq!(count(&rig, "SRC").await + count(&rig, "DLQ").await, 1000);
+        for _ in 0..2 {
+            let next = dlq(&rig.server, &[&REDRIVE[..], &["--limit", "1"]].concat()).await;
+            assert_eq!(next.assert_success().err, "");
+        }
+    }
 }
 
 #[tokio::test]

@@ -168,3 +168,14 @@ async fn a_redrive_that_has_waited_sends_only_letters_that_were_confirmed() {
     assert_eq!(terminal.ends().await, Some(0), "{}", terminal.text());
     assert_eq!(rig.dead_letters().await, [3, 4]);
 }
+
+#[tokio::test]
+async fn ctrl_c_ends_a_redrive_at_its_question() {
+    let rig = Rig::start().await;
+    letters(&rig, 1..=1).await;
+    let mut terminal = Terminal::dlq(&rig.server, &["redrive", "--stream", "DLQ"]);
+    terminal.shows("[y/N]").await;
+    terminal.signal(Signal::INT);
+    assert_eq!(terminal.ends().await, None, "{}", terminal.text());
+    assert_eq!(left(&rig).await, 1);
+}

@@ -1,0 +1,78 @@
+//! Lets an interrupted redrive finish its writes and release its lock. The process then still ends
+//! by the signal, which shells and service managers tell from a failure.
+
+use std::future::pending;
+use std::io;
+use std::time::Duration;
+
+use signal_hook::consts::{SIGINT, SIGTERM};
+use signal_hook::low_level::{emulate_default_handler, exit};
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+/// How long the work may continue after the signal. A second signal ends it at once.
+const GRACE_PERIOD: Duration = Duration::from_secs(5);
+
+/// The default handles no signals.
+#[derive(Clone, Default)]
+pub(super) struct Interrupts {
+    /// Cancelled by the first signal.
+    pub(super) stop: CancellationToken,
+    work: TaskTracker,
+}
+
+impl Interrupts {
+    /// Handles SIGINT and SIGTERM from now on.
+    pub(super) fn listen() -> io::Result<Self> {
+        let signals = Signals {
+            interrupt: signal(SignalKind::interrupt())?,
+            terminate: signal(SignalKind::terminate())?,
+        };
+        let interrupts = Self::default();
+        // A task of its own also runs while the command waits for an answer on standard input.
+        let _ends_with_runtime = tokio::spawn(interrupts.clone().end_process_after(signals));
+        Ok(interrupts)
+    }
+
+    /// Runs work that gets a grace period. Does not return if there was a signal.
+    pub(super) async fn with_grace<T>(&self, work: impl Future<Output = T>) -> T {
+        let output = self.work.track_future(work).await;
+        if self.stop.is_cancelled() {
+            pending::<()>().await;
+        }
+        output
+    }
+
+    async fn end_process_after(self, mut signals: Signals) {
+        let number = signals.next().await;
+        self.stop.cancel();
+        self.work.close();
+        tokio::select! {
+            _finished = timeout(GRACE_PERIOD, self.work.wait()) => {}
+            _second = signals.next() => {}
+        }
+        // The first process of a container cannot end by its own signal.
+        if std::process::id() != 1 {
+            let _returns_only_on_failure = emulate_default_handler(number);
+        }
+        exit(128 + number);
+    }
+}
+
+struct Signals {
+    interrupt: Signal,
+    terminate: Signal,
+}
+
+impl Signals {
+    /// Returns the number of the next signal.
+    async fn next(&mut self) -> i32 {
+        tokio::select! {
+            Some(()) = self.interrupt.recv() => SIGINT,
+            Some(()) = self.terminate.recv() => SIGTERM,
+            else => pending().await,
+        }
+    }
+}
