@@ -306,8 +306,8 @@ async fn a_daemon_that_is_killed_in_the_middle_of_it_goes_on_after_its_start() {
 }
 
 /// Starts a daemon on five messages that an earlier client has left unsettled. The third is
-/// malformed. Returns how many connections the daemon has lost.
-async fn restart_with_malformed_among_unsettled(max_deliver: i64) -> f64 {
+/// malformed. Returns whether the daemon has lost a connection before it found that message.
+async fn restart_with_malformed_among_unsettled(max_deliver: i64) -> bool {
     let plan = RigPlan::redelivering().durable("max_deliver", max_deliver);
     let rig = plan.start().await;
     let mut raw = RawClient::connect(&rig.server).await;
@@ -325,8 +325,9 @@ async fn restart_with_malformed_among_unsettled(max_deliver: i64) -> f64 {
     isolated(&rig, &[3], 5).await;
     assert_eq!(bytes(&letter(&rig, 3).await, "payload_base64"), BODY);
     daemon.ready().await;
-    let metrics = daemon.metrics().await.unwrap();
-    metrics.sum("jetsink_client_deaths_total", &[])
+    let log = daemon.log();
+    let (before, _) = log.split_once("this message is malformed").unwrap();
+    before.contains("the connection was lost while messages were unsettled")
 }
 
 #[tokio::test]
@@ -335,7 +336,7 @@ async fn a_restart_searches_at_once_only_if_a_lost_connection_could_use_up_the_d
         Box::pin(restart_with_malformed_among_unsettled(-1)),
         Box::pin(restart_with_malformed_among_unsettled(20))
     );
-    assert!(unlimited >= 1.0 && limited == 0.0, "{unlimited} {limited}");
+    assert_eq!((unlimited, limited), (true, false));
 }
 
 #[tokio::test]
