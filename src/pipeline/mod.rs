@@ -44,7 +44,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info};
 
-pub(crate) use self::backfill::{Backfill, Outcome, Report, Until};
+pub(crate) use self::backfill::{Backfill, Outcome, Report, StreamEnds, Until};
 use self::binder::CLOSE_TIMEOUT;
 use self::comparison::StartAudit;
 pub(crate) use self::creation::create_durable;

@@ -11,7 +11,7 @@ use crate::base::text::counted;
 use crate::cli::flags::{EXIT_USAGE, parse_time};
 use crate::cli::{fail, heading, output};
 use crate::config::Loaded;
-use crate::pipeline::{Backfill, Outcome, Report, Until};
+use crate::pipeline::{Backfill, Outcome, Report, StreamEnds, Until};
 
 #[derive(Debug, Args)]
 #[group(multiple = false)]
@@ -53,7 +53,7 @@ pub(super) fn run(
     until: Until,
     display: &RunDisplay,
 ) -> ExitCode {
-    let backfill = Backfill::new(until);
+    let backfill = Backfill::new(until, StreamEnds::default());
     let durable = loaded.settings.consumer.durable.clone();
     let has_file = file.is_some();
     let code = display.follow(&[&backfill], |view| {

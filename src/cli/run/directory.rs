@@ -13,7 +13,7 @@ use crate::cli::{Done, EXIT_CONFIG, directory, fail, output};
 use crate::config::directory::ConfigDirectory;
 use crate::daemon;
 use crate::daemon::directory::PipelineFailure;
-use crate::pipeline::{Backfill, Report, Until};
+use crate::pipeline::{Backfill, Report, StreamEnds, Until};
 use crate::telemetry::MessageTotals;
 
 /// How one pipeline of a directory has ended.
@@ -78,10 +78,7 @@ fn run_backfills(
 ) -> ExitCode {
     let mut summaries = remove_unfit(&mut directory);
     display.introduce(&describe_job(path, &directory), true);
-    let names = directory.pipelines.keys();
-    let backfills: BTreeMap<_, _> = names
-        .map(|name| (name.clone(), Backfill::new(until)))
-        .collect();
+    let backfills = plan_backfills(&directory, until);
     let all: Vec<_> = backfills.values().collect();
     let (code, failures) = display.follow(&all, |view| {
         daemon::directory::run(path, directory, backfills.clone(), view)
@@ -115,6 +112,18 @@ fn run_backfills(
     }
     display.point_to_dead_letters();
     ExitCode::from(highest)
+}
+
+/// The backfill of each pipeline. Pipelines with the same servers share the ends of their streams.
+fn plan_backfills(directory: &ConfigDirectory, until: Until) -> BTreeMap<String, Backfill> {
+    let mut ends_by_servers = BTreeMap::<_, StreamEnds>::new();
+    let backfills = directory.valid().map(|(name, file)| {
+        let settings = &file.loaded.settings;
+        let servers = (&settings.connection.servers, &settings.context);
+        let ends = ends_by_servers.entry(servers).or_default();
+        (name.clone(), Backfill::new(until, ends.clone()))
+    });
+    backfills.collect()
 }
 
 /// Takes watchers and invalid files out of the directory, and returns their summaries.

@@ -1,6 +1,7 @@
 //! A backfill: a pipeline that stops by itself when a range of the stream is settled.
 
 mod range;
+mod stream_ends;
 
 use std::sync::Arc;
 
@@ -8,6 +9,7 @@ use parking_lot::Mutex;
 use tracing::info;
 
 use self::range::Range;
+pub(crate) use self::stream_ends::StreamEnds;
 use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
 use crate::nats::{BoundConsumer, NatsError};
@@ -63,6 +65,7 @@ pub(crate) struct Report {
 #[derive(Clone, Debug)]
 pub(crate) struct Backfill {
     until: Until,
+    ends: StreamEnds,
     shared: Arc<Mutex<Shared>>,
 }
 
@@ -77,9 +80,10 @@ struct Shared {
 }
 
 impl Backfill {
-    pub(crate) fn new(until: Until) -> Self {
+    pub(crate) fn new(until: Until, ends: StreamEnds) -> Self {
         Self {
             until,
+            ends,
             shared: Arc::default(),
         }
     }
@@ -122,7 +126,7 @@ impl Backfill {
         bound: &BoundConsumer,
         metrics: &Arc<Metrics>,
     ) -> Result<Option<Identity>, NatsError> {
-        let range = Range::find(bound, self.until).await?;
+        let range = Range::find(bound, self.until, &self.ends).await?;
         if let Some(last) = range.last {
             info!(
                 last_sequence = last.sequence,

@@ -1,6 +1,6 @@
 //! Finds the messages that a backfill has to settle.
 
-use super::Until;
+use super::{StreamEnds, Until};
 use crate::message::envelope::Identity;
 use crate::nats::{ApiError, BoundConsumer, NatsError, StreamReader};
 
@@ -14,11 +14,15 @@ pub(super) struct Range {
 }
 
 impl Range {
-    /// Reads the range from the stream as it was when the durable was bound.
+    /// Reads the range from the stream as it was when the first of its backfills began.
     ///
     /// # Errors
     /// The stream cannot be read, or has not reached the end yet.
-    pub(super) async fn find(bound: &BoundConsumer, until: Until) -> Result<Self, NatsError> {
+    pub(super) async fn find(
+        bound: &BoundConsumer,
+        until: Until,
+        ends: &StreamEnds,
+    ) -> Result<Self, NatsError> {
         let Some(stream) = &bound.stream else {
             return Err(NatsError::Settings(
                 "a backfill must know where the stream ends, and the stream cannot be read; \
@@ -26,7 +30,7 @@ impl Range {
                     .into(),
             ));
         };
-        let (name, stream_end) = (&stream.config.name, stream.state.last_seq);
+        let (name, stream_end) = (&stream.config.name, ends.end_of(stream));
         let end = match until {
             Until::Sequence(sequence) if sequence > stream_end => {
                 return Err(NatsError::Settings(format!(
