@@ -107,6 +107,35 @@ pub(super) async fn a_restricted_delete_waits_and_a_cascade_is_explained(databas
     assert_eq!(database.sql("SELECT count(*) FROM owners").await, ["0"]);
 }
 
+pub(super) async fn a_reused_unique_value_waits_for_the_delete_that_frees_it(database: &Database) {
+    database
+        .create("authors (id int PRIMARY KEY, name varchar(9) UNIQUE)")
+        .await;
+    database
+        .create("books (id int, FOREIGN KEY (id) REFERENCES authors (id))")
+        .await;
+    database.sql("INSERT INTO authors VALUES (1, 'Ann')").await;
+    database.sql("INSERT INTO books VALUES (1)").await;
+    let sink = database
+        .open(&DELETING.replace("owner", "author"), "ORDERS")
+        .await;
+    let changes = messages(
+        1,
+        &[r#"[1,""]"#, r#"[2,"Ann"]"#, r#"[3,"Ann"]"#, r#"[4,"Bo"]"#],
+    );
+    let failed = write_all(&*sink, changes.clone()).await;
+    let waiting = failed
+        .iter()
+        .filter(|(_, fault)| matches!(fault, Fault::MissingReference { .. }));
+    assert_eq!((waiting.count(), failed.len()), (3, 3), "{failed:?}");
+    database.sql("DELETE FROM books").await;
+    write(&*sink, changes, &[(3, "INSERT")]).await;
+    assert_eq!(
+        database.sql("SELECT * FROM authors ORDER BY id").await,
+        ["2|Ann", "4|Bo"]
+    );
+}
+
 #[tokio::test]
 async fn a_restricted_delete_does_not_stop_a_strict_pipeline_in_sqlite() {
     let database = Database::sqlite();

@@ -64,8 +64,8 @@ impl<S: LedgerConnector> Ledger<S> {
     pub(super) fn new(context: LedgerContext<S>, session: LedgerSession<S>, is_new: bool) -> Self {
         let max_retry_delay = context.settings.table().mapping.ledger.max_retry_delay;
         Self {
+            waiting: WaitingMessages::new(max_retry_delay, context.tables.has_key()).into(),
             context,
-            waiting: WaitingMessages::new(max_retry_delay).into(),
             contended_until: None.into(),
             session: Mutex::new(Some(session)),
             pruning: Mutex::default(),
@@ -236,7 +236,7 @@ impl<S: LedgerConnector> Ledger<S> {
         let sequence = record.stream_sequence;
         let mut waiting = self.waiting.lock();
         let Some((fault, cause)) = failure else {
-            return waiting.note_applied(sequence);
+            return waiting.note_applied(sequence, Instant::now());
         };
         let fault = waiting.note_failure(sequence, fault, cause, rows.is_strict, Instant::now());
         call.report(position, Err(fault));
