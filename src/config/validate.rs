@@ -260,7 +260,14 @@ fn check_batches(sections: &Sections, checks: &mut Checks<'_>) {
             format!("lower delivery.batch_size to {pending} or less, raise consumer.max_ack_pending, or remove the linger"),
         );
     }
-    if delivery.strict && consumer.max_ack_pending != Some(1) && consumer.priority_group.is_none() {
+    // A replica is strict by default, and would repeat this warning for each of its tables.
+    let is_replica_default =
+        sections.sink.chosen().has_ledger() && !checks.is_written("delivery.strict");
+    if delivery.strict
+        && !is_replica_default
+        && consumer.max_ack_pending != Some(1)
+        && consumer.priority_group.is_none()
+    {
         checks.warn(
             "delivery.strict keeps the order only if one jetsink pulls: run one on this durable, pin the durable, or set \
              consumer.max_ack_pending = 1",

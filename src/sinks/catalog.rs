@@ -8,6 +8,7 @@
 use std::fmt;
 
 use super::ReadBackError;
+use super::table_features::TableFeatures;
 use crate::delivery::BoxFuture;
 
 /// Reads the catalog of a sink's database. No method creates or changes anything, and each has a
@@ -21,6 +22,13 @@ pub(crate) trait TableCatalog: Send + Sync {
         &'a self,
         name: &'a str,
     ) -> BoxFuture<'a, Result<Option<ExistingTable>, ReadBackError>>;
+
+    /// The triggers, constraints and related tables of this table.
+    fn features<'a>(&'a self, name: &'a str)
+    -> BoxFuture<'a, Result<TableFeatures, ReadBackError>>;
+
+    /// Whether one database can have tables of the same name in several schemas.
+    fn has_schemas(&self) -> bool;
 
     /// Whether names that differ only in case are certainly two tables.
     fn is_case_sensitive(&self) -> bool;

@@ -50,6 +50,7 @@ mod shorthand;
 pub mod sqlite;
 pub mod stdout;
 mod stored_sequences;
+pub(crate) mod table_features;
 
 pub(crate) use self::nats::{RestoreTarget, StreamCopy};
 pub(crate) use absent::NO_SINK;

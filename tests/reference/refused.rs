@@ -10,6 +10,7 @@ pub(crate) const REFUSED: &[&str] = &[
     "clickhouse.apply_pruned",
     "clickhouse.columns.NAME.insert_only",
     "clickhouse.ledger",
+    "clickhouse.replica",
     "clickhouse.sql",
     "elasticsearch.record = raw",
     "iceberg.columns.NAME.insert_only",

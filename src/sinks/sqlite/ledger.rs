@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use rusqlite::config::DbConfig;
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, Error, InterruptHandle, OpenFlags, ffi};
 use tokio::task::spawn_blocking;
@@ -68,6 +69,9 @@ impl LedgerConnector for SqliteSettings {
             }
             let connection =
                 connect(&settings, flags).map_err(|error| cannot_use(&settings, &error))?;
+            if settings.table.is_replica() {
+                disable_triggers_and_foreign_keys(&connection).map_err(own_fault)?;
+            }
             Ok(SqliteLedger {
                 interrupt: connection.get_interrupt_handle(),
                 last_transaction: LastTransaction::default(),
@@ -221,6 +225,19 @@ impl LedgerConnection for SqliteLedger {
         )
     }
 
+    /// A trigger counts as routing if it inserts a row and then cancels the statement's own change.
+    fn select_features(name: &str) -> String {
+        let name = literal(name);
+        let objects = format!("FROM sqlite_schema WHERE tbl_name = {name} COLLATE NOCASE");
+        format!(
+            "SELECT 'name', lower(name), '' {objects} AND type = 'table' \
+             UNION ALL SELECT type, name, '' {objects} AND type IN ('view', 'trigger') \
+             UNION ALL SELECT 'router', 'trigger ' || name, printf('DROP TRIGGER \"%w\";', name) {objects} \
+               AND type = 'trigger' AND sql LIKE '%BEGIN%INTO%RAISE%(%IGNORE%)%' \
+             UNION ALL SELECT 'reference', lower(\"table\"), '' FROM pragma_foreign_key_list({name})"
+        )
+    }
+
     async fn table_version(&mut self, _name: &str) -> Result<String, Fault> {
         let rows = self.query("PRAGMA schema_version").await?;
         Ok(rows.into_iter().flatten().flatten().collect())
@@ -276,6 +293,13 @@ impl LedgerConnection for SqliteLedger {
         // SQLite copies its log into the file when the last connection is dropped.
         drop(spawn_blocking(move || drop(self)).await);
     }
+}
+
+/// Affects only this connection.
+fn disable_triggers_and_foreign_keys(connection: &Connection) -> rusqlite::Result<()> {
+    connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_TRIGGER, false)?;
+    connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_FKEY, false)?;
+    Ok(())
 }
 
 fn to_owned(execution: &Execution<'_>) -> OwnedExecution {

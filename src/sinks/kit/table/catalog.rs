@@ -1,6 +1,7 @@
 //! Describes the existing tables of an SQL database to `jetsink columns` and `jetsink init`, by
 //! implementing [`TableCatalog`].
 
+use super::ledger::Grammar;
 use super::lifecycle::in_time;
 use super::{ColumnType, SqlSettings, TableColumn, TableSchema, TableSettings};
 use crate::delivery::BoxFuture;
@@ -8,6 +9,7 @@ use crate::sinks::ReadBackError;
 use crate::sinks::catalog::{
     CascadingKey, ColumnContent, ColumnFallback, ExistingColumn, ExistingTable, TableCatalog,
 };
+use crate::sinks::table_features::TableFeatures;
 
 /// The catalog of the database that these settings name.
 pub(super) struct SqlCatalog<S>(pub(super) S);
@@ -37,6 +39,22 @@ impl<S: SqlSettings> TableCatalog for SqlCatalog<S> {
             let (table, _) = in_time(self.0.shown_table(), described).await??;
             Ok(table.map(|table| summarize(name, table)))
         })
+    }
+
+    fn features<'a>(
+        &'a self,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<TableFeatures, ReadBackError>> {
+        Box::pin(async move {
+            let ledger = self.0.ledger_setup().ok_or(ReadBackError::Unsupported)?;
+            Ok(in_time(self.0.shown_table(), ledger.features(name)).await?)
+        })
+    }
+
+    fn has_schemas(&self) -> bool {
+        self.0
+            .ledger_setup()
+            .is_some_and(|ledger| ledger.grammar() == Grammar::Postgres)
     }
 
     fn is_case_sensitive(&self) -> bool {

@@ -106,6 +106,10 @@ struct TableKeys {
     /// With `ledger`: apply a message even if the ledger may have pruned its entry, so that its
     /// effect can repeat. See docs/guides/own-tables.md#pruning.
     apply_pruned: bool,
+    /// With `ledger` and `key`: the table is a copy of another, so jetsink's writes check no foreign
+    /// key and, except in MySQL, fire no trigger. `delivery.strict` is then on by default.
+    /// See docs/reference/ledger.md#replicas.
+    replica: bool,
 }
 
 impl From<TableKeys> for TableSettings {
@@ -124,6 +128,7 @@ impl From<TableKeys> for TableSettings {
                     name: keys.ledger,
                     sql: keys.sql,
                     apply_pruned: keys.apply_pruned,
+                    is_replica: keys.replica,
                     ..LedgerKeys::default()
                 },
                 ..RowMapping::default()
@@ -170,6 +175,7 @@ impl From<TableSettings> for TableKeys {
             ledger: settings.mapping.ledger.name,
             sql: settings.mapping.ledger.sql,
             apply_pruned: settings.mapping.ledger.apply_pruned,
+            replica: settings.mapping.ledger.is_replica,
         }
     }
 }

@@ -117,7 +117,11 @@ impl<S: SqlSettings> SinkSettings for S {
     }
 
     fn batch_defaults(&self) -> BatchDefaults {
-        S::preferred_batches()
+        BatchDefaults {
+            // Unique indexes still apply, and only the source's order is sure to satisfy them.
+            strict: self.table().is_replica().then_some(true),
+            ..S::preferred_batches()
+        }
     }
 
     fn backlog_strategy(&self) -> BacklogStrategy {

@@ -1,6 +1,6 @@
 //! The connection for the setting `ledger`.
 
-mod cascades;
+mod catalog;
 mod request;
 
 use mysql_async::Error;
@@ -31,6 +31,7 @@ pub(in crate::sinks) struct MysqlLedger {
     parts: u64,
     /// Whether the first message of the open transaction waits for locks.
     waits_for_locks: bool,
+    is_replica: bool,
 }
 
 impl LedgerConnector for MysqlSettings {
@@ -47,6 +48,7 @@ impl LedgerConnector for MysqlSettings {
             xid: None,
             parts: 0,
             waits_for_locks: true,
+            is_replica: self.table.is_replica(),
         })
     }
 }
@@ -137,9 +139,17 @@ impl MysqlLedger {
             Some(xid) => format!("XA END {xid}; XA {command} {xid}{xa_suffix}"),
             None => format!("{command} AND NO CHAIN NO RELEASE"),
         };
-        self.query(&format!("{sql}; SET SESSION wait_timeout = DEFAULT"))
-            .await
-            .map(drop)
+        // A pooler can pass the session on to another client.
+        let checks = if self.is_replica {
+            ", foreign_key_checks = 1"
+        } else {
+            ""
+        };
+        self.query(&format!(
+            "{sql}; SET SESSION wait_timeout = DEFAULT{checks}"
+        ))
+        .await
+        .map(drop)
     }
 }
 
@@ -180,10 +190,15 @@ impl LedgerConnection for MysqlLedger {
             || "START TRANSACTION".to_owned(),
             |xid| format!("XA START {xid}"),
         );
+        let checks = if self.is_replica {
+            ", foreign_key_checks = 0"
+        } else {
+            ""
+        };
         // `wait_timeout` frees the ledger if this process freezes. A locking read takes no
         // snapshot, so the transaction gets its snapshot after the lock.
         let sql = format!(
-            "{}, wait_timeout = 60; SET SESSION innodb_lock_wait_timeout = {}; {start}; {select} FOR UPDATE; {}",
+            "{}, wait_timeout = 60{checks}; SET SESSION innodb_lock_wait_timeout = {}; {start}; {select} FOR UPDATE; {}",
             set_lock_timeout(self.connection.flavor, true),
             LEDGER_LOCK_TIMEOUT.as_secs(),
             set_lock_timeout(self.connection.flavor, waits_for_locks)
@@ -224,11 +239,15 @@ impl LedgerConnection for MysqlLedger {
     }
 
     fn select_cascades(name: &str) -> String {
-        cascades::select_tables(name)
+        catalog::select_cascades(name)
     }
 
     fn select_cascade_removals(name: &str) -> String {
-        cascades::select_removals(name)
+        catalog::select_cascade_removals(name)
+    }
+
+    fn select_features(name: &str) -> String {
+        catalog::select_features(name)
     }
 
     async fn table_version(&mut self, name: &str) -> Result<String, Fault> {

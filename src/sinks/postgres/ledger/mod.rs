@@ -3,6 +3,7 @@
 
 mod declared_types;
 mod parameter;
+mod replica;
 
 use std::collections::BTreeMap;
 
@@ -42,6 +43,7 @@ pub(in crate::sinks) struct PostgresLedger {
     /// The types for each of the user's statements, by its name. Choosing them in each transaction
     /// would fill the server's log with errors.
     chosen_types: BTreeMap<String, ChosenTypes>,
+    is_replica: bool,
 }
 
 impl LedgerConnector for PostgresSettings {
@@ -57,6 +59,7 @@ impl LedgerConnector for PostgresSettings {
             _connection: connection,
             prepared: Vec::new(),
             chosen_types: BTreeMap::new(),
+            is_replica: self.table.is_replica(),
         })
     }
 }
@@ -218,8 +221,13 @@ impl LedgerConnection for PostgresLedger {
         select: &str,
         waits_for_locks: bool,
     ) -> Result<TextRows, Fault> {
+        let set_role = if self.is_replica {
+            replica::SET_ROLE
+        } else {
+            ""
+        };
         let sql = format!(
-            "{BEGIN}; {SET_UP}; SET LOCAL lock_timeout = {}; {select} FOR UPDATE; {}; SAVEPOINT jetsink_begin",
+            "{BEGIN}; {SET_UP}; {set_role}; SET LOCAL lock_timeout = {}; {select} FOR UPDATE; {}; SAVEPOINT jetsink_begin",
             LEDGER_LOCK_TIMEOUT.as_millis(),
             set_lock_timeout(waits_for_locks)
         );
@@ -271,6 +279,10 @@ impl LedgerConnection for PostgresLedger {
         )
     }
 
+    fn select_features(name: &str) -> String {
+        replica::select_features(name)
+    }
+
     async fn table_version(&mut self, name: &str) -> Result<String, Fault> {
         let sql = format!("{}; {}", version_query(name), select_row_security(name));
         let rows = self.query(&sql).await?;
@@ -296,6 +308,9 @@ impl LedgerConnection for PostgresLedger {
     }
 
     async fn verify(&mut self, statements: &[Statement]) -> Result<(), Fault> {
+        if self.is_replica {
+            replica::verify_privilege(&self.client).await?;
+        }
         for (statement, prepared) in statements.iter().zip(&self.prepared) {
             if statement.is_call {
                 continue;

@@ -9,6 +9,7 @@ mod format;
 mod jobs;
 mod locks;
 mod lost_commits;
+mod replica;
 mod restores;
 mod rules;
 mod servers;
@@ -127,6 +128,7 @@ async fn run_cases(database: &Database) {
     rules::a_sold_out_article_is_no_broken_table(database).await;
     rules::a_restricted_delete_waits_and_a_cascade_is_explained(database).await;
     rules::a_reused_unique_value_waits_for_the_delete_that_frees_it(database).await;
+    replica::a_view_is_refused_and_a_trigger_is_off_or_named(database).await;
     lost_commits::a_running_sink_notices_once(database).await;
     format::version_1_is_continued(database).await;
     Box::pin(commands::old_entries_are_pruned_and_their_messages_refused(

@@ -171,6 +171,8 @@ pub(in crate::sinks) trait LedgerConnection: Send + Sync + 'static {
 
     /// Begins a transaction, and locks and returns the rows of a query. Later queries see all that
     /// the previous holder of that lock has committed. `waits_for_locks` applies to other locks.
+    /// With the setting `replica`, the transaction runs without triggers and foreign keys, as far
+    /// as the database can turn them off.
     fn begin_locked(
         &mut self,
         select: &str,
@@ -194,6 +196,9 @@ pub(in crate::sinks) trait LedgerConnection: Send + Sync + 'static {
     fn select_cascade_removals(name: &str) -> String {
         Self::select_cascades(name)
     }
+
+    /// Returns the query whose rows `TableFeatures::from_rows` reads.
+    fn select_features(name: &str) -> String;
 
     /// Returns a text that changes whenever a column of the table, or its row-level security,
     /// changes.

@@ -15,6 +15,7 @@ use crate::diagnostics::Finding;
 use crate::disposition::Fault;
 use crate::message::envelope::SourceNames;
 use crate::sinks::kit::table::{ReadOnlyDatabase, TableLayout, TableSchema, WarnedColumns};
+use crate::sinks::table_features::TableFeatures;
 
 /// The settings and the state that outlive a connection.
 pub(super) struct LedgerContext<S> {
@@ -112,8 +113,7 @@ impl<S: LedgerConnector> LedgerSession<S> {
     ) -> Result<StatementProgram, Fault> {
         let settings = context.settings.table();
         if !settings.has_sql() {
-            self.refresh_target(&settings.table, &context.parameters)
-                .await?;
+            self.refresh_target(context).await?;
         }
         let target = self.target.as_ref().map(|(_, table)| table);
         let statements = match target {
@@ -135,18 +135,25 @@ impl<S: LedgerConnector> LedgerSession<S> {
             ParameterTypes::Inferred(inferred.as_slice()),
             ParameterTypes::Target,
         );
-        Ok(StatementProgram::new(
+        let program = StatementProgram::new(
             statements,
             &context.parameters,
             &types,
             &self.connection.dialect(),
             &context.warned,
-        ))
+        );
+        if settings.is_replica() {
+            // Preparing waits for a migration, which can put a view in the table's place.
+            self.refresh_target(context).await?;
+        }
+        Ok(program)
     }
 
     /// Reads the target's schema again if its definition has changed. Fails if jetsink cannot write
     /// the configured columns into that table.
-    async fn refresh_target(&mut self, name: &str, layout: &TableLayout) -> Result<(), Fault> {
+    async fn refresh_target(&mut self, context: &LedgerContext<S>) -> Result<(), Fault> {
+        let name = &context.settings.table().table;
+        let layout = &context.parameters;
         let version = self.connection.table_version(name).await?;
         if self
             .target
@@ -169,8 +176,25 @@ impl<S: LedgerConnector> LedgerSession<S> {
         self.findings = description.warnings;
         self.findings
             .extend(target::findings(name, &table, layout, &dialect));
+        if context.settings.table().is_replica() {
+            self.check_replica(name, layout).await?;
+        }
         self.target = Some((version, table));
         Ok(())
+    }
+
+    /// Fails if the target needs its triggers or rules to store a row.
+    async fn check_replica(&mut self, name: &str, layout: &TableLayout) -> Result<(), Fault> {
+        let rows = self
+            .connection
+            .query(&S::Connection::select_features(name))
+            .await?;
+        let features = TableFeatures::from_rows(rows);
+        self.findings
+            .extend(features.unavoidable_trigger_warning(name));
+        features
+            .check_replica(name, &Vec::from_iter(layout.names()))
+            .map_err(|obstacle| Fault::sink_down(obstacle.to_string()))
     }
 
     /// Checks the privileges for the ledger.

@@ -1,6 +1,6 @@
-//! The settings `ledger`, `sql` and `apply_pruned`, and their checks. The ledger is a table in
-//! which jetsink records the applied messages, so that the application's tables need no columns of
-//! jetsink.
+//! The settings `ledger`, `sql`, `apply_pruned` and `replica`, and their checks. The ledger is a
+//! table in which jetsink records the applied messages, so that the application's tables need no
+//! columns of jetsink.
 
 use std::time::Duration;
 
@@ -20,6 +20,7 @@ pub(in crate::sinks::kit::table) struct LedgerKeys {
     pub(in crate::sinks::kit::table) name: Option<String>,
     pub(in crate::sinks::kit::table) sql: Vec<SqlSetting>,
     pub(in crate::sinks::kit::table) apply_pruned: bool,
+    pub(in crate::sinks::kit::table) is_replica: bool,
     /// `consumer.durable`, which has no partition number.
     pub(in crate::sinks::kit::table) durable: Option<String>,
     /// `delivery.retry.max`.
@@ -68,6 +69,10 @@ impl TableSettings {
         !self.mapping.ledger.sql.is_empty()
     }
 
+    pub(in crate::sinks) const fn is_replica(&self) -> bool {
+        self.mapping.ledger.is_replica
+    }
+
     pub(in crate::sinks) fn requires_matches(&self) -> bool {
         self.mapping.ledger.sql.iter().any(SqlSetting::must_match)
     }
@@ -94,6 +99,12 @@ impl TableSettings {
         grammar: Option<Grammar>,
         checks: &mut Checks<'_>,
     ) {
+        checks.require(
+            !self.is_replica() || (self.ledger().is_some() && !self.key.is_empty()),
+            &["replica"],
+            "needs a table with ledger and key",
+            "set both, or remove it and use jetsink init --table '*' --replica",
+        );
         match (self.ledger(), grammar) {
             (Some(name), Some(grammar)) => {
                 self.check_ledger_name(name, checks);
@@ -247,6 +258,8 @@ mod tests {
                 "columns.other = 'subject'",
                 "no statement in sql has :other",
             ),
+            (table, "replica = true", "needs a table with ledger and key"),
+            (sql, "replica = true", "needs a table with ledger and key"),
             (table, "add_columns = true", "does not work with ledger"),
             (table, "rows = 'payload.items'", "does not work with ledger"),
             (

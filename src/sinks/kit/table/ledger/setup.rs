@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::connection::{ConnectionPurpose, LedgerConnection as _, LedgerConnector};
+use super::connection::{ConnectionPurpose, LedgerConnection as _, LedgerConnector, TextRows};
 use super::database::Ledger;
 use super::parse::Grammar;
 use super::session::{LedgerContext, LedgerSession};
@@ -20,6 +20,7 @@ use crate::message::record::Record;
 use crate::sinks::catalog::CascadingKey;
 use crate::sinks::kit::table::lifecycle::in_time;
 use crate::sinks::kit::table::{Database as _, TableSink};
+use crate::sinks::table_features::TableFeatures;
 use crate::sinks::{DestinationCheck, OpenError};
 
 /// Checks and opens a table sink that has the setting `ledger`, in place of the usual steps.
@@ -31,6 +32,8 @@ pub(in crate::sinks) trait LedgerSetup: Sync {
 
     /// Returns the foreign keys by which a delete in this table deletes or changes other rows.
     fn cascades<'a>(&'a self, table: &'a str) -> BoxFuture<'a, Result<Vec<CascadingKey>, Fault>>;
+
+    fn features<'a>(&'a self, table: &'a str) -> BoxFuture<'a, Result<TableFeatures, Fault>>;
 
     /// Creates the ledger if necessary, and opens the sink.
     fn open<'a>(
@@ -73,12 +76,7 @@ impl<S: LedgerConnector> LedgerSetup for S {
 
     fn cascades<'a>(&'a self, table: &'a str) -> BoxFuture<'a, Result<Vec<CascadingKey>, Fault>> {
         Box::pin(async move {
-            let mut session =
-                LedgerSession::<S>::new(self.connect(ConnectionPurpose::Check).await?);
-            let rows = session
-                .select(&S::Connection::select_cascade_removals(table))
-                .await?;
-            session.connection.close().await;
+            let rows = query_catalog(self, &S::Connection::select_cascade_removals(table)).await?;
             let keys = rows.into_iter().map(|row| {
                 let mut values = row.into_iter();
                 CascadingKey {
@@ -87,6 +85,13 @@ impl<S: LedgerConnector> LedgerSetup for S {
                 }
             });
             Ok(keys.collect())
+        })
+    }
+
+    fn features<'a>(&'a self, table: &'a str) -> BoxFuture<'a, Result<TableFeatures, Fault>> {
+        Box::pin(async move {
+            let rows = query_catalog(self, &S::Connection::select_features(table)).await?;
+            Ok(TableFeatures::from_rows(rows))
         })
     }
 
@@ -116,6 +121,14 @@ impl<S: LedgerConnector> LedgerSetup for S {
             Ok(Arc::new(TableSink::new(vec![ledger], self.table(), source)) as _)
         })
     }
+}
+
+/// Runs a query on a connection of its own.
+async fn query_catalog<S: LedgerConnector>(settings: &S, sql: &str) -> Result<TextRows, Fault> {
+    let mut session = LedgerSession::<S>::new(settings.connect(ConnectionPurpose::Check).await?);
+    let rows = session.select(sql).await?;
+    session.connection.close().await;
+    Ok(rows)
 }
 
 impl<S: LedgerConnector> LedgerSession<S> {
@@ -164,7 +177,7 @@ impl<S: LedgerConnector> LedgerSession<S> {
         if self.has_row_security && context.tables.has_key() {
             self.findings.push(target::row_security_finding(name));
         }
-        if context.layout.has_deletes {
+        if context.layout.has_deletes && !context.settings.table().is_replica() {
             let children = self.select(&S::Connection::select_cascades(name)).await?;
             for child in children.iter().flatten().flatten() {
                 self.findings.push(target::cascade_finding(name, child));

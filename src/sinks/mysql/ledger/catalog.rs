@@ -1,0 +1,69 @@
+//! The queries for the foreign keys and triggers of a table.
+
+use crate::sinks::kit::table::literal;
+
+pub(super) fn select_cascades(parent: &str) -> String {
+    format!(
+        "SELECT DISTINCT table_name FROM information_schema.referential_constraints r WHERE {}",
+        cascades_from(parent)
+    )
+}
+
+/// One statement cannot drop a foreign key and add another of the same name, so there are two.
+pub(super) fn select_cascade_removals(parent: &str) -> String {
+    let list = |name: &str| format!("GROUP_CONCAT({} ORDER BY k.ordinal_position)", quoted(name));
+    format!(
+        "SELECT r.table_name, CONCAT('ALTER TABLE ', {child}, ' DROP FOREIGN KEY ', {key}, \
+           '; ALTER TABLE ', {child}, ' ADD CONSTRAINT ', {key}, ' FOREIGN KEY (', {columns}, \
+           ') REFERENCES ', {referenced}, ' (', {referenced_columns}, ') ON UPDATE ', r.update_rule, ';') \
+         FROM information_schema.referential_constraints r JOIN information_schema.key_column_usage k \
+           ON k.constraint_schema = r.constraint_schema AND k.table_name = r.table_name \
+           AND k.constraint_name = r.constraint_name AND k.referenced_column_name IS NOT NULL \
+         WHERE {condition} AND r.constraint_schema = r.unique_constraint_schema \
+         GROUP BY r.table_name, r.constraint_name, r.referenced_table_name, r.update_rule",
+        child = quoted("r.table_name"),
+        key = quoted("r.constraint_name"),
+        columns = list("k.column_name"),
+        referenced = quoted("r.referenced_table_name"),
+        referenced_columns = list("k.referenced_column_name"),
+        condition = cascades_from(parent),
+    )
+}
+
+pub(super) fn select_features(name: &str) -> String {
+    let (schema, table) = schema_and_table(name);
+    let tables = format!(
+        "FROM information_schema.tables WHERE table_schema = {schema} AND table_name = {table}"
+    );
+    format!(
+        "SELECT 'name', CONCAT(table_schema, '.', table_name) {tables}; \
+         SELECT 'view' {tables} AND table_type = 'VIEW'; \
+         SELECT 'reference', CONCAT(unique_constraint_schema, '.', referenced_table_name) \
+           FROM information_schema.referential_constraints WHERE constraint_schema = {schema} AND table_name = {table}; \
+         SELECT 'unavoidable', trigger_name, CONCAT('DROP TRIGGER ', {}, '.', {}, ';') FROM information_schema.triggers \
+           WHERE event_object_schema = {schema} AND event_object_table = {table} ORDER BY 2",
+        quoted("trigger_schema"),
+        quoted("trigger_name"),
+    )
+}
+
+fn cascades_from(parent: &str) -> String {
+    let (schema, table) = schema_and_table(parent);
+    format!(
+        "r.unique_constraint_schema = {schema} AND r.referenced_table_name = {table} \
+         AND r.delete_rule NOT IN ('RESTRICT', 'NO ACTION')"
+    )
+}
+
+/// Returns both parts of a table's name as SQL values.
+fn schema_and_table(name: &str) -> (String, String) {
+    match name.split_once('.') {
+        Some((schema, table)) => (literal(schema), literal(table)),
+        None => ("DATABASE()".to_owned(), literal(name)),
+    }
+}
+
+/// Returns the SQL that puts the value of this column in backticks.
+fn quoted(column: &str) -> String {
+    format!("CONCAT('`', REPLACE({column}, '`', '``'), '`')")
+}

@@ -1,0 +1,87 @@
+//! The setting `replica`: the replication role, and the query for what that role turns off.
+
+use tokio_postgres::Client;
+use tokio_postgres::error::SqlState;
+
+use super::own_fault;
+use crate::disposition::Fault;
+use crate::sinks::kit::table::qualified;
+use crate::sinks::postgres::copy_text::text_literal;
+use crate::sinks::postgres::query::Responses;
+
+/// Sets the role until the transaction ends, so a pooler passes it on to nobody. A user who has the
+/// role by default needs no privilege.
+pub(super) const SET_ROLE: &str = "SELECT set_config('session_replication_role', 'replica', true) \
+    WHERE current_setting('session_replication_role') <> 'replica'";
+
+const SELECT_REMEDY: &str = "SELECT CASE WHEN current_setting('server_version_num')::int >= 150000 \
+    THEN format('GRANT SET ON PARAMETER session_replication_role TO %I;', current_user) \
+    ELSE format('ALTER ROLE %I SET session_replication_role = replica;', session_user) END";
+
+/// The bits of `tgtype` for `BEFORE INSERT … FOR EACH ROW`.
+const BEFORE_INSERT: u8 = 0b111;
+
+/// Tries to set the role. The catalog cannot tell whether that works, since hosted servers allow it
+/// by rules of their own.
+pub(super) async fn verify_privilege(client: &Client) -> Result<(), Fault> {
+    let mut responses = Responses::default();
+    match responses
+        .receive(client, &format!("{SELECT_REMEDY}; {SET_ROLE}"))
+        .await
+    {
+        Err(error) if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) => {
+            let [remedy] = responses.texts::<1>().pop().unwrap_or_default();
+            Err(Fault::sink_down(format!(
+                "the user may not write as a replica; as a superuser, run: {remedy}"
+            )))
+        }
+        result => result.map_err(|error| own_fault(&error)),
+    }
+}
+
+/// A trigger counts as routing if other tables inherit from its table, or if its function inserts
+/// rows and only returns NULL.
+pub(super) fn select_features(name: &str) -> String {
+    let table = select_oid(name);
+    let triggers = format!("FROM pg_trigger WHERE tgrelid = {table} AND NOT tgisinternal");
+    let before_insert = format!("{triggers} AND tgtype & {BEFORE_INSERT} = {BEFORE_INSERT}");
+    format!(
+        "SELECT 'name', oid::regclass FROM pg_class WHERE oid = {table};
+         SELECT 'view' FROM pg_class WHERE oid = {table} AND relkind = 'v';
+         SELECT 'grant', '', format('GRANT USAGE, CREATE ON SCHEMA %s TO %I;', relnamespace::regnamespace, current_user)
+            FROM pg_class WHERE oid = {table} AND NOT has_schema_privilege(relnamespace, 'USAGE');
+         SELECT 'reference', confrelid::regclass FROM pg_constraint WHERE conrelid = {table} AND contype = 'f';
+         SELECT 'deferrable', conname FROM pg_constraint
+            WHERE conrelid = {table} AND condeferrable AND contype <> 't' ORDER BY 2;
+         WITH RECURSIVE line (member) AS (SELECT {table} UNION SELECT inhparent FROM line
+                JOIN pg_inherits ON inhrelid = member JOIN pg_class ON pg_class.oid = member WHERE relispartition)
+            SELECT 'ancestor', member::regclass FROM line WHERE member <> {table};
+         SELECT 'trigger', tgname {triggers} AND tgenabled = 'O' ORDER BY 2;
+         SELECT 'router', 'rule ' || rulename, format('ALTER TABLE %s DISABLE RULE %I;', ev_class::regclass, rulename)
+            FROM pg_rewrite WHERE ev_class = {table} AND ev_enabled = 'O';
+         SELECT 'router', 'trigger ' || tgname, format('ALTER TABLE %s DISABLE TRIGGER %I;', tgrelid::regclass, tgname)
+            {before_insert} AND tgenabled = 'O' AND (
+                EXISTS (SELECT FROM pg_inherits JOIN pg_class ON pg_class.oid = inhrelid
+                    WHERE inhparent = tgrelid AND NOT relispartition)
+                OR EXISTS (SELECT FROM pg_proc WHERE pg_proc.oid = tgfoid AND prosrc !~* 'return[[:space:]]+new'
+                    AND prosrc ~* 'insert[[:space:]]+into.*return[[:space:]]+null'));
+         SELECT 'filling', tgname, format('ALTER TABLE %s ENABLE ALWAYS TRIGGER %I;', tgrelid::regclass, tgname)
+            {before_insert} AND tgenabled = 'O' ORDER BY 2;
+         SELECT 'required', attname FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid
+            WHERE attrelid = {table} AND attnum > 0 AND attnotnull AND NOT atthasdef AND attidentity = ''
+            AND typdefaultbin IS NULL AND NOT EXISTS (SELECT {before_insert} AND tgenabled IN ('A', 'R'))
+            ORDER BY attnum"
+    )
+}
+
+/// Unlike `to_regclass`, this also finds a table whose schema the user may not use.
+fn select_oid(name: &str) -> String {
+    let mut parts = name.rsplit('.').map(text_literal);
+    match (parts.next(), parts.next()) {
+        (Some(table), Some(schema)) => format!(
+            "(SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
+             WHERE n.nspname = {schema} AND c.relname = {table})"
+        ),
+        _ => format!("to_regclass({})::oid", text_literal(&qualified(name))),
+    }
+}

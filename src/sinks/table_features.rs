@@ -1,0 +1,153 @@
+//! What a table does besides storing rows, and whether the setting `replica` can write to it
+//! (docs/reference/ledger.md#replicas).
+
+#![cfg_attr(
+    not(any(feature = "postgres", feature = "mysql", feature = "sqlite")),
+    allow(dead_code, reason = "only these databases describe such features")
+)]
+
+use crate::diagnostics::{Code, Finding};
+
+/// The triggers, constraints and related tables of a table.
+#[derive(Debug, Default)]
+pub(crate) struct TableFeatures {
+    /// The table's name as `referenced_tables` and `partition_ancestors` of other tables spell it.
+    /// Empty if the table does not exist.
+    pub(crate) catalog_name: String,
+    /// The tables to which its foreign keys refer.
+    pub(crate) referenced_tables: Vec<String>,
+    /// The tables of which it is a partition, directly or not.
+    pub(crate) partition_ancestors: Vec<String>,
+    /// The triggers that fire in an ordinary session.
+    pub(crate) triggers: Vec<String>,
+    pub(crate) deferrable_constraints: Vec<String>,
+    /// The `GRANT` without which the user cannot see the table.
+    pub(crate) missing_grant: Option<String>,
+    is_view: bool,
+    /// The rules and triggers that can store a row elsewhere, with the SQL that turns them off.
+    routers: TableObjects,
+    /// The triggers that a session cannot turn off, with the SQL that drops them.
+    unavoidable_triggers: TableObjects,
+    /// The `BEFORE INSERT` triggers, with the SQL that lets them fire for a replica too.
+    filling_triggers: TableObjects,
+    /// The `NOT NULL` columns that neither a default nor a trigger fills for a replica.
+    required_columns: Vec<String>,
+}
+
+/// Triggers or rules, and a statement for each.
+#[derive(Debug, Default)]
+struct TableObjects {
+    names: Vec<String>,
+    statements: Vec<String>,
+}
+
+/// Why a replica's rows would not arrive in a table.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum ReplicaObstacle {
+    #[error("{0} is a view, where the rows of a replica can be lost; name the table behind it")]
+    View(String),
+    #[error(
+        "table {table} can route its rows elsewhere with {routers}, which a replica does not run; \
+         write without replica, or if the rows belong in this table, run: {sql}"
+    )]
+    Routing {
+        table: String,
+        routers: String,
+        sql: String,
+    },
+    #[error(
+        "table {table} needs a value for {columns}, which the messages do not supply, and a replica \
+         fires no ordinary trigger; {remedy}"
+    )]
+    UnfilledColumns {
+        table: String,
+        columns: String,
+        remedy: String,
+    },
+}
+
+impl TableFeatures {
+    /// Reads the result of a catalog query. Each row has a tag, a name and a statement.
+    pub(super) fn from_rows(rows: Vec<Vec<Option<String>>>) -> Self {
+        let mut features = Self::default();
+        for row in rows {
+            let mut values = row.into_iter();
+            let [tag, name, sql] =
+                std::array::from_fn(|_| values.next().flatten().unwrap_or_default());
+            match tag.as_str() {
+                "name" => features.catalog_name = name,
+                "reference" => features.referenced_tables.push(name),
+                "ancestor" => features.partition_ancestors.push(name),
+                "trigger" => features.triggers.push(name),
+                "deferrable" => features.deferrable_constraints.push(name),
+                "grant" => features.missing_grant = Some(sql),
+                "view" => features.is_view = true,
+                "router" => features.routers.add(name, sql),
+                "unavoidable" => features.unavoidable_triggers.add(name, sql),
+                "filling" => features.filling_triggers.add(name, sql),
+                "required" => features.required_columns.push(name),
+                _ => {}
+            }
+        }
+        features
+    }
+
+    /// Fails if a replica that writes these columns could not store its rows in the table.
+    pub(crate) fn check_replica(
+        &self,
+        table: &str,
+        written_columns: &[&str],
+    ) -> Result<(), ReplicaObstacle> {
+        let table = table.to_owned();
+        if self.is_view {
+            return Err(ReplicaObstacle::View(table));
+        }
+        if !self.routers.names.is_empty() {
+            return Err(ReplicaObstacle::Routing {
+                table,
+                routers: self.routers.names.join(", "),
+                sql: self.routers.statements.join(" "),
+            });
+        }
+        let mut unfilled = self.required_columns.clone();
+        unfilled.retain(|column| !written_columns.contains(&column.as_str()));
+        if unfilled.is_empty() {
+            return Ok(());
+        }
+        let remedy = match self.filling_triggers.statements.as_slice() {
+            [] => "add a default".to_owned(),
+            statements => format!(
+                "enable only the BEFORE trigger that supplies the value: {}",
+                statements.join(" ")
+            ),
+        };
+        Err(ReplicaObstacle::UnfilledColumns {
+            table,
+            columns: unfilled.join(", "),
+            remedy,
+        })
+    }
+
+    /// Warns of the triggers that fire despite `replica`.
+    pub(crate) fn unavoidable_trigger_warning(&self, table: &str) -> Option<Finding> {
+        let TableObjects { names, statements } = &self.unavoidable_triggers;
+        (!names.is_empty()).then(|| {
+            Finding::warning(
+                Code::SinkTable,
+                format!(
+                    "MySQL cannot turn off the triggers of table {table} ({}), so the copy can differ \
+                     from its source",
+                    names.join(", ")
+                ),
+                format!("in the copy, run: {}", statements.join(" ")),
+            )
+        })
+    }
+}
+
+impl TableObjects {
+    fn add(&mut self, name: String, statement: String) {
+        self.names.push(name);
+        self.statements.push(statement);
+    }
+}
