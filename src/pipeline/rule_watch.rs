@@ -4,12 +4,13 @@
 //! is counted on real messages, and becomes a lasting warning and a line in the summary of a
 //! backfill. A backfill is a run that ends when a range of the stream is settled.
 
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use tracing::{info, warn};
 
 use super::backfill::Backfill;
+use super::deletes::Deletes;
 use crate::base::activity::QuietSleep;
 use crate::base::subject::without_partition;
 use crate::base::text::counted;
@@ -18,7 +19,7 @@ use crate::diagnostics::Warning;
 use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::{ConsumerInfo, StreamInfo};
 use crate::stages::Gate;
-use crate::stages::transform::TransformSettings;
+use crate::stages::transform::{TransformSettings, UNFILTERED_DELETE_WARNING};
 use crate::stages::watch::{
     Flaw, FlawKind, Horizon, MatchKind, ReachableSubjects, RuleMismatch, flaws_of_paths,
     flaws_of_subjects, subject_rules,
@@ -125,14 +126,23 @@ pub(super) struct RuleWatch {
     gate: Arc<Gate>,
     health: Health,
     metrics: Arc<Metrics>,
+    deletes: Deletes,
+    unfiltered_delete_warning: Once,
 }
 
 impl RuleWatch {
-    pub(super) fn new(gate: Arc<Gate>, health: Health, metrics: Arc<Metrics>) -> Self {
+    pub(super) fn new(
+        gate: Arc<Gate>,
+        health: Health,
+        metrics: Arc<Metrics>,
+        deletes: Deletes,
+    ) -> Self {
         Self {
             gate,
             health,
             metrics,
+            deletes,
+            unfiltered_delete_warning: Once::new(),
         }
     }
 
@@ -151,6 +161,14 @@ impl RuleWatch {
             self.report(&mismatches);
             self.report_missing_columns();
             self.count_lacking_fields();
+            self.report_unfiltered_delete();
+        }
+    }
+
+    fn report_unfiltered_delete(&self) {
+        if self.deletes == Deletes::Stored && self.gate.take_unfiltered_delete() {
+            self.unfiltered_delete_warning
+                .call_once(|| warn!("{UNFILTERED_DELETE_WARNING}"));
         }
     }
 
@@ -175,6 +193,7 @@ impl RuleWatch {
     pub(super) fn finish(&self, backfill: Option<&Backfill>, format: LogFormat) {
         self.report_missing_columns();
         self.count_lacking_fields();
+        self.report_unfiltered_delete();
         let Some(backfill) = backfill else {
             // A mask that hides nothing has exposed data, however few the messages were.
             let mut mismatches = self.gate.mismatches(Horizon::Final);

@@ -17,6 +17,7 @@ use super::backfill::Backfill;
 use super::binder::{Binder, CLOSE_TIMEOUT};
 use super::binding_loop::BindingLoop;
 use super::comparison::{Comparison, StartAudit};
+use super::deletes::Deletes;
 use super::open_sink::{OpenSinkError, open_sink};
 use super::quiet;
 use super::rule_watch::RuleWatch;
@@ -101,6 +102,7 @@ impl Task {
             Arc::clone(&gate),
             health.clone(),
             Arc::clone(&metrics),
+            Deletes::of(&settings),
         ));
         if !settings.consumer.watches() {
             timers.spawn(Arc::clone(&rule_watch).follow(backfill.is_some()));

@@ -142,6 +142,12 @@ impl Gate {
         self.stages().transform.take_lacking_field_count()
     }
 
+    /// Whether a delete has passed with values that `where` or `keep` would have skipped, since the
+    /// last call or reload.
+    pub(crate) fn take_unfiltered_delete(&self) -> bool {
+        self.stages().transform.take_unfiltered_delete()
+    }
+
     /// Returns a proposed line of the sink's `columns` for each payload field that no column reads.
     /// The lines contain keys of payloads, so they must not be logged.
     pub(crate) fn missing_columns(&self) -> Vec<String> {

@@ -78,6 +78,13 @@ impl MessageStages {
             .map_or(0, Previewer::take_lacking_field_count)
     }
 
+    /// Whether a delete has passed with values that the filters exclude, since the last call.
+    pub(super) fn take_unfiltered_delete(&self) -> bool {
+        self.previewer
+            .as_ref()
+            .is_some_and(Previewer::take_unfiltered_delete)
+    }
+
     /// A warning for each path of `hash`, `mask` or `remove` that no message had so far.
     pub(super) fn unmatched_masks(&self) -> Vec<String> {
         let readings = self.previewer.iter().flat_map(Previewer::readings);

@@ -16,6 +16,7 @@ use crate::disposition::Refusal;
 use crate::nats::Batch;
 use crate::nats::StreamMessage;
 use crate::operations::progress::ProgressReporter;
+use crate::stages::transform::UNFILTERED_DELETE_WARNING;
 
 /// The queue holds all batches of one pull request, so the reader can send the next request at
 /// once.
@@ -39,6 +40,7 @@ struct ExportThread {
     /// Whether to sync the output at the end, which a pipe does not need.
     syncs: bool,
     written: ExportCounts,
+    has_warned_of_deletes: bool,
 }
 
 impl ExportWriter {
@@ -55,6 +57,7 @@ impl ExportWriter {
             progress,
             syncs,
             written: ExportCounts::default(),
+            has_warned_of_deletes: false,
         };
         // After an interruption nobody waits for the result.
         let work = move || drop(result_sender.send(worker.run(encoder, receiver)));
@@ -139,6 +142,9 @@ impl ExportThread {
                 Ok(()) => {
                     self.written.exported += 1;
                     self.written.violations += u64::from(passed.violates_policy);
+                    if passed.record.ends_key() {
+                        self.warn_of_unfiltered_delete();
+                    }
                 }
                 Err(refusal) => self.reject(sequence, &refusal),
             },
@@ -147,6 +153,15 @@ impl ExportThread {
             Err(NotExported::Rejected(refusal)) => self.reject(sequence, &refusal),
         }
         Ok(())
+    }
+
+    /// This cannot wait for the summary, since an export with `--follow` has no end.
+    fn warn_of_unfiltered_delete(&mut self) {
+        if !self.has_warned_of_deletes && self.stages.take_unfiltered_delete() {
+            self.has_warned_of_deletes = true;
+            self.progress
+                .say(&format!("Warning: {UNFILTERED_DELETE_WARNING}"));
+        }
     }
 
     fn reject(&mut self, sequence: u64, refusal: &Refusal) {

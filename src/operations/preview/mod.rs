@@ -203,6 +203,10 @@ impl Previewer {
         self.gate.take_lacking_field_count()
     }
 
+    pub(crate) fn take_unfiltered_delete(&self) -> bool {
+        self.gate.take_unfiltered_delete()
+    }
+
     /// Returns a suggested line of `columns` for each field that was found to have no column.
     pub(crate) fn missing_columns(&self) -> Vec<String> {
         self.gate.missing_columns()

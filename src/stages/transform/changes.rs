@@ -19,6 +19,11 @@ use crate::message::record::Record;
 /// The header with the `op` of a Debezium event, for expressions and for sinks without a key.
 const OPERATION_HEADER: &str = "Debezium-Operation";
 
+/// For a destination that stores a delete like any other message.
+pub(crate) const UNFILTERED_DELETE_WARNING: &str = "a Debezium delete has passed where or keep \
+    although its old values do not match, so the output can have values of excluded rows; \
+    docs/guides/transform.md#deletes-and-filters has a rule that empties such deletes";
+
 /// What happens to a message for which `keep` is false.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]

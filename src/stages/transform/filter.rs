@@ -88,6 +88,10 @@ impl WhereFilter {
         reads_other_values || keeps_delete(&self.condition, delete)
     }
 
+    pub(super) const fn condition(&self) -> &Expression {
+        &self.condition
+    }
+
     pub(super) fn is_heavy(&self) -> bool {
         self.condition.is_heavy()
     }

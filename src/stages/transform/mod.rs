@@ -24,7 +24,9 @@ mod trace;
 mod tests;
 
 use std::borrow::Cow;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+pub(crate) use self::changes::UNFILTERED_DELETE_WARNING;
 pub(crate) use self::decode::{DebeziumKind, NotInSchema};
 pub(crate) use self::filter::WHERE_KEY;
 pub use self::hash::HashKeyError;
@@ -104,6 +106,7 @@ impl Transform {
                 filter,
                 max_payload_bytes,
                 signature_headers: settings.signature_headers,
+                has_unfiltered_delete: AtomicBool::new(false),
             },
         })
     }
@@ -181,6 +184,12 @@ impl Transform {
     pub(super) fn take_lacking_field_count(&self) -> u64 {
         let filter = self.context.filter.as_ref();
         filter.map_or(0, WhereFilter::take_lacking_field_count)
+    }
+
+    pub(super) fn take_unfiltered_delete(&self) -> bool {
+        self.context
+            .has_unfiltered_delete
+            .swap(false, Ordering::Relaxed)
     }
 
     /// The rules for the subject, up to the first one without a condition.

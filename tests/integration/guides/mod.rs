@@ -4,6 +4,7 @@ mod all_streams;
 mod all_tables;
 mod cloudevents;
 pub(crate) mod examples;
+mod filtered_deletes;
 mod getting_started;
 mod iceberg;
 mod misspelt;

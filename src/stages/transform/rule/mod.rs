@@ -15,6 +15,7 @@ mod reshaping;
 use std::borrow::Cow;
 use std::fmt::Display;
 use std::sync::Once;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 
@@ -44,6 +45,8 @@ pub(super) struct TransformContext {
     pub(super) filter: Option<WhereFilter>,
     pub(super) max_payload_bytes: usize,
     pub(super) signature_headers: Vec<String>,
+    /// A delete has left the transform with values that `where` or `keep` would have skipped.
+    pub(super) has_unfiltered_delete: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -146,6 +149,7 @@ impl TransformRule {
         }
         // Decoding a Debezium event adds a header with its operation.
         let has_new_headers = run.change.is_some();
+        let is_unfiltered_delete = run.is_unfiltered_delete(&draft.record);
         if !run.keep(&draft.record)? {
             if self.settings.otherwise != Some(Otherwise::Delete) {
                 return Ok(Effect::Skipped);
@@ -166,6 +170,11 @@ impl TransformRule {
         let headers = run.write_headers(record, payload.is_some())?;
         let headers = run.redact_headers(headers, payload.is_some(), is_delete);
         let headers = headers.or_else(|| has_new_headers.then(|| record.headers.clone()));
+        if is_unfiltered_delete && payload.as_ref().is_some_and(|body| *body != "{}") {
+            run.context
+                .has_unfiltered_delete
+                .store(true, Ordering::Relaxed);
+        }
         if payload.is_none() && headers.is_none() && run.change.is_none() {
             return Ok(Effect::Unchanged);
         }
@@ -216,6 +225,14 @@ impl RuleRun<'_> {
     /// Whether `decode` or `keep` has made the message a delete, whose body only gives its key.
     fn has_made_delete(&self) -> bool {
         self.change.as_ref().is_some_and(|change| change.is_delete)
+    }
+
+    /// Whether the decoded message is a delete whose own values do not satisfy `where` and `keep`.
+    fn is_unfiltered_delete(&self, record: &Record) -> bool {
+        let filter = self.context.filter.iter().map(WhereFilter::condition);
+        let mut conditions = filter.chain(&self.rule.settings.keep);
+        self.has_made_delete()
+            && conditions.any(|condition| !condition.holds(record).unwrap_or(false))
     }
 
     fn turn_into_delete(&mut self) {
