@@ -25,7 +25,7 @@ const EXAMPLES: &[(&str, &[Example])] = &[
         ("A table with typed columns", "jetsink init --stream ORDERS --to postgres://jetsink@db.example/shop --propose-columns"),
         ("A webhook; for a token, add headers_file to the sink in the file", "jetsink init --stream ORDERS --to https://hooks.example/orders"),
         ("A pipeline for each stream", "jetsink init --stream '*' --to archive"),
-        ("A pipeline and a table for each subject", "jetsink init --stream CDC --to postgres://jetsink@db.example/shop --table '*'"),
+        ("Replicate a database from Debezium's events", "jetsink init --stream CDC --to postgres://jetsink@db.example/shop --table '*' --replica"),
         ("Dead letters for the durable of an application", "jetsink init --stream ORDERS --watch billing"),
     ]),
     ("jetsink export", &[

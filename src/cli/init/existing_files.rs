@@ -91,6 +91,10 @@ impl ExistingFile {
             .all(|key| self.value(&["sink", sink, key]).is_some())
     }
 
+    pub(super) fn is_replica(&self, sink: &str) -> bool {
+        self.value(&["sink", sink, "replica"]) == Some(&Value::Boolean(true))
+    }
+
     /// Empty if it reads the whole stream.
     pub(super) fn filters(&self) -> Vec<SubjectPattern> {
         let Some(filters) = self.value(&["consumer", "filter_subjects"]) else {

@@ -49,6 +49,10 @@ pub(super) struct Arguments {
     /// needs them
     #[arg(long, requires = "to", conflicts_with = "watch")]
     propose_columns: bool,
+    /// With --table '*': the tables are a copy of a database, so write without foreign keys and,
+    /// except in MySQL, without triggers
+    #[arg(long, conflicts_with = "watch")]
+    replica: bool,
     #[command(flatten)]
     flags: PipelineFlags,
     #[command(flatten)]
@@ -91,6 +95,12 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     let flags = arguments.format.add_to(&arguments.flags);
     let streams = flags.stream().filter(|name| name.contains('*'));
     let tables = flags.table().filter(|name| name.contains('*'));
+    if arguments.replica && tables.is_none() {
+        return Err(fail(
+            EXIT_USAGE,
+            "--replica needs --table '*'; to copy only one table, also name its subject with --subject",
+        ));
+    }
     match (arguments.watch.as_deref(), streams, tables) {
         (Some("*"), ..) => {
             watchers::run(&flags, arguments.directory("--watch", watchers::CONTENTS)?)
@@ -109,6 +119,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
             &flags,
             pattern,
             arguments.directory("--table", pipelines::CONTENTS)?,
+            arguments.replica,
         ),
     }
 }

@@ -27,7 +27,7 @@ use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 pub(crate) use self::changes::UNFILTERED_DELETE_WARNING;
-pub(crate) use self::decode::{DebeziumKind, NotInSchema};
+pub(crate) use self::decode::{DebeziumKind, DebeziumOrigin, NotInSchema};
 pub(crate) use self::filter::WHERE_KEY;
 pub use self::hash::HashKeyError;
 pub(crate) use self::outline::BodySchema;

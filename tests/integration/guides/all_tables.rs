@@ -9,24 +9,25 @@ use crate::servers::{Mysql, Postgres};
 use crate::support::shell::{Shell, assert_ended};
 use crate::support::{CommandOutput, ServerKind};
 
+pub(super) const SHOWN_DATABASE: &str = "postgres://jetsink@127.0.0.1/replica";
 const ITEMS: &str = r#"CREATE TABLE items (order_id int, n int, sku text, PRIMARY KEY (order_id, n),
     FOREIGN KEY (order_id) REFERENCES "Order" (id) ON DELETE CASCADE)"#;
 
 /// The stream `CDC`, and its destination.
-struct Replica {
-    shell: Shell,
-    database: Database,
+pub(super) struct Replica {
+    pub(super) shell: Shell,
+    pub(super) database: Database,
 }
 
 impl Replica {
-    async fn new(database: Database) -> Self {
+    pub(super) async fn new(database: Database) -> Self {
         let shell = Shell::new(ServerKind::New).await;
         let stream = json!({ "name": "CDC", "subjects": ["shop.>", "__debezium-heartbeat.>"] });
         shell.client.create_stream(&stream).await;
         Self { shell, database }
     }
 
-    async fn sql(&self, sql: &str) -> Vec<String> {
+    pub(super) async fn sql(&self, sql: &str) -> Vec<String> {
         let quote = if matches!(self.database, Database::Mysql(_)) {
             "`"
         } else {
@@ -35,23 +36,27 @@ impl Replica {
         self.database.sql(&sql.replace('"', quote)).await
     }
 
-    async fn change(&self, table: &str, operation: &str, row: Value) {
+    pub(super) async fn change(&self, table: &str, operation: &str, row: Value) {
         let side = if operation == "d" { "before" } else { "after" };
-        let event = json!({ "op": operation, side: row });
+        let source = json!({ "schema": table.split('.').next() });
+        let event = json!({ "op": operation, side: row, "source": source });
         self.shell
             .client
             .publish(&format!("shop.{table}"), event.to_string())
             .await;
     }
 
-    /// Runs the commands of the recipe as a backfill.
-    async fn follow_recipe(&self) -> CommandOutput {
+    /// The commands of the recipe as a backfill.
+    pub(super) fn recipe(&self) -> String {
         let recipe = guide("all-at-once#Replicate a database");
-        let script = self.database.backfill_script(
-            blocks(&recipe, "sh")[0],
-            "postgres://jetsink@127.0.0.1/replica",
-        );
-        self.shell.run(&script).await
+        self.database
+            .backfill_script(blocks(&recipe, "sh")[1], SHOWN_DATABASE)
+    }
+
+    pub(super) async fn run_without_replica(&self) -> CommandOutput {
+        self.shell
+            .run(&self.recipe().replace(" --replica", ""))
+            .await
     }
 
     /// Does what the refusal of a cascading foreign key says.
@@ -114,9 +119,11 @@ async fn replicate(database: Database) {
         .publish("__debezium-heartbeat.shop", r#"{"ts_ms":1}"#)
         .await;
 
-    replica.remove_cascade(&replica.follow_recipe().await).await;
+    replica
+        .remove_cascade(&replica.run_without_replica().await)
+        .await;
     assert!(!replica.shell.path("pipelines").exists());
-    let ran = replica.follow_recipe().await;
+    let ran = replica.run_without_replica().await;
     for words in [
         "Wrote 2 pipelines",
         "no table notes with a primary key",
@@ -133,7 +140,7 @@ async fn replicate(database: Database) {
     replica
         .change("other.Order", "c", json!({ "id": 1, "total": 99 }))
         .await;
-    let ran = replica.follow_recipe().await;
+    let ran = replica.run_without_replica().await;
     assert_ended(&ran, 0, "Wrote 1 pipeline into pipelines; 2 subjects had");
     assert_ended(&ran, 0, "Left out shop.other.Order: another subject");
     assert_eq!(replica.sql("SELECT * FROM users").await, ["7"]);
@@ -151,7 +158,7 @@ async fn replicate(database: Database) {
     replica
         .change("public.cache", "c", json!({ "id": 7 }))
         .await;
-    assert_ended(&replica.follow_recipe().await, 78, "ON DELETE action");
+    assert_ended(&replica.run_without_replica().await, 78, "ON DELETE action");
 }
 
 #[tokio::test]
@@ -186,7 +193,7 @@ async fn plain_events_fill_an_empty_database_with_a_table_for_each_subject() {
             .publish(subject, json!({ "origin": subject }).to_string())
             .await;
     }
-    replica.follow_recipe().await.assert_success();
+    replica.run_without_replica().await.assert_success();
     for (subject, table) in tables {
         assert_eq!(
             replica

@@ -23,7 +23,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 use self::debezium::EventError;
-pub(crate) use self::debezium::{DebeziumEvent, DebeziumKind};
+pub(crate) use self::debezium::{DebeziumEvent, DebeziumKind, DebeziumOrigin};
 pub(crate) use self::error::DecodeError;
 use self::error::DecodeFailure;
 pub(crate) use self::protobuf::{MessageType, NotInSchema, SchemaError, UnknownFields};

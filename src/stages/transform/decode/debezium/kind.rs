@@ -18,10 +18,7 @@ impl DebeziumKind {
     /// empty message after a delete), and for a message that is not from Debezium.
     pub(crate) fn of(subject: &str, body: &[u8]) -> Option<Self> {
         let text = json::strict(body)?;
-        let (has_schema, event) = match members(text, ["schema", "payload"]) {
-            [Some(schema), Some(payload)] => (schema != "null", payload),
-            [_, _] => (false, text),
-        };
+        let (has_schema, event) = without_schema(text);
         let field = |name: &str| {
             let [value] = members(event, [name]);
             value
@@ -47,6 +44,43 @@ impl DebeziumKind {
             }
             _ => None,
         }
+    }
+}
+
+/// How Debezium has produced a message. Other messages have the default.
+#[derive(Debug, Default)]
+pub(crate) struct DebeziumOrigin {
+    /// The schema of the source table, such as `public`.
+    pub(crate) schema: Option<String>,
+    /// The source is MySQL or MariaDB.
+    pub(crate) is_mysql: bool,
+    pub(crate) is_snapshot: bool,
+    /// `ExtractNewRecordState` has replaced the event by its row and [`Self::DELETED_FIELD`].
+    pub(crate) is_flattened: bool,
+}
+
+impl DebeziumOrigin {
+    pub(crate) const DELETED_FIELD: &str = "__deleted";
+
+    /// Returns `None` for a tombstone, and for any other body that is not a JSON object.
+    pub(crate) fn of(body: &[u8]) -> Option<Self> {
+        let (_, event) = without_schema(json::strict(body)?);
+        let [operation, source, deleted] = members(event, ["op", "source", Self::DELETED_FIELD]);
+        let [schema, connector] = members(source.unwrap_or("{}"), ["schema", "connector"]);
+        event.starts_with('{').then(|| Self {
+            schema: schema.and_then(json::string).map(String::from),
+            is_mysql: matches!(connector, Some("\"mysql\"" | "\"mariadb\"")),
+            is_snapshot: operation == Some("\"r\""),
+            is_flattened: deleted.is_some(),
+        })
+    }
+}
+
+/// Returns whether the message has the schema of its event, and the event.
+fn without_schema(message: &str) -> (bool, &str) {
+    match members(message, ["schema", "payload"]) {
+        [Some(schema), Some(payload)] => (schema != "null", payload),
+        [_, _] => (false, message),
     }
 }
 

@@ -15,7 +15,7 @@ mod tests;
 use std::borrow::Cow;
 use std::fmt;
 
-pub(crate) use self::kind::DebeziumKind;
+pub(crate) use self::kind::{DebeziumKind, DebeziumOrigin};
 use self::schema::ConnectSchema;
 use super::error::DecodeCause;
 use super::writer::BoundedJsonWriter;

@@ -1,34 +1,34 @@
 //! `jetsink init --table '*'`: writes a directory with a pipeline for each subject of a stream.
+//!
+//! `subject` proposes each pipeline, and `advice` names what can make a copy differ from its source.
+
+mod advice;
+mod subject;
 
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use self::subject::SubjectPipeline;
 use super::directory::{CLOSE_TIMEOUT, report};
 use super::pipelines::PipelineDirectory;
-use crate::base::error::chain;
-use crate::cli::flags::{EXIT_USAGE, PipelineFlags, SurveyError, Text};
+use crate::cli::flags::{EXIT_USAGE, PipelineFlags, SurveyError};
 use crate::cli::{Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail, output};
-use crate::nats::{Connection, NatsError};
-use crate::operations::columns::{
-    ColumnProposer, DEFAULT_SAMPLE_SIZE, Proposal, SampleError, has_builtin_columns,
-};
+use crate::nats::NatsError;
 use crate::operations::subject_tables::{
     SubjectExclusion, SubjectTable, TableSearch, TableSearchError,
 };
 use crate::stages::transform::DebeziumKind;
 
-const DEBEZIUM_RULES: &str = r#"[{ decode = "debezium" }]"#;
-const WAIT_FOR_PARENTS: &str = r#""24h"  # how long a row waits for the row that it refers to"#;
 const LOAD_SCHEMA: &str = "\
-jetsink never guesses a key. Load the source's schema into the destination, and repeat this command. For example:
+jetsink never guesses a key. Load the source's schema into the destination, and repeat this command with --replica. For example:
   pg_dump --schema-only --no-owner --no-privileges --no-publications SOURCE | psql DESTINATION
   mysqldump --no-data --skip-triggers --skip-add-drop-table SOURCE | mysql --force DESTINATION
 ";
 const WITHOUT_SCHEMAS: &str = "Warning: Debezium sends events without their schemas, so decimals, times and JSON can \
     become dead letters; set schemas.enable=true in Debezium";
 
-pub(super) fn run(flags: &PipelineFlags, pattern: &str, path: &Path) -> Done {
+pub(super) fn run(flags: &PipelineFlags, pattern: &str, path: &Path, is_replica: bool) -> Done {
     let mut pipelines = PipelineDirectory::open(flags, path)?;
     let outline = pipelines.settings.sink.chosen().table_outline();
     let Some(catalog) = outline
@@ -80,7 +80,7 @@ pub(super) fn run(flags: &PipelineFlags, pattern: &str, path: &Path) -> Done {
         let tables = find_tables(&search, &mut pipelines)
             .await
             .map_err(search_failure)?;
-        plan(&search, tables, flags, &mut pipelines).await?;
+        plan(&search, tables, flags, is_replica, &mut pipelines).await?;
         connection.close(CLOSE_TIMEOUT).await;
         pipelines.write(&dead_letter_stream, "subject")
     }))?
@@ -109,7 +109,14 @@ async fn find_tables(
     subjects.retain(|subject| !filters.iter().any(|filter| filter.matches(subject)));
     pipelines.covered = all - subjects.len();
 
-    let tables = search.tables(subjects).await?;
+    let mut tables = search.tables(subjects).await?;
+    let running: Vec<_> = pipelines
+        .files_of(search.stream)
+        .into_iter()
+        .filter(|file| !file.is_off)
+        .filter_map(|file| file.own_part(pipelines.sink()))
+        .collect();
+    search.leave_out_overlaps(&mut tables, &running).await?;
     for (subject, exclusion) in &tables.left_out {
         report(&format!("Left out {subject}: {exclusion}"));
     }
@@ -135,125 +142,47 @@ async fn plan(
     search: &TableSearch<'_>,
     tables: Vec<SubjectTable>,
     flags: &PipelineFlags,
+    is_replica: bool,
     pipelines: &mut PipelineDirectory<'_>,
 ) -> Result<(), ExitCode> {
     let sink = pipelines.sink();
-    let mut mirrors = Vec::new();
+    // The tables whose deletes run with foreign keys, and can therefore cascade.
+    let mut ordinary_mirrors = Vec::new();
     for file in &pipelines.existing {
-        mirrors.extend(
-            file.own_part(sink)
-                .filter(|_| file.is_mirror(sink))
-                .map(str::to_owned),
-        );
+        if file.is_mirror(sink) && !file.is_replica(sink) {
+            ordinary_mirrors.extend(file.own_part(sink).map(str::to_owned));
+            if is_replica && !file.is_off {
+                report(&format!(
+                    "Warning: {}.toml does not write as a replica; add replica = true to its section [sink.{sink}]",
+                    file.name
+                ));
+            }
+        }
     }
     let mut new = Vec::new();
+    let mut copies = Vec::new();
     for table in tables {
-        let Some(pipeline) = SubjectPipeline::propose(&table, flags, search.connection).await?
+        let Some(pipeline) =
+            SubjectPipeline::propose(&table, flags, search.connection, is_replica).await?
         else {
             continue;
         };
         pipelines.plan(&table.subject, pipeline.text)?;
-        if pipeline.is_mirror {
-            mirrors.push(table.name.clone());
+        new.push(table.name.clone());
+        if pipeline.is_mirror && !is_replica {
+            ordinary_mirrors.push(table.name.clone());
         }
-        new.push(table.name);
+        if pipeline.is_mirror && (is_replica || table.debezium.is_some()) {
+            copies.push(table);
+        }
     }
+    advice::report_differences(search.catalog, &copies, is_replica)
+        .await
+        .map_err(|error| search_failure(error.into()))?;
     search
-        .refuse_cascades(&mirrors, &new)
+        .refuse_cascades(&ordinary_mirrors, &new)
         .await
         .map_err(search_failure)
-}
-
-/// The configuration for one subject.
-struct SubjectPipeline {
-    text: Text,
-    /// Whether it has a key and a ledger, so that it can remove rows.
-    is_mirror: bool,
-}
-
-impl SubjectPipeline {
-    /// Prints a line about the subject. `None`: the subject is left out.
-    async fn propose(
-        table: &SubjectTable,
-        flags: &PipelineFlags,
-        connection: &Connection,
-    ) -> Result<Option<Self>, ExitCode> {
-        let subject = &table.subject;
-        let leave_out = |reason: String| {
-            report(&format!("Left out {subject}: {reason}"));
-            Ok(None)
-        };
-        let draft = flags.for_subject(subject, &table.name)?;
-        let mut text = draft.for_file();
-        if table.debezium.is_some() {
-            text.set_default("transform", "rules", DEBEZIUM_RULES);
-        } else if table.existing.as_ref().is_some_and(has_builtin_columns) {
-            report(&format!("{subject}: table {}", table.name));
-            return Ok(Some(Self {
-                text,
-                is_mirror: false,
-            }));
-        }
-        let settings = text.load()?.settings;
-        let is_decoded = settings
-            .gate
-            .transform
-            .debezium_subjects()
-            .any(|rule| rule.matches(subject));
-        if table.debezium.is_some() && !is_decoded {
-            return leave_out("its rule in transform.rules needs decode = \"debezium\"".to_owned());
-        }
-        let proposer =
-            ColumnProposer::open(&settings).map_err(|error| fail(EXIT_CONFIG, &chain(&error)))?;
-        let proposal = proposer.propose_for(
-            table.existing.as_ref(),
-            connection,
-            &settings,
-            DEFAULT_SAMPLE_SIZE,
-        );
-        let proposal = match proposal.await {
-            Ok(proposal) => proposal,
-            Err(SampleError::Nats(error)) => return Err(server_failure(error)),
-            Err(error @ (SampleError::Empty(_) | SampleError::NonePasses(_))) => {
-                return leave_out(error.to_string());
-            }
-        };
-        if let Some(misfit) = &proposal.misfit {
-            return leave_out(misfit.to_string());
-        }
-        let has_key = !proposal.key.is_empty() || settings.sink.chosen().record_key().is_some();
-        if table.debezium.is_some() && !has_key {
-            return leave_out(format!(
-                "its events do not supply the primary key of table {}",
-                table.name
-            ));
-        }
-        if table.existing.is_some() {
-            text.set_default("delivery", "give_up_after", WAIT_FOR_PARENTS);
-        }
-        text.add_proposal(settings.sink.name(), &proposal);
-        report_proposal(table, &proposal);
-        Ok(Some(Self {
-            text,
-            is_mirror: has_key && proposal.ledger.is_some(),
-        }))
-    }
-}
-
-fn report_proposal(table: &SubjectTable, proposal: &Proposal) {
-    let kind = if table.existing.is_some() {
-        "table"
-    } else {
-        "new table"
-    };
-    let mut line = format!("{}: {kind} {}", table.subject, table.name);
-    if !proposal.key.is_empty() {
-        line += &format!(", with the key {}", proposal.key.join(", "));
-    }
-    report(&line);
-    for note in &proposal.notes {
-        report(&format!("Note: {note}"));
-    }
 }
 
 fn server_failure(error: NatsError) -> ExitCode {

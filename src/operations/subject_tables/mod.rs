@@ -2,17 +2,21 @@
 //!
 //! A table is named after the last token of its subject, and is created if necessary. A subject
 //! with Debezium's change events mirrors a source table, so it needs an existing table with a
-//! primary key.
+//! primary key. `partitions` keeps two subjects from writing the same rows.
+
+mod partitions;
 
 use std::collections::BTreeSet;
 
+use self::partitions::PartitionOverlap;
 use super::sample::{self, SampleRequest};
 use crate::base::subject::SubjectPattern;
 use crate::message::proposal::names::{numbered, snake_case};
 use crate::nats::{Connection, NatsError, stream_subjects};
 use crate::sinks::ReadBackError;
 use crate::sinks::catalog::{ExistingTable, TableCatalog};
-use crate::stages::transform::DebeziumKind;
+use crate::sinks::table_features::TableFeatures;
+use crate::stages::transform::{DebeziumKind, DebeziumOrigin};
 
 /// More subjects suggest that they have ids in them.
 const MAX_SUBJECTS: usize = 500;
@@ -35,7 +39,8 @@ pub(crate) enum TableSearchError {
     TooManySubjects(String),
     #[error(
         "these foreign keys have an ON DELETE action. If the parent's pipeline is behind, an old delete would \
-         remove or change newer rows of the child. Change them in the destination, and repeat this command:\n  {}",
+         remove or change newer rows of the child. For a copy of a database, repeat this command with \
+         --replica. Otherwise change them in the destination, and repeat this command:\n  {}",
         .0.join("\n  ")
     )]
     Cascades(Vec<String>),
@@ -54,6 +59,10 @@ pub(crate) enum SubjectExclusion {
         "another subject has table {0} too; choose one with --subject, and its schema with --table 'SCHEMA.*'"
     )]
     SharedTable(String),
+    #[error("the user may not use the schema of table {table}; run: {grant}")]
+    ForbiddenSchema { table: String, grant: String },
+    #[error(transparent)]
+    Overlap(PartitionOverlap),
 }
 
 /// A subject and its table.
@@ -64,6 +73,8 @@ pub(crate) struct SubjectTable {
     pub(crate) existing: Option<ExistingTable>,
     /// `None` for plain events.
     pub(crate) debezium: Option<DebeziumKind>,
+    pub(crate) origin: DebeziumOrigin,
+    pub(crate) features: TableFeatures,
 }
 
 #[derive(Default)]
@@ -124,13 +135,13 @@ impl TableSearch<'_> {
                     .push((subject, SubjectExclusion::NotLiteral));
                 continue;
             }
-            match self.debezium_kind(&subject).await? {
+            let (kind, origin) = self.recognize(&subject).await?;
+            match kind {
                 Some(DebeziumKind::Metadata(kind)) => tables
                     .left_out
                     .push((subject, SubjectExclusion::Metadata(kind))),
-                debezium => {
-                    preferred_tables.push(self.table_for_last_token(subject, debezium).await?)
-                }
+                debezium => preferred_tables
+                    .push(self.table_for_last_token(subject, debezium, origin).await?),
             }
         }
         let mut claimed = self.taken.to_vec();
@@ -143,7 +154,7 @@ impl TableSearch<'_> {
             }
             if is_shared {
                 table.name = self.new_name(&table.subject, &claimed);
-                table.existing = self.catalog.table(&table.name).await?;
+                self.read_table(&mut table).await?;
                 claimed.push(table.name.clone());
             }
             tables.found.push(table);
@@ -182,7 +193,10 @@ impl TableSearch<'_> {
         }
     }
 
-    async fn debezium_kind(&self, subject: &str) -> Result<Option<DebeziumKind>, NatsError> {
+    async fn recognize(
+        &self,
+        subject: &str,
+    ) -> Result<(Option<DebeziumKind>, DebeziumOrigin), NatsError> {
         let selection = SampleRequest {
             stream: self.stream,
             filters: vec![subject.to_owned()],
@@ -190,48 +204,84 @@ impl TableSearch<'_> {
             messages: RECOGNITION_MESSAGES,
         };
         let mut kind = None;
+        let mut origin = None;
         sample::read(self.connection, selection, |message| {
-            kind = kind.or_else(|| DebeziumKind::of(subject, &message.body));
+            if kind.is_none() {
+                kind = DebeziumKind::of(subject, &message.body);
+                origin = DebeziumOrigin::of(&message.body).or_else(|| origin.take());
+            }
         })
         .await?;
-        Ok(kind)
+        Ok((kind, origin.unwrap_or_default()))
     }
 
-    /// Looks for a table that is named like the subject's last token: exactly, in lower case or in
-    /// snake case. If none exists, it returns a new table with the name in snake case.
+    /// Finds the first table that has one of the subject's candidate names. If none exists, it
+    /// returns a new table with the last name.
     async fn table_for_last_token(
         &self,
         subject: String,
         debezium: Option<DebeziumKind>,
+        origin: DebeziumOrigin,
     ) -> Result<SubjectTable, ReadBackError> {
-        let token = last_token(&subject);
-        let new_name = self.new_name(token, &[]);
-        let mut names = Vec::new();
-        if token.len() <= MAX_TABLE_BYTES
-            && token
-                .chars()
-                .all(|sign| sign.is_alphanumeric() || "_-$".contains(sign))
-        {
-            names.push(self.pattern.replace('*', token));
-            names.push(self.pattern.replace('*', &token.to_lowercase()));
-        }
-        names.push(new_name.clone());
-        names.dedup();
-        let mut existing = None;
+        let source_schema = debezium.and(origin.schema.as_deref());
+        let names = self.candidate_names(last_token(&subject), source_schema);
+        let mut table = SubjectTable {
+            subject,
+            name: String::new(),
+            existing: None,
+            debezium,
+            origin,
+            features: TableFeatures::default(),
+        };
         for name in names {
-            existing = self.catalog.table(&name).await?;
-            if existing.is_some() {
+            table.name = name;
+            self.read_table(&mut table).await?;
+            if table.existing.is_some() || table.features.missing_grant.is_some() {
                 break;
             }
         }
-        Ok(SubjectTable {
-            name: existing
-                .as_ref()
-                .map_or(new_name, |table| table.name.clone()),
-            subject,
-            existing,
-            debezium,
-        })
+        // A table on the `search_path` keeps its bare name, so that no table has two names.
+        let is_on_path = table.existing.is_some() && !table.features.catalog_name.contains('.');
+        if is_on_path && self.pattern == "*" && table.name.contains('.') {
+            table.name = last_token(&table.name).to_owned();
+            self.read_table(&mut table).await?;
+        }
+        Ok(table)
+    }
+
+    /// Returns the token as it is, in lower case and in snake case. With a bare `*`, these names
+    /// come first in the source's schema. `public` does not count, so that a `search_path` can
+    /// redirect its tables.
+    fn candidate_names(&self, token: &str, source_schema: Option<&str>) -> Vec<String> {
+        let mut names = Vec::new();
+        if is_plain_name(token) {
+            names.push(self.pattern.replace('*', token));
+            names.push(self.pattern.replace('*', &token.to_lowercase()));
+        }
+        names.push(self.new_name(token, &[]));
+        names.dedup();
+        if self.pattern == "*"
+            && self.catalog.has_schemas()
+            && let Some(schema) =
+                source_schema.filter(|name| *name != "public" && is_plain_name(name))
+        {
+            let qualified = names.iter().map(|name| format!("{schema}.{name}"));
+            names = qualified.chain(names.clone()).collect();
+        }
+        names
+    }
+
+    /// Reads what the database has under the table's name.
+    async fn read_table(&self, table: &mut SubjectTable) -> Result<(), ReadBackError> {
+        table.existing = self.catalog.table(&table.name).await?;
+        // A table in a forbidden schema seems to be missing.
+        let may_be_hidden = table.debezium.is_some() && self.catalog.has_schemas();
+        table.features = if table.existing.is_some() || may_be_hidden {
+            self.catalog.features(&table.name).await?
+        } else {
+            TableFeatures::default()
+        };
+        Ok(())
     }
 
     /// Puts `words` into the pattern in snake case, and appends a number if that name is `claimed`.
@@ -256,10 +306,13 @@ impl TableSearch<'_> {
 }
 
 impl SubjectTable {
-    /// Returns why Debezium's events cannot use this table: it has no primary key, or another
-    /// subject wants it too. Plain events are never excluded.
+    /// Returns why Debezium's events cannot use this table. Plain events are never excluded.
     fn exclusion(&self, is_shared: bool) -> Option<SubjectExclusion> {
         self.debezium?;
+        if let Some(grant) = self.features.missing_grant.clone() {
+            let table = self.name.clone();
+            return Some(SubjectExclusion::ForbiddenSchema { table, grant });
+        }
         if self
             .existing
             .as_ref()
@@ -269,6 +322,14 @@ impl SubjectTable {
         }
         is_shared.then(|| SubjectExclusion::SharedTable(self.name.clone()))
     }
+}
+
+/// Whether a name from a message can be looked up as it is.
+fn is_plain_name(name: &str) -> bool {
+    (1..=MAX_TABLE_BYTES).contains(&name.len())
+        && name
+            .chars()
+            .all(|sign| sign.is_alphanumeric() || "_-$".contains(sign))
 }
 
 fn last_token(name: &str) -> &str {

@@ -1,0 +1,113 @@
+//! Names the triggers and constraints that can make the copy of a table differ from its source.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::cli::init::directory::report;
+use crate::operations::subject_tables::SubjectTable;
+use crate::sinks::ReadBackError;
+use crate::sinks::catalog::TableCatalog;
+
+const USE_REPLICA: &str = "For a copy of a database, use --replica: delete any files that this \
+    command writes, and repeat it with that flag.";
+
+/// Prints the warnings for the tables that have just got a pipeline.
+pub(super) async fn report_differences(
+    catalog: &dyn TableCatalog,
+    copies: &[SubjectTable],
+    is_replica: bool,
+) -> Result<(), ReadBackError> {
+    let mut warnings = Vec::new();
+    for table in copies {
+        let triggers = table.features.unavoidable_trigger_warning(&table.name);
+        warnings.extend(triggers.map(|finding| finding.text()));
+        if table.origin.is_mysql {
+            for key in catalog.cascades(&table.name).await? {
+                warnings.push(format!(
+                    "a MySQL source does not publish what a delete in table {} cascades to table {}; \
+                     its application must change those rows itself",
+                    table.name, key.child
+                ));
+            }
+        }
+    }
+    let recommends_replica = !is_replica && !copies.is_empty();
+    if recommends_replica {
+        warnings.extend(warnings_without_replica(copies));
+    }
+    for warning in warnings {
+        report(&format!("Warning: {warning}"));
+    }
+    if recommends_replica {
+        report(USE_REPLICA);
+    }
+    Ok(())
+}
+
+fn warnings_without_replica(copies: &[SubjectTable]) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let mut references = BTreeMap::new();
+    for SubjectTable { name, features, .. } in copies {
+        if !features.triggers.is_empty() {
+            warnings.push(format!(
+                "table {name} has triggers that fire a second time in the copy: {}",
+                features.triggers.join(", ")
+            ));
+        }
+        if !features.deferrable_constraints.is_empty() {
+            warnings.push(format!(
+                "table {name} has deferrable constraints, which can refuse a part of a source's transaction: {}",
+                features.deferrable_constraints.join(", ")
+            ));
+        }
+        references.insert(
+            features.catalog_name.as_str(),
+            features.referenced_tables.as_slice(),
+        );
+    }
+    let mut in_cycles: Vec<_> = references.keys().copied().collect();
+    in_cycles.retain(|table| is_in_cycle(table, &references));
+    if !in_cycles.is_empty() {
+        warnings.push(format!(
+            "rows can wait for each other, because these tables are in a cycle of foreign keys: {}",
+            in_cycles.join(", ")
+        ));
+    }
+    warnings
+}
+
+/// Whether a chain of `references` leads from the table back to itself.
+fn is_in_cycle(table: &str, references: &BTreeMap<&str, &[String]>) -> bool {
+    let mut reached = BTreeSet::new();
+    let mut pending = vec![table];
+    while let Some(child) = pending.pop() {
+        for parent in references.get(child).copied().unwrap_or_default() {
+            if reached.insert(parent.as_str()) {
+                pending.push(parent);
+            }
+        }
+    }
+    reached.contains(table)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_table_that_only_refers_to_a_cycle_is_not_in_it() {
+        let tables = [
+            ("stores", ["staff".to_owned()], true),
+            ("staff", ["stores".to_owned()], true),
+            ("folders", ["folders".to_owned()], true),
+            ("sales", ["staff".to_owned()], false),
+            ("notes", ["unknown".to_owned()], false),
+        ];
+        let references = tables
+            .iter()
+            .map(|(name, parents, _)| (*name, parents.as_slice()))
+            .collect();
+        for (name, _, expected) in &tables {
+            assert_eq!(is_in_cycle(name, &references), *expected, "{name}");
+        }
+    }
+}
