@@ -141,7 +141,7 @@ test_sink() {
         cargo_test --lib --test end_to_end --test integration -- --skip timing:: "${filters[@]}"
 }
 
-# The filters of the next three stages put each test into exactly one of them.
+# The filters of the next four stages put each test into exactly one of them.
 test_timing() {
     run_programs '*' --test-threads "$(nproc)" timing::
 }
@@ -153,12 +153,13 @@ test_jvm() {
 test_ordinary() {
     local new old status=0
     new=$(tests/nats_server.py new) && old=$(tests/nats_server.py old) || return
-    JETSINK_NATS_SERVER=$new run_programs '*' --skip timing:: --skip jvm:: || status=1
+    JETSINK_NATS_SERVER=$new run_programs '*' --skip timing:: --skip jvm:: --skip nightly:: || status=1
     JETSINK_NATS_SERVER=$old run_programs end_to_end || status=1
     return "$status"
 }
 
-# Repeats scenarios of the ordinary stage with more seeds, more messages or for longer.
+# Repeats scenarios of the ordinary stage with more seeds, more messages or for longer, and runs
+# the modules named `nightly`.
 test_nightly() {
     local status=0
     JETSINK_NIGHTLY=1 run_programs simulation seeds::seeded_runs url_order::the_order poison_anywhere flaps_for_hours || status=1
@@ -166,6 +167,7 @@ test_nightly() {
     JETSINK_LEDGER_MESSAGES=20000 JETSINK_KILLS=4 run_programs integration ledger::backlog || status=1
     JETSINK_TRIGGER_SEEDS=200 run_programs integration triggers::seeded || status=1
     JETSINK_REDRIVE_SEEDS=10000 run_programs jetsink redrive::model_test || status=1
+    tests/tools.sh "${install[@]}" debezium && run_programs integration nightly:: || status=1
     return "$status"
 }
 

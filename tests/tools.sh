@@ -7,7 +7,7 @@
 #                                  pgbouncer clickhouse opensearch versitygw moto azurite duckdb faketime rotel promtool strace chromium
 #                                  cargo-deny systemd-nspawn nfpm cargo-cyclonedx rpm runc kubectl helm kubernetes-validate
 #                                  shellcheck ruff mypy actionlint buildah docker-registry gh
-#                                  mariadb mysqld kafka kafka-build iceberg-catalog iceberg-readers spark
+#                                  mariadb mysqld kafka kafka-build iceberg-catalog iceberg-readers spark debezium
 #
 # A program on PATH is used if its version suits the tests (see `from_path`). Any other comes from
 # its makers, Debian or conda-forge. conda-forge needs micromamba, which this script does not install.
@@ -28,6 +28,7 @@
 # iceberg-readers   DuckDB 1.5.5 with its extension for Iceberg, and pyiceberg 0.12.0 (450 MB), from Python packages of fixed
 #                   versions; target/tools/iceberg-readers runs a Python program that uses them
 # spark             4.1.4 from its Python package, with Iceberg's runtime (550 MB); only tests/soak.sh uses it
+# debezium          its embedded engine 3.0.8, from Maven Central; only the stage `nightly` uses it
 # versitygw         an S3 server on a folder, built with go
 # moto              another S3 server, from Python packages of fixed versions
 # azurite           Microsoft's server for tests with Azure, from npm
@@ -335,6 +336,44 @@ bring_versitygw() {
     bring_from_go versitygw github.com/versity/versitygw/cmd/versitygw@v1.8.0
 }
 
+# Fetches the jars of $work/$1-files/pom.xml, compiles the class $2 of the tests, and moves the folder to the tools.
+build_java() {
+    local files=$work/$1-files
+    {
+        mvn --quiet --batch-mode --strict-checksums --file "$files/pom.xml" \
+            org.apache.maven.plugins:maven-dependency-plugin:2.8:copy-dependencies -DoutputDirectory="$files/lib" &&
+            javac -proc:none -cp "$files/lib/*" -d "$files" "$top/tests/support/servers/$2.java"
+    } >"$work/$1.log" 2>&1 || { cat "$work/$1.log" >&2; fail "$1 could not be fetched"; }
+    rm -rf "$tools/$1-files"
+    mv "$files" "$tools/"
+}
+
+bring_debezium() {
+    local version=3.0.8.Final
+    mkdir "$work/debezium-files"
+    cat >"$work/debezium-files/pom.xml" <<POM
+<project>
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>jetsink</groupId><artifactId>debezium</artifactId><version>1</version>
+  <dependencies>
+    <dependency><groupId>io.debezium</groupId><artifactId>debezium-embedded</artifactId><version>$version</version></dependency>
+    <dependency><groupId>io.debezium</groupId><artifactId>debezium-connector-postgres</artifactId><version>$version</version></dependency>
+    <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>1.7.36</version></dependency>
+  </dependencies>
+</project>
+POM
+    build_java debezium DebeziumEvents
+    cat >"$work/run-debezium" <<'RUN'
+#!/bin/sh
+files=$(dirname "$(readlink -f "$0")")/debezium-files
+exec java -Xmx400m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -Dorg.slf4j.simpleLogger.defaultLogLevel=error \
+    -cp "$files:$files/lib/*" DebeziumEvents "$@"
+RUN
+    chmod 755 "$work/run-debezium"
+    mv "$work/run-debezium" "$tools/debezium"
+    say "debezium: $version"
+}
+
 bring_iceberg_catalog() {
     local files=$work/iceberg-catalog-files version=1.12.0
     mkdir "$files"
@@ -354,13 +393,7 @@ bring_iceberg_catalog() {
   </dependencies>
 </project>
 POM
-    {
-        mvn --quiet --batch-mode --strict-checksums --file "$files/pom.xml" \
-            org.apache.maven.plugins:maven-dependency-plugin:2.8:copy-dependencies -DoutputDirectory="$files/lib" &&
-            javac -proc:none -cp "$files/lib/*" -d "$files" "$top/tests/support/servers/IcebergCatalog.java"
-    } >"$work/iceberg.log" 2>&1 || { cat "$work/iceberg.log" >&2; fail "iceberg-catalog could not be fetched"; }
-    rm -rf "$tools/iceberg-catalog-files"
-    mv "$files" "$tools/"
+    build_java iceberg-catalog IcebergCatalog
     cat >"$work/run-iceberg-catalog" <<'RUN'
 #!/bin/sh
 files=$(dirname "$(readlink -f "$0")")/iceberg-catalog-files
@@ -653,6 +686,7 @@ bring() {
         opensearch) [ -x "$tools/$1" ] || bring_opensearch ;;
         iceberg-catalog) [ -x "$tools/$1" ] || bring_iceberg_catalog ;;
         iceberg-readers) [ -x "$tools/$1" ] || bring_iceberg_readers ;;
+        debezium) [ -x "$tools/$1" ] || bring_debezium ;;
         spark) [ -x "$tools/$1" ] || bring_spark ;;
         pgbouncer) [ -x "$tools/$1" ] || bring_pgbouncer ;;
         postgresql) [ -x "$tools/$1" ] || bring_postgresql ;;

@@ -61,7 +61,7 @@ jobs:
           key: ci-${{ hashFiles('Cargo.*', '.github/workflows/ci.yml', 'tests/tools.sh', 'tests/nats_server.py', 'tests/support/servers/*.java') }}
           restore-keys: ci-
       - run: .ci/run
-      - run: tests/run.sh --built nightly
+      - run: tests/run.sh --built --install nightly
         if: github.event_name == 'schedule'
       # A new advisory can appear at any time, so it must not fail an unrelated change.
       - run: cargo deny check advisories

@@ -11,6 +11,7 @@ mod misspelt;
 pub(crate) mod nats_command;
 mod pipelines;
 mod proposed_columns;
+mod replica;
 pub(crate) mod table_recipes;
 mod transform;
 mod transform_recipes;

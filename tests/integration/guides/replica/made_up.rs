@@ -1,0 +1,177 @@
+//! The source is a SQLite database in memory, whose triggers write events like Debezium's.
+
+use jetsink::disposition::Rng;
+use rusqlite::{Connection, ErrorCode};
+
+use super::{Replica, random_change};
+use crate::guides::table_recipes::database::Database;
+use crate::servers::{Mysql, Postgres};
+use crate::support::shell::assert_ended;
+
+const TABLES: [(&str, &[&str]); 3] = [
+    ("teams", &["id", "owner_id"]),
+    ("users", &["id", "email", "team_id", "order_count"]),
+    ("orders", &["id", "user_id"]),
+];
+const SCHEMA: [&str; 4] = [
+    "CREATE TABLE teams (id int PRIMARY KEY)",
+    "CREATE TABLE users (id int PRIMARY KEY, email varchar(40) NOT NULL UNIQUE, team_id int, order_count int DEFAULT 0,
+        FOREIGN KEY (team_id) REFERENCES teams (id) ON DELETE SET NULL)",
+    "ALTER TABLE teams ADD owner_id int REFERENCES users (id) ON DELETE SET NULL ON UPDATE CASCADE",
+    "CREATE TABLE orders (id int PRIMARY KEY, user_id int NOT NULL,
+        FOREIGN KEY (user_id) REFERENCES users (id) ON DELETE CASCADE ON UPDATE CASCADE)",
+];
+const TRIGGER: &str = "CREATE TRIGGER count_order AFTER INSERT ON orders FOR EACH ROW";
+const COUNT: &str = "UPDATE users SET order_count = order_count + 1 WHERE id = NEW.user_id";
+
+struct Source {
+    connection: Connection,
+    random: Rng,
+}
+
+impl Source {
+    fn new() -> Self {
+        let mut sql = format!(
+            "{}; {TRIGGER} BEGIN {COUNT}; END; CREATE TABLE events (origin, event);",
+            SCHEMA.join(";")
+        );
+        for (table, columns) in TABLES {
+            let event = |operation: &str, side: &str, row: &str| {
+                let fields: Vec<_> = columns
+                    .iter()
+                    .map(|name| format!("'{name}', {row}.{name}"))
+                    .collect();
+                format!(
+                    "INSERT INTO events SELECT '{table}', json_object('op', '{operation}', '{side}', json_object({}))",
+                    fields.join(", ")
+                )
+            };
+            let insert = event("c", "after", "NEW");
+            let update = event("u", "after", "NEW");
+            let delete = event("d", "before", "OLD");
+            sql += &format!(
+                "CREATE TRIGGER {table}_c AFTER INSERT ON {table} BEGIN {insert}; END;
+                 CREATE TRIGGER {table}_u AFTER UPDATE ON {table} BEGIN {delete} WHERE OLD.id <> NEW.id; {update}; END;
+                 CREATE TRIGGER {table}_d AFTER DELETE ON {table} BEGIN {delete}; END;"
+            );
+        }
+        let connection = Connection::open_in_memory().unwrap();
+        connection.execute_batch(&sql).unwrap();
+        Self {
+            connection,
+            random: Rng::seeded(1),
+        }
+    }
+
+    fn texts(&self, sql: &str) -> Vec<String> {
+        let mut statement = self.connection.prepare(sql).unwrap();
+        let rows = statement.query_map([], |row| row.get(0)).unwrap();
+        rows.map(Result::unwrap).collect()
+    }
+
+    async fn publish_changes(&mut self, replica: &Replica) {
+        for _ in 0..300 {
+            if let Err(error) = self
+                .connection
+                .execute_batch(&random_change(&mut self.random))
+            {
+                assert_eq!(
+                    error.sqlite_error_code(),
+                    Some(ErrorCode::ConstraintViolation),
+                    "{error}"
+                );
+            }
+        }
+        for (table, _) in TABLES {
+            let events = self.texts(&format!(
+                "SELECT event FROM events WHERE origin = '{table}' ORDER BY rowid"
+            ));
+            let events = events.into_iter().map(String::into_bytes).collect();
+            replica
+                .shell
+                .client
+                .publish_many(&format!("shop.public.{table}"), events)
+                .await;
+        }
+        self.connection.execute_batch("DELETE FROM events").unwrap();
+    }
+}
+
+async fn copy_equals_source(database: Database) {
+    let replica = Replica::new(database).await;
+    for statement in SCHEMA {
+        replica.sql(statement).await;
+    }
+    let trigger = if matches!(replica.database, Database::Postgres(_)) {
+        format!(
+            "CREATE FUNCTION count_order() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN {COUNT}; RETURN NULL; END';
+             {TRIGGER} EXECUTE FUNCTION count_order()"
+        )
+    } else {
+        format!("{TRIGGER} BEGIN {COUNT}; END")
+    };
+    replica.sql(&trigger).await;
+    let mut source = Source::new();
+    source.publish_changes(&replica).await;
+
+    let refusal = replica.run_without_replica().await;
+    for words in ["count_order", "cycle of foreign keys", "--replica"] {
+        assert_ended(&refusal, 78, words);
+    }
+
+    let recipe = replica.recipe().replace(" --until-end", "");
+    let (init, run) = recipe.rsplit_once('\n').unwrap();
+    let (variables, _) = init.rsplit_once('\n').unwrap();
+    let advice = replica.shell.run(init).await.assert_success().err;
+    let drop_trigger = advice
+        .lines()
+        .find_map(|line| line.split_once("in the copy, run: "));
+    assert_eq!(
+        drop_trigger.is_some(),
+        matches!(replica.database, Database::Mysql(_)),
+        "{advice}"
+    );
+    if let Some((_, statement)) = drop_trigger {
+        replica.sql(statement).await;
+    }
+    let run = format!("{variables}\nexec {run}");
+    replica
+        .run_with_faults(&run, 1, async || source.publish_changes(&replica).await)
+        .await;
+
+    for (table, columns) in TABLES {
+        let values: Vec<_> = columns
+            .iter()
+            .map(|name| format!("ifnull({name}, '')"))
+            .collect();
+        let expected = source.texts(&format!(
+            "SELECT {} FROM {table} ORDER BY id",
+            values.join(" || '|' || ")
+        ));
+        assert!(!expected.is_empty(), "{table}");
+        assert_eq!(
+            replica
+                .sql(&format!("SELECT * FROM {table} ORDER BY id"))
+                .await,
+            expected
+        );
+    }
+}
+
+#[tokio::test]
+async fn the_copy_equals_its_source_in_postgres() {
+    Box::pin(copy_equals_source(Database::Postgres(
+        Postgres::start().await,
+    )))
+    .await;
+}
+
+#[tokio::test]
+async fn the_copy_equals_its_source_in_mysql() {
+    Box::pin(copy_equals_source(Database::Mysql(Mysql::start().await))).await;
+}
+
+#[tokio::test]
+async fn the_copy_equals_its_source_in_sqlite() {
+    Box::pin(copy_equals_source(Database::sqlite())).await;
+}
