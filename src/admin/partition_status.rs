@@ -90,6 +90,9 @@ impl PartitionedStatus {
 
     fn in_a_sentence(&self, not_ready: &[String]) -> String {
         let daemon = self.fleet.daemon;
+        if self.partitions.is_empty() {
+            return format!("Not ready: daemon {daemon} is starting.");
+        }
         let count_with_role = |role| {
             let all = self.partitions.values();
             all.filter(|one| one.role() == Some(role)).count()

@@ -6,6 +6,7 @@
 //! | file | what it does |
 //! |---|---|
 //! | `mod.rs`, `process.rs`, `traces.rs` | start threads, logs, the admin listener and the export of traces |
+//! | `preparation.rs` | runs the work that precedes the pipelines |
 //! | `supervisor.rs` | starts the pipeline, and connects it to `signals.rs`, `reload.rs` and `systemd.rs` |
 //! | `directory/` | the same for a directory: which pipelines run (adr/0029) |
 //! | `partitions/` | the same for partitions: when this daemon runs each, as its home or as a guest |
@@ -20,6 +21,7 @@ mod exit;
 mod member;
 mod memory_limit;
 mod partitions;
+mod preparation;
 mod process;
 mod reload;
 mod signals;
@@ -40,6 +42,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
 use self::exit::Exit;
+pub(crate) use self::preparation::Preparation;
 use self::process::Runtimes;
 use self::reload::ConfigSource;
 use self::signals::{Listener, StopSignals};
@@ -57,7 +60,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 /// Runs the daemon until it is told to stop.
 #[must_use]
 pub fn run(file: PathBuf, loaded: Loaded) -> ExitCode {
-    run_pipeline(Some(file), loaded, None, None)
+    run_pipeline(Some(file), loaded, Preparation::default(), None, None)
 }
 
 /// Runs the daemon until it is told to stop or its pipeline ends. Without a file SIGHUP changes
@@ -65,6 +68,7 @@ pub fn run(file: PathBuf, loaded: Loaded) -> ExitCode {
 pub(crate) fn run_pipeline(
     file: Option<PathBuf>,
     loaded: Loaded,
+    preparation: Preparation,
     backfill: Option<Backfill>,
     view: Option<&TerminalView>,
 ) -> ExitCode {
@@ -75,7 +79,7 @@ pub(crate) fn run_pipeline(
     let effective = Arc::new(effective);
     let source = ConfigSource { file, effective };
     if settings.partitioned.is_some() {
-        return partitions::run(source, settings, view);
+        return partitions::run(source, settings, preparation, view);
     }
     process::disable_huge_pages();
     process::raise_limit_on_open_files();
@@ -89,7 +93,7 @@ pub(crate) fn run_pipeline(
         tokio::select! {
             biased;
             () = second_signal(&stop, Some(longest_stop)) => Exit::Unfinished,
-            exit = serve(settings, source, backfill, view, &stop, runtimes.workers.handle()) => exit,
+            exit = serve(settings, source, preparation, backfill, view, &stop, runtimes.workers.handle()) => exit,
         }
     });
     runtimes.shut_down();
@@ -141,20 +145,20 @@ async fn second_signal(stop: &CancellationToken, longest_stop: Option<Duration>)
 async fn serve(
     settings: Settings,
     source: ConfigSource,
+    preparation: Preparation,
     backfill: Option<Backfill>,
     view: Option<&TerminalView>,
     stop: &CancellationToken,
     workers: &Handle,
 ) -> Exit {
+    // Without a handler SIGHUP ends the process, so the handler comes first.
+    let hangup = Listener::hangup();
     let metrics = match start_logs(&settings.logging, view) {
         Ok(metrics) => metrics,
         Err(exit) => return exit,
     };
     memory_limit::warn_if_too_low([&settings]);
     let health = Health::new();
-    if let Some(view) = view {
-        view.add(None, &metrics, &health);
-    }
     for warning in &settings.warnings {
         warn!("{warning}");
     }
@@ -163,12 +167,19 @@ async fn serve(
         Ok(admin) => admin,
         Err(error) => return cannot_start(&error),
     };
+    if !preparation.complete(stop, Some(&health)).await {
+        finish(None, admin, &admin_stop).await;
+        return Exit::Success;
+    }
+    if let Some(view) = view {
+        view.add(None, &metrics, &health);
+    }
     let (spans, export) = start_traces(&metrics);
 
     let exit = match Pipeline::new(settings, Arc::clone(&metrics), health.clone(), spans) {
         Ok(pipeline) => {
             let pipeline = pipeline.with_backfill(backfill);
-            Exit::from(supervise(pipeline, source, &metrics, &health, stop, workers).await)
+            Exit::from(supervise(pipeline, source, hangup, &metrics, &health, stop, workers).await)
         }
         Err(error) => cannot_start(&error),
     };

@@ -21,13 +21,12 @@ use crate::telemetry::{Health, Metrics};
 pub(super) async fn supervise(
     mut pipeline: Pipeline,
     source: ConfigSource,
+    mut hangup: Listener,
     metrics: &Metrics,
     health: &Health,
     stop: &CancellationToken,
     workers: &Handle,
 ) -> Result<(), PipelineError> {
-    // Without a handler SIGHUP ends the process, so the handler comes first.
-    let mut hangup = Listener::hangup();
     pipeline.audit_at_start(find_lost_commits);
     pipeline.start(workers);
     let pipeline = Arc::new(pipeline);

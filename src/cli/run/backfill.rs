@@ -11,6 +11,7 @@ use crate::base::text::counted;
 use crate::cli::flags::{EXIT_USAGE, parse_time};
 use crate::cli::{fail, heading, output};
 use crate::config::Loaded;
+use crate::daemon::{Preparation, run_pipeline};
 use crate::pipeline::{Backfill, Outcome, Report, StreamEnds, Until};
 
 #[derive(Debug, Args)]
@@ -50,6 +51,7 @@ impl EndFlags {
 pub(super) fn run(
     file: Option<PathBuf>,
     loaded: Loaded,
+    preparation: Preparation,
     until: Until,
     display: &RunDisplay,
 ) -> ExitCode {
@@ -57,7 +59,7 @@ pub(super) fn run(
     let durable = loaded.settings.consumer.durable.clone();
     let has_file = file.is_some();
     let code = display.follow(&[&backfill], |view| {
-        crate::daemon::run_pipeline(file, loaded, Some(backfill.clone()), view)
+        run_pipeline(file, loaded, preparation, Some(backfill.clone()), view)
     });
     let report = match backfill.report() {
         Some(report) => report,

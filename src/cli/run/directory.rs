@@ -11,8 +11,8 @@ use crate::base::text::{counted, on_one_line};
 use crate::cli::flags::EXIT_USAGE;
 use crate::cli::{Done, EXIT_CONFIG, directory, fail, output};
 use crate::config::directory::ConfigDirectory;
-use crate::daemon;
 use crate::daemon::directory::PipelineFailure;
+use crate::daemon::{self, Preparation};
 use crate::pipeline::{Backfill, Report, StreamEnds, Until};
 use crate::telemetry::MessageTotals;
 
@@ -29,20 +29,22 @@ pub(super) fn run(arguments: &Arguments, until: Option<Until>) -> Done {
     if until.is_some() {
         directory::require_sink(&directory, "a backfill")?;
     }
-    if arguments.dlq_init {
-        dlq_init::for_directory(path)?;
-    }
+    let preparation = if arguments.dlq_init {
+        dlq_init::for_directory(path)?
+    } else {
+        Preparation::default()
+    };
     let pipelines: Vec<_> = directory.valid().map(|(_, file)| &file.loaded).collect();
     let display = RunDisplay::new(&pipelines, Some(list_command(path)));
     let Some(until) = until else {
         display.introduce(&describe_job(path, &directory), false);
         return Ok(display.follow_daemon(|view| {
             let (code, _logged_failures) =
-                daemon::directory::run(path, directory, BTreeMap::new(), view);
+                daemon::directory::run(path, directory, preparation, BTreeMap::new(), view);
             code
         }));
     };
-    Ok(run_backfills(path, directory, until, &display))
+    Ok(run_backfills(path, directory, preparation, until, &display))
 }
 
 fn check_flags(arguments: &Arguments, until: Option<Until>) -> Result<(), ExitCode> {
@@ -73,6 +75,7 @@ fn describe_job(path: &Path, directory: &ConfigDirectory) -> String {
 fn run_backfills(
     path: &Path,
     mut directory: ConfigDirectory,
+    preparation: Preparation,
     until: Until,
     display: &RunDisplay,
 ) -> ExitCode {
@@ -81,7 +84,7 @@ fn run_backfills(
     let backfills = plan_backfills(&directory, until);
     let all: Vec<_> = backfills.values().collect();
     let (code, failures) = display.follow(&all, |view| {
-        daemon::directory::run(path, directory, backfills.clone(), view)
+        daemon::directory::run(path, directory, preparation, backfills.clone(), view)
     });
     let reports: Vec<_> = backfills.values().filter_map(Backfill::report).collect();
     if code != ExitCode::SUCCESS && failures.is_empty() && reports.is_empty() {

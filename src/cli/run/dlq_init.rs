@@ -10,12 +10,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
+use tracing::info;
 
 use crate::base::backoff::{Backoff, Rng};
 use crate::base::error::chain;
 use crate::cli::{EXIT_CONFIG, block_on, connect, fail, output, refuse};
 use crate::config::Settings;
-use crate::nats::FactsReader;
+use crate::config::directory::uses_same_account;
+use crate::daemon::Preparation;
+use crate::nats::{FactsReader, NatsError};
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::pipelines::KnownPipelines;
 use crate::operations::dead_letters::provision::{
@@ -29,7 +32,7 @@ const NEEDS_SUBJECT: &str =
     "--dlq-init needs dead_letter.subject in the configuration, such as \"dlq.orders\"";
 
 /// Creates the same streams as `jetsink dlq init` does for this file.
-pub(super) fn for_file(settings: &Settings) -> Result<(), ExitCode> {
+pub(super) fn for_file(settings: Settings) -> Result<Preparation, ExitCode> {
     if settings.dead_letter.is_none() {
         return Err(fail(EXIT_CONFIG, NEEDS_SUBJECT));
     }
@@ -37,16 +40,17 @@ pub(super) fn for_file(settings: &Settings) -> Result<(), ExitCode> {
         share_advisories: false,
         ..sharing_request()
     };
-    create_all([(settings, request)])
+    Ok(Preparation::new(create_all(vec![(settings, request)])))
 }
 
 /// Pipelines without a file share an advisory stream, so that experiments do not leave one each.
+/// Their settings depend on the result, so this cannot wait for the daemon.
 pub(super) fn for_flags(settings: &Settings) -> Result<(), ExitCode> {
-    create_all([(settings, sharing_request())])
+    block_on(create_all(vec![(settings.clone(), sharing_request())]))
 }
 
 /// Creates the same streams as `jetsink dlq init --share-advisories` does for this directory.
-pub(super) fn for_directory(path: &Path) -> Result<(), ExitCode> {
+pub(super) fn for_directory(path: &Path) -> Result<Preparation, ExitCode> {
     let pipelines = KnownPipelines::of_directory(path).map_err(refuse)?;
     let wanted = pipelines
         .all()
@@ -56,8 +60,10 @@ pub(super) fn for_directory(path: &Path) -> Result<(), ExitCode> {
     if requests.is_empty() {
         return Err(fail(EXIT_CONFIG, NEEDS_SUBJECT));
     }
-    let requests = requests.into_iter();
-    create_all(requests.map(|(pipeline, request)| (pipeline.settings(), request)))
+    let requests = requests
+        .into_iter()
+        .map(|(pipeline, request)| (pipeline.settings().clone(), request));
+    Ok(Preparation::new(create_all(requests.collect())))
 }
 
 fn sharing_request() -> ProvisionRequest {
@@ -68,11 +74,9 @@ fn sharing_request() -> ProvisionRequest {
     }
 }
 
-fn create_all<'a>(
-    requests: impl IntoIterator<Item = (&'a Settings, ProvisionRequest)>,
-) -> Result<(), ExitCode> {
-    let requests: Vec<_> = requests.into_iter().collect();
-    let report = block_on(Box::pin(create_until_unchanged(&requests)))?;
+async fn create_all(requests: Vec<(Settings, ProvisionRequest)>) {
+    info!("jetsink checks the streams for dead letters and advisories (--dlq-init)");
+    let report = Box::pin(create_until_unchanged(&requests)).await;
     // Pipelines that share a stream or a server report the same about it.
     let mut printed = BTreeSet::new();
     for line in lines(report) {
@@ -80,19 +84,26 @@ fn create_all<'a>(
             output::to_stderr(&line);
         }
     }
-    Ok(())
 }
 
 /// Jobs that start together compete to create a stream, and overwrite each other's subjects in a
 /// shared one, because the server has no conditional update. So a further pass verifies each change.
-async fn create_until_unchanged(requests: &[(&Settings, ProvisionRequest)]) -> ProvisionReport {
+async fn create_until_unchanged(requests: &[(Settings, ProvisionRequest)]) -> ProvisionReport {
     let mut report = ProvisionReport::default();
     let mut rng = Rng::random();
     for pass in 1..=MAX_PASSES {
         let mut needs_another_pass = false;
         report.errors.clear();
+        let mut unreachable: Vec<&Settings> = Vec::new();
         for (settings, request) in requests {
-            match Box::pin(create((*settings).clone(), request)).await {
+            // Each further pipeline would wait for the same timeout.
+            if unreachable
+                .iter()
+                .any(|other| connects_alike(settings, other))
+            {
+                continue;
+            }
+            match Box::pin(create(settings.clone(), request)).await {
                 Ok(ProvisionReport { events, errors }) => {
                     let has_changed = events.iter().any(|event| {
                         matches!(
@@ -104,7 +115,12 @@ async fn create_until_unchanged(requests: &[(&Settings, ProvisionRequest)]) -> P
                     report.events.extend(events);
                     report.errors.extend(errors);
                 }
-                Err(error) => report.errors.push(error),
+                Err(error) => {
+                    if matches!(error, DlqError::Nats(NatsError::Connect(_))) {
+                        unreachable.push(settings);
+                    }
+                    report.errors.push(error);
+                }
             }
         }
         if !needs_another_pass {
@@ -113,6 +129,12 @@ async fn create_until_unchanged(requests: &[(&Settings, ProvisionRequest)]) -> P
         sleep(PASS_DELAY.delay(pass, &mut rng)).await;
     }
     report
+}
+
+fn connects_alike(ours: &Settings, theirs: &Settings) -> bool {
+    uses_same_account(ours, theirs)
+        && ours.connection.servers == theirs.connection.servers
+        && ours.connection.tls == theirs.connection.tls
 }
 
 async fn create(

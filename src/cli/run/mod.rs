@@ -20,6 +20,7 @@ use self::display::RunDisplay;
 use super::flags::{EXIT_USAGE, FormatFlag, PipelineFlags};
 use super::partition::PartitionFlag;
 use super::{ConfigFile, Done, EXIT_CONFIG, fail, heading, output, refuse};
+use crate::daemon::{Preparation, run_pipeline};
 use crate::nats::BindMode;
 
 #[derive(Debug, Args)]
@@ -93,14 +94,15 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         loaded.settings = chosen.map_err(|error| error.report())?;
     }
     let display = RunDisplay::new(&[&loaded], list_command);
+    let mut preparation = Preparation::default();
     if file.is_some() {
         if arguments.dlq_init {
-            dlq_init::for_file(&all_partitions)?;
+            preparation = dlq_init::for_file(all_partitions)?;
         }
         display.introduce(&display::describe_job(&loaded.settings), until.is_some());
     }
     Ok(match until {
-        Some(until) => backfill::run(file, loaded, until, &display),
-        None => display.follow_daemon(|view| crate::daemon::run_pipeline(file, loaded, None, view)),
+        Some(until) => backfill::run(file, loaded, preparation, until, &display),
+        None => display.follow_daemon(|view| run_pipeline(file, loaded, preparation, None, view)),
     })
 }

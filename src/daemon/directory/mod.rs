@@ -16,7 +16,7 @@ use self::supervisor::Supervisor;
 use super::exit::Exit;
 use super::member::Shared;
 use super::signals::Listener;
-use super::{cannot_start, finish, run_on_control_thread, start_logs, start_traces};
+use super::{Preparation, cannot_start, finish, run_on_control_thread, start_logs, start_traces};
 use crate::admin::{self, Pipelines};
 use crate::config::directory::ConfigDirectory;
 use crate::pipeline::Backfill;
@@ -35,12 +35,22 @@ pub(crate) struct PipelineFailure {
 pub(crate) fn run(
     path: &Path,
     directory: ConfigDirectory,
+    preparation: Preparation,
     backfills: BTreeMap<String, Backfill>,
     view: Option<&TerminalView>,
 ) -> (ExitCode, BTreeMap<String, PipelineFailure>) {
     let mut failures = BTreeMap::new();
     let code = run_on_control_thread(None, async |stop| {
-        serve(path, directory, backfills, view, stop, &mut failures).await
+        serve(
+            path,
+            directory,
+            preparation,
+            backfills,
+            view,
+            stop,
+            &mut failures,
+        )
+        .await
     });
     (code, failures)
 }
@@ -48,6 +58,7 @@ pub(crate) fn run(
 async fn serve(
     path: &Path,
     directory: ConfigDirectory,
+    preparation: Preparation,
     backfills: BTreeMap<String, Backfill>,
     view: Option<&TerminalView>,
     stop: &CancellationToken,
@@ -70,6 +81,10 @@ async fn serve(
             Ok(started) => admin = Some(started),
             Err(error) => return cannot_start(&error),
         }
+    }
+    if !preparation.complete(stop, None).await {
+        finish(None, admin, &admin_stop).await;
+        return Exit::Success;
     }
     let (spans, export) = start_traces(&metrics);
 

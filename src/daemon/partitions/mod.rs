@@ -40,8 +40,8 @@ use super::member::Shared;
 use super::reload::ConfigSource;
 use super::signals::Listener;
 use super::{
-    FLUSH_TIMEOUT, cannot_start, finish, pipeline_status, process, run_on_control_thread,
-    start_logs, start_traces, systemd,
+    FLUSH_TIMEOUT, Preparation, cannot_start, finish, pipeline_status, process,
+    run_on_control_thread, start_logs, start_traces, systemd,
 };
 use crate::admin::{self, Fleet, Pipelines};
 use crate::base::pipeline_name;
@@ -57,17 +57,19 @@ const MAX_WORKERS: usize = 2;
 pub(super) fn run(
     source: ConfigSource,
     settings: Settings,
+    preparation: Preparation,
     view: Option<&TerminalView>,
 ) -> ExitCode {
     let longest_stop = longest_stop(&settings).saturating_add(FLUSH_TIMEOUT);
     run_on_control_thread(Some(longest_stop), async move |stop| {
-        Box::pin(serve(source, settings, view, stop)).await
+        Box::pin(serve(source, settings, preparation, view, stop)).await
     })
 }
 
 async fn serve(
     source: ConfigSource,
     settings: Settings,
+    preparation: Preparation,
     view: Option<&TerminalView>,
     stop: &CancellationToken,
 ) -> Exit {
@@ -112,6 +114,10 @@ async fn serve(
             Ok(started) => admin = Some(started),
             Err(error) => return cannot_start(&error),
         }
+    }
+    if !preparation.complete(stop, None).await {
+        finish(None, admin, &admin_stop).await;
+        return Exit::Success;
     }
     let (spans, export) = start_traces(&metrics);
 

@@ -101,6 +101,10 @@ impl TerminalView {
     pub(crate) fn draw_count(&self, left: Option<u64>) {
         let totals = self.totals();
         let mut pipelines = self.pipelines.lock();
+        // Until a pipeline starts, `--dlq-init` can print lines of its own.
+        if pipelines.by_name.is_empty() {
+            return;
+        }
         let backlog = left.or_else(|| {
             let backlogs = pipelines
                 .by_name
