@@ -40,7 +40,7 @@ pub(in crate::cli) struct Arguments {
     #[arg(long)]
     without_advisories: bool,
     /// Give the pipelines of a directory one advisory stream, instead of one of 256 MiB each. A pipeline
-    /// that has an advisory stream keeps it
+    /// that has an advisory stream keeps it. This is the default for a directory that jetsink init wrote
     #[arg(long, conflicts_with = "without_advisories")]
     share_advisories: bool,
     /// Only print the nats commands, and do not connect
@@ -51,6 +51,7 @@ pub(in crate::cli) struct Arguments {
 }
 
 pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let pipelines = arguments.target.load()?;
     let request = ProvisionRequest {
         stream: arguments.target.stream.clone(),
         subjects: arguments.subject.clone(),
@@ -59,10 +60,9 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         max_bytes: arguments.max_bytes,
         duplicate_window: arguments.duplicate_window,
         without_advisories: arguments.without_advisories,
-        share_advisories: arguments.share_advisories,
+        share_advisories: arguments.share_advisories || pipelines.is_generated(),
         ..ProvisionRequest::default()
     };
-    let pipelines = arguments.target.load()?;
     if arguments.share_advisories
         && pipelines
             .all()

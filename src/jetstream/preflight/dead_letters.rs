@@ -283,7 +283,7 @@ pub(super) fn advisories(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>
     let seen = format!(
         "advisories cannot be read, so messages that exceed max_deliver get no dead letter: {fault}"
     );
-    let remedy = "create the stream and the durable with jetsink dlq init -c FILE";
+    let remedy = "create the stream and the durable: run jetsink dlq init with the same -c";
     findings.push(Finding::warning(Code::AdvisoriesUnread, seen, remedy));
 }
 
@@ -429,9 +429,8 @@ pub fn missing(expected: Option<&str>, pattern: &str) -> Finding {
         ),
         None => format!("no stream captures dead_letter.subject {pattern}"),
     };
-    let remedy = format!(
-        "correct the name or the subject, or create the stream: jetsink dlq init -c FILE, or nats stream add {} --subjects '{pattern}'",
-        expected.unwrap_or("DLQ")
-    );
+    // Only `dlq init` knows the subjects of the other pipelines that share the stream.
+    let remedy = "correct the name or the subject, or create the stream: run jetsink dlq init \
+        with the same -c, or add --dlq-init to jetsink run";
     Finding::refusal(Code::DeadLetterStreamMissing, seen, remedy)
 }

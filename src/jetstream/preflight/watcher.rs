@@ -97,7 +97,7 @@ fn unread_advisories(plan: &Plan, facts: &Facts) -> Option<Finding> {
     Some(Finding::refusal(
         Code::AdvisoriesUnread,
         seen,
-        "create it with jetsink dlq init -c FILE",
+        "to create it, run jetsink dlq init with the same -c",
     ))
 }
 

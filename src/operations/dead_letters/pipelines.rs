@@ -232,9 +232,22 @@ impl KnownPipelines {
         self.list.first()
     }
 
+    /// Whether this is a directory of `jetsink init --stream '*'` or `--table '*'`.
+    pub(crate) fn is_generated(&self) -> bool {
+        let directory = self.directory.as_deref();
+        directory.is_some_and(|path| expand_home(path).join("shared-by-pipelines.toml").is_file())
+    }
+
     /// Whether the operator has given neither a file nor a directory.
     pub(crate) const fn is_absent(&self) -> bool {
         self.list.is_empty() && self.directory.is_none()
+    }
+
+    /// The name of the directory's pipeline that has this durable.
+    pub(crate) fn name_of(&self, stream: &str, durable: &str) -> Option<&str> {
+        let mut pipelines = self.list.iter();
+        let pipeline = pipelines.find(|pipeline| pipeline.has_durable(stream, durable))?;
+        pipeline.name.as_deref()
     }
 
     /// The pipeline that has made a dead letter, with its index in [`all`](Self::all).

@@ -91,7 +91,7 @@ pub(crate) async fn find_streams(
     Err(match uncaptured {
         Some(subject) => {
             let why =
-                format!("no stream captures {subject}; make one with jetsink dlq init -c FILE");
+                format!("no stream captures {subject}; run jetsink dlq init with the same -c");
             NatsError::Missing(why).into()
         }
         None => DlqError::refused(

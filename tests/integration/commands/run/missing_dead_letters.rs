@@ -2,10 +2,11 @@
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
+use rustix::process::Signal;
 use serde_json::json;
 
 use crate::support::shell::{Shell, assert_ended};
-use crate::support::{Endpoint, ServerKind, on_both, sequences};
+use crate::support::{DEADLINE, Endpoint, ServerKind, free_port, on_both, request, sequences};
 
 const BACKFILL: &str = "jetsink run --stream ORDERS --until-end --set consumer.ack_wait=2s \
     --set size_policy.max_payload_bytes=16B";
@@ -123,4 +124,49 @@ async fn jobs_that_start_together_all_get_their_dead_letters() {
         assert_ended(&job.ends().await, 0, "1 dead letter");
     }
     assert_eq!(shell.client.messages("ORDERS_DLQ").await.len(), 3);
+}
+
+#[tokio::test]
+async fn probes_and_signals_work_while_the_flag_waits_for_a_silent_server() {
+    let shell = Shell::new(ServerKind::New).await;
+    let init = "jetsink init --stream '*' --to archive";
+    shell.run(init).await.assert_success();
+    shell.server.pause();
+    let partitions = "JETSINK_INSTANCE=a-0 JETSINK_CONSUMER__PARTITIONS__COUNT=2 \
+        JETSINK_CONSUMER__PARTITIONS__DAEMONS=1 JETSINK_SINK__FILE__DIRECTORY=$PWD/{partition}";
+    for (variables, config) in [
+        ("", "pipelines"),
+        ("", "pipelines/ORDERS.toml"),
+        (partitions, "pipelines/ORDERS.toml"),
+    ] {
+        let port = free_port();
+        let daemon = shell.start(&format!(
+            "{variables} JETSINK_NATS__CONNECT_TIMEOUT=10m JETSINK_ADMIN__LISTEN=127.0.0.1:{port} \
+             exec jetsink run -c {config} --dlq-init"
+        ));
+        daemon.logs("(--dlq-init)").await;
+        daemon.signal(Signal::HUP);
+        for (probe, status) in [("GET /livez", 200), ("GET /readyz", 503)] {
+            assert_eq!(request(port, probe, "", DEADLINE).await.unwrap().0, status);
+        }
+        daemon.signal(Signal::TERM);
+        daemon.ends().await.assert_success();
+    }
+}
+
+#[tokio::test]
+async fn a_generated_directory_shares_new_advisories_and_keeps_its_streams() {
+    let shell = Shell::new(ServerKind::New).await;
+    for name in ["A", "B"] {
+        shell.client.create_stream(&json!({ "name": name })).await;
+    }
+    let refused = shell
+        .run("jetsink init --stream '*' --to archive && jetsink run -c pipelines")
+        .await;
+    assert_ended(&refused, 69, "jetsink dlq init with the same -c");
+    let one_then_all = "jetsink dlq init -c pipelines/A.toml && jetsink dlq init -c pipelines \
+        && jetsink run -c pipelines --until-end";
+    shell.run(one_then_all).await.assert_success();
+    let shared = shell.client.stream_info("advisories-pipelines").await;
+    assert_eq!(shared["state"]["consumer_count"], 2);
 }
