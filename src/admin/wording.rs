@@ -125,6 +125,11 @@ impl Status {
         or_dash(self.dead_letters.in_stream)
     }
 
+    /// Whether the dead-letter stream holds letters of this durable, also from earlier runs.
+    pub(crate) fn has_dead_letters(&self) -> bool {
+        self.dead_letters.depth.is_some_and(|depth| depth > 0)
+    }
+
     /// How many stored dead letters this durable has, or a dash if the daemon does not know.
     pub(crate) fn depth(&self) -> String {
         or_dash(self.dead_letters.depth)

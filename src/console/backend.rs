@@ -55,6 +55,11 @@ impl Backend {
         })
     }
 
+    /// For the names in a list, which is shown too often to read all files each time.
+    pub(super) const fn pipelines_at_start(&self) -> &KnownPipelines {
+        &self.pipelines
+    }
+
     /// The pipelines as their files are now.
     pub(super) fn pipelines(&self) -> Result<KnownPipelines, DlqError> {
         self.pipelines.reload()

@@ -156,7 +156,7 @@ pub(super) struct Preview {
     /// Of a redrive that can replace values: the letters by their class.
     pub(super) safety: Option<SafetyCounts>,
     /// The run uses the configuration of its preview.
-    pipelines: KnownPipelines,
+    pub(super) pipelines: KnownPipelines,
 }
 
 impl Preview {

@@ -153,7 +153,7 @@ pub(super) fn overview(pipelines: &BTreeMap<String, Status>) -> askama::Result<S
     let mut rows: Vec<_> = rows
         .map(|(name, status)| PipelineRow::new(name, status))
         .collect();
-    rows.sort_by_key(|row| std::cmp::Reverse(row.status.tone()));
+    rows.sort_by_key(|row| std::cmp::Reverse((row.status.tone(), row.status.has_dead_letters())));
     let ready = pipelines.values().filter(|status| status.ready).count();
     let headline = format!("{ready} of {} ready", pipelines.len());
     let worst = pipelines.values().map(Status::tone).max();
@@ -256,6 +256,27 @@ mod tests {
     use crate::admin::history::History;
     use crate::diagnostics::NotReady;
     use crate::telemetry::{Health, Metrics};
+
+    #[tokio::test]
+    async fn only_a_pipeline_with_its_own_dead_letters_is_marked_and_comes_first() {
+        const MARK: &str = "Has dead letters";
+        let metrics = Metrics::new().unwrap();
+        let statuses = [("a", 0), ("b", 2)].map(|(name, depth)| {
+            let mut status = Status::now(
+                &metrics,
+                &Health::new(),
+                &History::default(),
+                &Pipeline::default(),
+            );
+            status.dead_letters.in_stream = Some(2);
+            status.dead_letters.depth = Some(depth);
+            assert_eq!(pipeline(&status, None).unwrap().contains(MARK), depth > 0);
+            (name.to_owned(), status)
+        });
+        let page = overview(&statuses.into()).unwrap();
+        let (first, second) = page.split_once("<h2>a</h2>").unwrap();
+        assert!(first.contains(MARK) && !second.contains(MARK), "{page}");
+    }
 
     #[tokio::test]
     async fn strangers_write_text_and_no_html() {

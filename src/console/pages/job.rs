@@ -168,7 +168,10 @@ impl<'a> Ready<'a> {
             facts.extend(conditions.map(|condition| (condition.label, long(&condition.value))));
         }
         facts.push(("Sequences", format!("from {first} to {last}")));
-        facts.push(("Durables", long(&preview.durables.to_string())));
+        facts.push((
+            "Pipelines",
+            long(&preview.durables.by_pipeline(&preview.pipelines)),
+        ));
         match &work.action {
             Action::Redrive { route, rate, .. } => {
                 facts.push(("Sent", route.in_words()));

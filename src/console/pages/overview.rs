@@ -23,6 +23,7 @@ use crate::console::survey::{Findings, Freshness, Survey};
 use crate::console::timeline::Buckets;
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::frequent::FrequentValues;
+use crate::operations::dead_letters::pipelines::KnownPipelines;
 
 const PAGE_ROWS: usize = 25;
 const PAYLOADS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -41,6 +42,7 @@ const MAX_LINKED_BYTES: usize = 1024;
 struct Overview<'a> {
     stream: &'a str,
     view: &'a View,
+    pipelines: &'a KnownPipelines,
     stages: Vec<&'static str>,
     running_job: Option<u64>,
     /// What the filter selects, or why the filter is invalid.
@@ -97,7 +99,7 @@ struct Results {
     older: Option<String>,
 }
 
-/// The most frequent reasons, causes, subjects or durables.
+/// The most frequent reasons, causes, subjects or pipelines.
 struct Group {
     title: &'static str,
     values: Vec<GroupValue>,
@@ -130,13 +132,14 @@ pub(super) async fn show(
     } else {
         Freshness::Current
     };
+    let pipelines = console.backend.pipelines_at_start();
     let (status, results) = match view.filter.selection() {
         Ok(selection) => {
             let survey = console
                 .surveys
                 .get(&console.backend, &view.filter, selection, freshness)
                 .await?;
-            let mut results = Results::of(&survey, &view);
+            let mut results = Results::of(&survey, &view, pipelines);
             let reading = add_payloads(&console, &survey, &mut results.rows);
             let _shown_without_the_rest = timeout(PAYLOADS_TIMEOUT, Box::pin(reading)).await;
             (StatusCode::OK, Ok(results))
@@ -146,6 +149,7 @@ pub(super) async fn show(
     let page = render(&Overview {
         stream: &console.backend.stream,
         view: &view,
+        pipelines,
         stages: Stage::ALL.iter().map(|stage| stage.as_str()).collect(),
         running_job: console.jobs.running(),
         results,
@@ -175,10 +179,10 @@ async fn add_payloads(
 }
 
 impl Results {
-    fn of(survey: &Survey, view: &View) -> Self {
+    fn of(survey: &Survey, view: &View, pipelines: &KnownPipelines) -> Self {
         let phase = survey.recorder.transcript().phase;
         let findings = survey.findings.lock();
-        let (chart, groups) = chart_and_groups(&findings, view);
+        let (chart, groups) = chart_and_groups(&findings, view, pipelines);
         let last_page = findings.rows.len().div_ceil(PAGE_ROWS).max(1);
         let page = view.page.min(last_page);
         let skipped = (page - 1) * PAGE_ROWS;
@@ -214,7 +218,7 @@ impl Results {
             headline: format!("{}{so_far}", letters(findings.letters)),
             matching: findings.letters,
             stream_messages: HumanCount(survey.stream.messages),
-            durables: long(&findings.durables.to_string()),
+            durables: long(&findings.durables.by_pipeline(pipelines)),
             can_delete: !survey.stream.keeps_all,
             reading: findings
                 .ending
@@ -243,7 +247,11 @@ fn beyond_rows(findings: &Findings, view: &View) -> Option<String> {
     (findings.letters > findings.rows.len() as u64).then(|| view.link(&older, &[]))
 }
 
-fn chart_and_groups(findings: &Findings, view: &View) -> (Option<Chart>, [Group; 4]) {
+fn chart_and_groups(
+    findings: &Findings,
+    view: &View,
+    pipelines: &KnownPipelines,
+) -> (Option<Chart>, [Group; 4]) {
     let timeline = &findings.timeline;
     let uncharted = BTreeMap::new();
     let (by_reason, by_subject) = if view.by_subject {
@@ -253,13 +261,13 @@ fn chart_and_groups(findings: &Findings, view: &View) -> (Option<Chart>, [Group;
     };
     let mut series = Vec::new();
     let groups = [
-        ("Durables", "consumer", &findings.consumers, &uncharted),
+        ("Pipelines", "consumer", &findings.consumers, &uncharted),
         ("Reasons", "reason", &findings.reasons, by_reason),
         ("Causes", "cause", &findings.causes, &uncharted),
         ("Subjects", "subject", &findings.subjects, by_subject),
     ]
     .map(|(title, field, counts, charted)| {
-        let (values, others) = group_values(field, counts, view, |value| {
+        let (values, others) = group_values(field, counts, view, pipelines, |value| {
             let buckets: &Buckets = charted.get(value).filter(|_| series.len() < MAX_SERIES)?;
             series.push(buckets);
             Some(series.len())
@@ -281,6 +289,7 @@ fn group_values(
     field: &str,
     counts: &FrequentValues,
     view: &View,
+    pipelines: &KnownPipelines,
     mut series_of: impl FnMut(&str) -> Option<usize>,
 ) -> (Vec<GroupValue>, u64) {
     let (top, others) = counts.top(MAX_VALUES);
@@ -293,12 +302,14 @@ fn group_values(
         };
         // An empty value would remove the filter, and `-` stands for a missing reason.
         let is_linked = !["", "-"].contains(&value) && value.len() <= MAX_LINKED_BYTES;
-        let filter = match value.split_once(" on ").filter(|_| field == "consumer") {
+        let consumer = value.split_once(" on ").filter(|_| field == "consumer");
+        let name = consumer.and_then(|(durable, stream)| pipelines.name_of(stream, durable));
+        let filter = match consumer {
             Some((durable, stream)) => view.filter.with(field, durable).with("from-stream", stream),
             None => view.filter.with(field, value),
         };
         GroupValue {
-            value: short(value),
+            value: short(name.unwrap_or(value)),
             count: format!("{bound}{}", HumanCount(count.at_least)),
             percent: (count.at_least * 100).div_ceil(highest),
             link: is_linked.then(|| view.link(&filter, &[])),

@@ -12,6 +12,7 @@ use crate::config::Settings;
 use crate::console::transcript::Phase;
 use crate::operations::dead_letters::KeepReason;
 use crate::operations::dead_letters::letter::Letter;
+use crate::operations::dead_letters::pipelines::KnownPipelines;
 use crate::operations::dead_letters::redrive::Prediction;
 use crate::operations::preview::PreviewOutcome;
 
@@ -92,7 +93,8 @@ pub(in crate::console) struct Row {
     rejected_at: Timestamp,
     pub(super) reason: String,
     pub(super) subject: String,
-    pub(super) durable: String,
+    stream: String,
+    durable: String,
     pub(super) error: String,
     /// The start of the payload, once a page has shown the row.
     pub(super) payload: Option<String>,
@@ -107,9 +109,16 @@ impl Row {
             rejected_at: letter.rejected_at(),
             reason: short(letter.reason()),
             subject: short(&summary.subject),
+            stream: short(summary.stream.as_deref().unwrap_or_default()),
             durable: short(summary.consumer.as_deref().unwrap_or_default()),
             error: short(summary.error.as_deref().unwrap_or_default()),
         }
+    }
+
+    /// The name of its pipeline, or else its durable.
+    pub(super) fn pipeline(&self, pipelines: &KnownPipelines) -> String {
+        let name = pipelines.name_of(&self.stream, &self.durable);
+        name.map_or_else(|| self.durable.clone(), short)
     }
 
     pub(super) fn time(&self) -> String {

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use super::pipelines::KnownPipelines;
 use super::session::DlqSession;
 use crate::base::text::on_one_line;
 use crate::dead_letter::Summary;
@@ -46,6 +47,18 @@ impl CountsByDurable {
         !pipelines.is_empty() && !self.named.keys().all(is_own)
     }
 
+    /// Lists the counts. A durable of one of these pipelines appears under the pipeline's name.
+    pub(crate) fn by_pipeline(&self, pipelines: &KnownPipelines) -> String {
+        let named = self.named.iter().map(|((durable, stream), count)| {
+            match pipelines.name_of(stream, durable) {
+                Some(name) => format!("{name} ({count})"),
+                None => format!("{durable} on {stream} ({count})"),
+            }
+        });
+        let others = (self.others > 0).then(|| format!("others ({})", self.others));
+        on_one_line(&named.chain(others).collect::<Vec<_>>().join(", "))
+    }
+
     /// Shows the counts to the operator if there are several durables, or one that is not
     /// configured.
     pub(crate) fn report(&self, session: &DlqSession) {
@@ -60,14 +73,7 @@ impl CountsByDurable {
 /// `archive on ORDERS (3), billing on ORDERS (1)`
 impl fmt::Display for CountsByDurable {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let named = self
-            .named
-            .iter()
-            .map(|((durable, stream), count)| format!("{durable} on {stream} ({count})"));
-        let others = (self.others > 0).then(|| format!("others ({})", self.others));
-        formatter.write_str(&on_one_line(
-            &named.chain(others).collect::<Vec<_>>().join(", "),
-        ))
+        formatter.write_str(&self.by_pipeline(&KnownPipelines::default()))
     }
 }
 

@@ -8,7 +8,7 @@ use axum::response::IntoResponse as _;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::fixture::{Console, count};
+use super::fixture::{Console, count, store_letters};
 use crate::commands::folder::run_in;
 use crate::support::{Daemon, Endpoint, Rig, ensure, eventually, records};
 
@@ -158,4 +158,23 @@ async fn three_pipelines_get_each_message_once_after_a_redrive_from_the_console(
         let report: Value = serde_json::from_str(&out).unwrap();
         assert_eq!(report["counts"]["stored"], ORDERS, "{out}");
     }
+}
+
+#[tokio::test]
+async fn dead_letters_appear_under_the_name_of_their_pipeline() {
+    let rig = Rig::start().await;
+    store_letters(&rig, 1..=2).await;
+    let folder = rig.folder().join("pipelines");
+    fs::create_dir(&folder).unwrap();
+    fs::write(folder.join("shop.orders.toml"), rig.settings().text()).unwrap();
+    let console = Console::start(&rig, &["-c", folder.to_str().unwrap()]).await;
+    let html = console.shows("", "By pipeline: shop.orders (2)").await;
+    assert!(html.contains("<small>shop.orders</small>"), "{html}");
+    assert!(
+        html.contains("consumer=w") && !html.contains("w on SRC"),
+        "{html}"
+    );
+    console
+        .preview("action=redrive&way=publish", "shop.orders (2)")
+        .await;
 }
