@@ -231,6 +231,13 @@ impl StreamConfig {
         self.retention == "workqueue"
     }
 
+    /// Whether it removes messages from its middle by design.
+    pub(crate) fn makes_gaps(&self) -> bool {
+        let replaces_messages =
+            limit(self.max_msgs_per_subject).is_some() && !self.discard_new_per_subject;
+        replaces_messages || self.allow_rollup_hdrs || self.allow_msg_ttl
+    }
+
     /// Whether there can be deletion markers among its messages.
     #[must_use]
     pub const fn makes_markers(&self) -> bool {

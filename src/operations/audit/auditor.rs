@@ -228,7 +228,7 @@ impl<'a> Auditor<'a> {
             let part = &remaining & &sequences_between(first, last);
             remaining.remove_range(first..=last);
             let window = Box::pin(self.read_window(first, &part)).await?;
-            if let Some(created) = self.snapshot.bucket_durable_created() {
+            if let Some(created) = self.snapshot.expects_gaps_before() {
                 tally.last_before_durable = window
                     .last_record_before(created)
                     .or(tally.last_before_durable);

@@ -100,12 +100,13 @@ impl AuditSnapshot {
         durables.find(|durable| durable.delivers(subject))
     }
 
-    /// When the durable was created, if it reads a whole key-value bucket or object store.
-    pub(super) fn bucket_durable_created(&self) -> Option<Timestamp> {
+    /// When the durable was created, if it reads all of a stream that makes gaps of its own.
+    pub(super) fn expects_gaps_before(&self) -> Option<Timestamp> {
         let stream = self.stream_name();
         let is_bucket = bucket_of(stream).is_some() || stream.starts_with("OBJ_");
         let durable = self.unfiltered_durable()?;
-        is_bucket.then(|| Timestamp(nanoseconds(&durable.info.created)))
+        let makes_gaps = is_bucket || self.stream.config.makes_gaps();
+        makes_gaps.then(|| Timestamp(nanoseconds(&durable.info.created)))
     }
 
     /// Returns the durable if there is only one and it has no subject filter.

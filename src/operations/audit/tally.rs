@@ -102,8 +102,8 @@ pub(crate) struct AuditTally {
     pub(crate) repeated: RoaringTreemap,
     /// The sequences with a record.
     pub(super) recorded: RoaringTreemap,
-    /// For a bucket's stream, the last recorded sequence that is older than the durable. Earlier
-    /// gaps are revisions that the bucket had already replaced, so they are not lost.
+    /// For a stream that makes gaps of its own, the last recorded sequence that is older than the
+    /// durable. Earlier gaps are messages that were replaced or had expired, so they are not lost.
     pub(super) last_before_durable: Option<u64>,
     /// Data that may hold records or dead letters was not read. A warning names it.
     pub(crate) has_unread_data: bool,
