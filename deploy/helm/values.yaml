@@ -17,8 +17,13 @@ imagePullSecrets: []
 config: ""
 # Or several in one daemon, by name: --set-file pipelines.archive=pipelines/archive.toml
 pipelines: {}
+# Or a whole directory, whose *.toml files are added to pipelines:
+#   kubectl create configmap pipelines --from-file=pipelines --dry-run=client -o yaml | helm … --set-file directory=-
+directory: ""
 # Sections that the pipelines share, with extends = "../common.toml": --set-file common=common.toml
 common: ""
+# Whether each pod first creates the missing streams for dead letters and advisories (jetsink run --dlq-init).
+dlqInit: false
 # A Secret; each of its keys is a file in /run/secrets/jetsink. "" = the Secret with the name of the workload, if there is one.
 existingSecret: ""
 

@@ -231,6 +231,18 @@ class ChartTest(unittest.TestCase):
             changed = template_of(render(FOLDER | change))["metadata"]["annotations"]
             self.assertNotEqual(changed, template_of(objects)["metadata"]["annotations"])
 
+    def test_a_generated_directory_keeps_its_names_and_its_shared_file(self) -> None:
+        pipeline = 'extends = "shared-by-pipelines.toml"\n'
+        pipelines = {"shop": pipeline, "shop.orders": pipeline}
+        files = pipelines | {"shared-by-pipelines": "[nats]\n"}
+        data = {f"{name}.toml": text for name, text in files.items()} | {"old.toml.off": "#"}
+        for has_volume in True, False:
+            base = {"image": "j", "persistence": {"enabled": has_volume}}
+            objects = render(base | {"directory": yaml.safe_dump({"data": data})})
+            self.assertEqual(objects, render(base | {"pipelines": files}))
+        objects = render(FOLDER | {"pipelines": pipelines})
+        self.assertEqual(objects, render(FOLDER | {"pipelines": files}))
+
     def test_the_probes_can_reach_the_listener(self) -> None:
         listen = {"name": "JETSINK_ADMIN__LISTEN", "value": "0.0.0.0:9464"}
         for config in (
@@ -309,6 +321,7 @@ class ChartTest(unittest.TestCase):
         for values, expected in (
             ({"config": CONFIG}, "image.repository is not set"),
             ({"image": "j"}, "config is not set"),
+            ({"image": "j", "directory": "pipelines"}, "directory has no .toml file"),
             (FOLDER | MINIMAL, "config and pipelines are both set"),
             (FOLDER | {"pipelines": {"../a": "#"}}, "../a"),
             (MINIMAL | {"pod": {"containers": [{"name": "m", "image": "m"}]}}, "extraContainers"),

@@ -38,7 +38,7 @@ variable: the file with [admin] could be wrong, and failing probes would stop th
 {{- define "jetsink.baseContainer" }}
 name: jetsink
 image: {{ include "jetsink.image" . | quote }}
-args: [run, -c, {{ include "jetsink.configPath" . }}]
+args: [run, -c, {{ include "jetsink.configPath" . }}{{ if .Values.dlqInit }}, --dlq-init{{ end }}]
 ports:
   - { name: admin, containerPort: 9464 }
 {{- $optional := dict

@@ -1,3 +1,4 @@
+{{- include "jetsink.completePipelines" . -}}
 apiVersion: v1
 kind: ConfigMap
 metadata: {{- include "jetsink.metadata" . | nindent 2 }}
