@@ -87,7 +87,7 @@ impl Shell {
 }
 
 impl Job {
-    fn log(&self) -> String {
+    pub(crate) fn log(&self) -> String {
         std::fs::read_to_string(self.stderr.path()).unwrap()
     }
 

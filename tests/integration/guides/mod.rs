@@ -3,6 +3,7 @@
 mod all_streams;
 mod all_tables;
 mod cloudevents;
+mod deployment;
 pub(crate) mod examples;
 mod filtered_deletes;
 mod getting_started;
