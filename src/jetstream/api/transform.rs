@@ -31,6 +31,13 @@ impl<'a> SubjectTransform<'a> {
         arguments.split(',').next()?.parse().ok()
     }
 
+    /// The start of a subject, with its dot, if the transform does nothing but remove it.
+    pub(crate) fn removed_prefix(self) -> Option<&'a str> {
+        self.source
+            .strip_suffix('>')
+            .filter(|_| self.destination == ">")
+    }
+
     /// Whether it only puts a partition before the subject.
     pub(crate) fn only_adds_partition(self) -> bool {
         let mut new_tokens = self.destination.split('.').skip(1);

@@ -110,8 +110,7 @@ impl StreamPlan {
             return Err(RestoreObstacle::TargetIsSource(name.clone()).into());
         }
         let is_replacement = *name == summary.stream;
-        let transform = target.config.own_transform();
-        if is_replacement && transform.is_some_and(|transform| !transform.only_adds_partition()) {
+        if is_replacement && transforms_again(&target, &request.subject) {
             return Err(RestoreObstacle::TransformsTwice(name.clone()).into());
         }
         let mut warnings = contents.warnings();
@@ -249,6 +248,18 @@ impl StreamPlan {
         }
         Ok(publisher.confirm_until(0).await?)
     }
+}
+
+/// Whether the target's transform would change the archived subjects. It may add a partition, or
+/// remove the prefix that the `subject` template adds.
+fn transforms_again(target: &StreamInfo, subject: &Template) -> bool {
+    let Some(transform) = target.config.own_transform() else {
+        return false;
+    };
+    let template = subject.to_string();
+    let added_prefix = template.strip_suffix("{subject}");
+    let undoes_template = added_prefix.is_some() && transform.removed_prefix() == added_prefix;
+    !undoes_template && !transform.only_adds_partition()
 }
 
 /// Why publishing ends early.

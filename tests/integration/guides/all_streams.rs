@@ -47,8 +47,7 @@ async fn the_recipe_archives_an_account_and_restores_it_into_an_empty_server() {
 
     shell.lose_cluster().await;
     shell.client.api("STREAM.DELETE.ORDERS", &Value::Null).await;
-    output_of(&shell, steps[2]).await;
-    output_of(&shell, steps[3]).await;
+    output_of(&shell, &steps[2..4].join("\n")).await;
     assert_eq!(output_of(&shell, "nats kv get stock a --raw").await, "17");
     output_of(
         &shell,
@@ -57,6 +56,57 @@ async fn the_recipe_archives_an_account_and_restores_it_into_an_empty_server() {
     .await;
     assert_eq!(shell.client.messages("ORDERS").await.len(), 3);
     assert_eq!(shell.client.messages("Later-1").await[0].json(), json!({}));
+}
+
+#[tokio::test]
+async fn the_way_back_restores_streams_that_take_no_plain_publish() {
+    let mut shell = Shell::new(ServerKind::New).await;
+    let recipe = guide("all-at-once#Archive every stream");
+    let steps = blocks(&recipe, "sh");
+    add_stream(&shell, "JOBS", "workqueue").await;
+    add_stream(&shell, "SEALED", "limits").await;
+    let transform = json!({ "src": "*", "dest": "orders.{{wildcard(1)}}" });
+    for stream in [
+        json!({ "name": "MAPPED", "subject_transform": transform }),
+        json!({ "name": "SILENT", "no_ack": true }),
+        json!({ "name": "HISTORY", "sources": [{ "name": "JOBS" }, { "name": "ORDERS" }] }),
+    ] {
+        shell.client.create_stream(&stream).await;
+    }
+    shell.client.has_stored("HISTORY", 1).await;
+    shell.publish("orders.old", 1).await;
+    shell.publish("MAPPED", 1).await;
+    output_of(
+        &shell,
+        "nats pub SILENT {}; nats stream seal SEALED --force",
+    )
+    .await;
+    shell.client.has_stored("SILENT", 1).await;
+    shell.client.has_stored("HISTORY", 2).await;
+    output_of(&shell, &steps[..2].join("\n")).await;
+    let settings =
+        "for name in SEALED MAPPED SILENT; do nats stream info $name --json | jq .config; done";
+    let before = output_of(&shell, settings).await;
+
+    shell.lose_cluster().await;
+    shell.client.api("STREAM.DELETE.ORDERS", &Value::Null).await;
+    output_of(&shell, &steps[2..4].join("\n")).await;
+    assert_eq!(output_of(&shell, settings).await, before);
+    shell.publish("orders.new", 1).await;
+    shell.client.has_stored("HISTORY", 3).await;
+    for (stream, expected) in [
+        ("SEALED", "SEALED"),
+        ("SILENT", "SILENT"),
+        ("MAPPED", "orders.MAPPED"),
+        ("HISTORY", "JOBS orders.old orders.new"),
+    ] {
+        let messages = shell.client.messages(stream).await;
+        let subjects: Vec<_> = messages
+            .into_iter()
+            .map(|message| message.subject)
+            .collect();
+        assert_eq!(subjects.join(" "), expected);
+    }
 }
 
 #[tokio::test]

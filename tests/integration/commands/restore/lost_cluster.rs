@@ -195,13 +195,17 @@ async fn a_catch_up_does_not_write_the_original_of_a_stored_copy() {
 async fn a_subject_transform_is_not_applied_twice() {
     let shell = Shell::new(ServerKind::New).await;
     write_archive(&shell, "a.ndjson", [record(1, 1, &json!({}))]);
-    let transform = json!({ "src": "orders.>", "dest": "orders.eu.>" });
-    let stream =
-        json!({ "name": "ORDERS", "subjects": ["orders.>"], "subject_transform": transform });
-    shell.client.update_stream(&stream).await;
-    let ran = shell
-        .run("jetsink restore --from archive --to ORDERS --yes")
-        .await;
-    assert_ended(&ran, 1, "subject transform");
+    for (destination, flags) in [
+        ("orders.eu.>", ""),
+        ("orders.eu.>", "--to-subject 'orders.{subject}'"),
+        (">", ""),
+    ] {
+        let transform = json!({ "src": "orders.>", "dest": destination });
+        let stream =
+            json!({ "name": "ORDERS", "subjects": ["orders.>"], "subject_transform": transform });
+        shell.client.update_stream(&stream).await;
+        let line = format!("jetsink restore --from archive --to ORDERS --yes {flags}");
+        assert_ended(&shell.run(&line).await, 1, "subject transform");
+    }
     assert!(shell.client.messages("ORDERS").await.is_empty());
 }
