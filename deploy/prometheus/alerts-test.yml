@@ -32,7 +32,7 @@ tests:
     alert_rule_test:
       - eval_time: 12m
         alertname: JetsinkLosesMessages
-        exp_alerts: [{ exp_labels: { instance: a, warning: publishes_vanish, severity: page }, exp_annotations: { summary: "Messages are lost: publishes_vanish.", remedy: "Run jetsink status. docs/guides/troubleshooting.md explains publishes_vanish." } }]
+        exp_alerts: [{ exp_labels: { instance: a, warning: publishes_vanish, severity: page }, exp_annotations: { summary: "Messages are lost: publishes_vanish.", remedy: "Run jetsink status. docs/guides/troubleshooting.md explains publishes_vanish. If the durable was deleted, publishes vanish until you create it, usually with jetsink consumer apply --yes -c FILE." } }]
       - eval_time: 20m
         alertname: JetsinkWarns
         exp_alerts: [{ exp_labels: { instance: a, warning: limit_fill, severity: ticket }, exp_annotations: { summary: "jetsink warns: limit_fill.", remedy: "Run jetsink status. docs/guides/troubleshooting.md explains limit_fill." } }]

@@ -84,7 +84,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ with $labels.pipeline }}{{ . }}: {{ end }}{{ with $labels.partition }}partition {{ . }}: {{ end }}Messages are lost: {{ $labels.warning }}."
-          remedy: "Run jetsink status. docs/guides/troubleshooting.md explains {{ $labels.warning }}."
+          remedy: "Run jetsink status. docs/guides/troubleshooting.md explains {{ $labels.warning }}.{{ if eq $labels.warning `publishes_vanish` }} If the durable was deleted, publishes vanish until you create it, usually with jetsink consumer apply --yes -c FILE.{{ end }}"
       # The last clause exempts a standby: another replica of its durable makes progress.
       - alert: JetsinkStoresNothing
         expr: |

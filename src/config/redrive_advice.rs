@@ -1,10 +1,11 @@
-//! The command that redrives the dead letters of one pipeline, and of no other.
+//! The commands that redrive the dead letters of one pipeline, or create its durable.
 
 use std::path::{Path, PathBuf};
 
 use super::{Environment, Settings};
 use crate::base::input::{Input, expand_home};
 use crate::base::text::shell_word;
+use crate::nats::BindMode;
 
 /// Where another command finds the same configuration. It is no setting, so all values are equal.
 #[derive(Clone, Debug, Default)]
@@ -51,12 +52,47 @@ impl Location {
         }
         location
     }
+
+    /// `run: jetsink COMMAND -c CONFIG`
+    fn advise(&self, command: &str, config: Option<&Path>) -> String {
+        let variables = if self.has_variables {
+            " with the daemon's JETSINK_ variables"
+        } else {
+            ""
+        };
+        let mut advice = format!("run{variables}: jetsink {command}");
+        advice.extend(config.map(|path| format!(" -c {}", shell_word(&path.to_string_lossy()))));
+        advice
+    }
 }
 
 impl Settings {
     /// Whether a redrive should write into the sink, where no other consumer gets its messages.
     pub(crate) fn redrives_through_pipeline(&self) -> bool {
         !self.consumer.watches() && self.sink.chosen().allows_writes_beside_daemon()
+    }
+
+    /// How to create the deleted durable of an interest stream, as the end of a sentence.
+    pub(crate) fn durable_creation_advice(&self) -> String {
+        let consumer = &self.consumer;
+        // With `bind`, the file need not have the durable's filters, so jetsink cannot create it.
+        let may_apply = consumer.mode != BindMode::Bind;
+        let config = match &self.location.source {
+            Source::Variables if may_apply => None,
+            Source::File(file) | Source::FileOfDirectory(file) if may_apply => Some(file.as_path()),
+            Source::Unsaved if consumer.may_create_again() => return "restart jetsink".into(),
+            Source::Unsaved | Source::Variables | Source::File(_) | Source::FileOfDirectory(_) => {
+                return format!(
+                    "run with the durable's earlier settings: nats consumer add {} {} --pull",
+                    shell_word(&consumer.stream),
+                    shell_word(&consumer.durable)
+                );
+            }
+        };
+        let mut advice = self.location.advise("consumer apply --yes", config);
+        let partition = consumer.partition;
+        advice.extend(partition.map(|partition| format!(" --partition {partition}")));
+        advice
     }
 
     /// The end of a sentence, such as `run: jetsink dlq redrive …`.
@@ -72,13 +108,7 @@ impl Settings {
             Source::FileOfDirectory(file) if !is_direct => ("", file.parent()),
             Source::File(file) | Source::FileOfDirectory(file) => ("", Some(file.as_path())),
         };
-        let variables = if self.location.has_variables {
-            " with the daemon's JETSINK_ variables"
-        } else {
-            ""
-        };
-        let mut advice = format!("{condition}run{variables}: jetsink dlq redrive");
-        advice.extend(config.map(|path| format!(" -c {}", shell_word(&path.to_string_lossy()))));
+        let mut advice = condition.to_owned() + &self.location.advise("dlq redrive", config);
         let consumer = &self.consumer;
         advice.push_str(&format!(
             " --from-stream {} --durable {}",

@@ -271,6 +271,11 @@ impl ConsumerSettings {
         ) || self.may_change()
     }
 
+    /// Whether the daemon may also create a durable that has existed before.
+    pub(crate) fn may_create_again(&self) -> bool {
+        self.may_create() && self.mode != BindMode::CreateForFirstRun
+    }
+
     /// Whether the durable is an application's, so that the pipeline has no sink.
     pub(crate) fn watches(&self) -> bool {
         self.mode == BindMode::Watch

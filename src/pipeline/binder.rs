@@ -123,6 +123,11 @@ impl<'a> Binder<'a> {
         self.last_bound.is_some()
     }
 
+    /// The open connection, if the pipeline has ever used a binding.
+    pub(super) fn connection_after_start(&self) -> Option<&Connection> {
+        self.connection.as_ref().filter(|_| self.was_bound())
+    }
+
     /// Notes that the pipeline uses this binding. The next one must be of the same stream.
     pub(super) fn note_bound(&mut self, consumer: BoundConsumer) {
         self.last_bound = Some(consumer);

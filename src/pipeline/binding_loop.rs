@@ -14,6 +14,7 @@ use tracing::{error, info, warn};
 use super::backfill::Backfill;
 use super::binder::{Binder, NewBinding};
 use super::interest_watch::InterestWatch;
+use super::lost_interest::LostInterest;
 use super::state::{PipelineError, State};
 use super::stream_watch::StreamWatch;
 use super::watcher;
@@ -67,6 +68,8 @@ impl BindingEnd {
 pub(super) struct BindingLoop<'a> {
     pub(super) runner: Runner,
     pub(super) binder: Binder<'a>,
+    pub(super) lost_interest: LostInterest<'a>,
+    pub(super) reloads: watch::Receiver<()>,
     pub(super) settings: &'a Settings,
     pub(super) metrics: &'a Arc<Metrics>,
     pub(super) health: &'a Health,
@@ -102,6 +105,7 @@ impl BindingLoop<'_> {
         };
         let mut rng = Rng::random();
         let mut failures = 0u32;
+        let mut is_reloaded = false;
         loop {
             let began = Instant::now();
             // The number of messages found so far whose delivery ends the connection.
@@ -109,7 +113,8 @@ impl BindingLoop<'_> {
             // Waiting for a server or a durable counts as progress. Otherwise a liveness probe
             // would restart jetsink.
             self.health.progress();
-            let end = self.run_binding().await;
+            let mut end = self.run_binding(std::mem::take(&mut is_reloaded)).await;
+            self.check_interest(&mut end).await;
             if let ControlFlow::Break(result) = self.handle_end(&end) {
                 let can_still_store = !matches!(
                     end,
@@ -135,6 +140,7 @@ impl BindingLoop<'_> {
             };
             tokio::select! {
                 () = sleep(backoff.delay(failures, &mut rng)) => {}
+                Ok(()) = self.reloads.changed() => is_reloaded = true,
                 // `run_binding` sees the stop too, and stops the runner gracefully.
                 () = self.stop.cancelled() => {}
                 error = self.runner.work_unbound() => {
@@ -145,13 +151,37 @@ impl BindingLoop<'_> {
         }
     }
 
+    /// If something is gone, finds out whether it is the durable of an interest stream.
+    async fn check_interest(&mut self, end: &mut BindingEnd) {
+        let Some(connection) = self.binder.connection_after_start() else {
+            return;
+        };
+        if matches!(
+            end,
+            BindingEnd::Ended(RunError::Ended(SourceError::Gone { .. }))
+        ) {
+            self.lost_interest.check(connection).await;
+        } else if let BindingEnd::NotBound(NatsError::Missing(text)) = end
+            && let Some(problem) = self.lost_interest.check(connection).await
+        {
+            // The usual advice, to choose a start sequence first, would prolong the loss.
+            *text = problem;
+        }
+    }
+
     /// Connects, binds the durable and runs the runner until the binding ends.
-    async fn run_binding(&mut self) -> BindingEnd {
+    async fn run_binding(&mut self, is_reloaded: bool) -> BindingEnd {
+        let binding = Box::pin(async {
+            if is_reloaded && let Some(connection) = self.binder.connection_after_start() {
+                self.lost_interest.repair(connection).await;
+            }
+            Box::pin(self.binder.connect_and_bind()).await
+        });
         let bound = tokio::select! {
             biased;
             () = self.stop.cancelled() => None,
             error = self.runner.work_unbound() => return BindingEnd::Ended(error),
-            bound = Box::pin(self.binder.connect_and_bind()) => Some(bound),
+            bound = binding => Some(bound),
         };
         if let Some(Ok(bound)) = &bound
             && let ControlFlow::Break(end) = Box::pin(self.begin_backfill(&bound.consumer)).await
@@ -231,6 +261,7 @@ impl BindingLoop<'_> {
                 "jetsink watches the durable"
             }
         );
+        self.lost_interest.end();
         for reason in ENDED_BY_BINDING {
             self.health.clear(reason);
         }
@@ -256,7 +287,10 @@ impl BindingLoop<'_> {
         }
         self.binder.note_bound(consumer);
         self.runner.bind(binding);
-        self.runner.run(self.stop).await
+        let ended = self.runner.run(self.stop).await;
+        // A reload must not undo a deletion that came after it.
+        self.reloads.mark_unchanged();
+        ended
     }
 
     /// Reports the end of a binding in the log and in readiness. Breaks if the pipeline must end.

@@ -13,6 +13,7 @@
 //! | `comparison.rs` | compares stream, durable and sink at each bind and afterwards, and turns the sink's notices into warnings |
 //! | `quiet.rs` | the slower pace of a pipeline that has nothing to do |
 //! | `watcher.rs` | warns of a watched durable that is absent, and of a filling account |
+//! | `lost_interest.rs` | warns of an interest stream whose durable was deleted, and creates that durable at a reload |
 //! | `memory.rs` | how much memory pipelines need |
 //! | `rule_watch.rs` | turns what `stages/watch/` has counted and proved about rules and paths into findings and warnings |
 //! | `stream_watch.rs`, `interest_watch.rs`, `observer.rs` | turn the state of the stream, its consumers and the events of the connection into metrics and readiness |
@@ -24,6 +25,7 @@ mod comparison;
 mod creation;
 mod deletes;
 mod interest_watch;
+mod lost_interest;
 pub(crate) mod memory;
 mod observer;
 mod open_sink;
@@ -103,6 +105,7 @@ pub struct Pipeline {
     keys_reading_body: Vec<String>,
     deletes: Deletes,
     dead_letter_sequences: watch::Sender<Vec<u64>>,
+    reloads: watch::Sender<()>,
     state: watch::Sender<State>,
     stop: CancellationToken,
     pings: mpsc::Sender<oneshot::Sender<()>>,
@@ -148,6 +151,7 @@ impl Pipeline {
         let deletes = Deletes::of(&settings);
         let dead_letter_sequences =
             watch::Sender::new(settings.delivery.dead_letter_sequences.clone());
+        let reloads = watch::Sender::new(());
         let state = watch::Sender::new(State::Created);
         let stop = CancellationToken::new();
         let (pings, ping_receiver) = mpsc::channel(1);
@@ -162,6 +166,7 @@ impl Pipeline {
             shared_polls: SharedPolls::default(),
             start_audit: None,
             dead_letter_sequences: dead_letter_sequences.subscribe(),
+            reloads: reloads.subscribe(),
             state: state.clone(),
             stop: stop.clone(),
             pings: ping_receiver,
@@ -173,6 +178,7 @@ impl Pipeline {
             keys_reading_body,
             deletes,
             dead_letter_sequences,
+            reloads,
             state,
             stop,
             pings,
@@ -303,6 +309,7 @@ impl Pipeline {
         log_encryption(&encryption);
         self.dead_letter_sequences
             .send_replace(settings.delivery.dead_letter_sequences);
+        self.reloads.send_replace(());
         Ok(())
     }
 

@@ -18,6 +18,7 @@ use super::binder::{Binder, CLOSE_TIMEOUT};
 use super::binding_loop::BindingLoop;
 use super::comparison::{Comparison, StartAudit};
 use super::deletes::Deletes;
+use super::lost_interest::LostInterest;
 use super::open_sink::{OpenSinkError, open_sink};
 use super::quiet;
 use super::rule_watch::RuleWatch;
@@ -47,6 +48,8 @@ pub(super) struct Task {
     pub(super) shared_polls: SharedPolls,
     pub(super) start_audit: Option<StartAudit>,
     pub(super) dead_letter_sequences: watch::Receiver<Vec<u64>>,
+    /// Changes at each successful reload.
+    pub(super) reloads: watch::Receiver<()>,
     pub(super) state: watch::Sender<State>,
     pub(super) stop: CancellationToken,
     /// Liveness checks of the daemon, each with the channel for its response.
@@ -80,6 +83,7 @@ impl Task {
             shared_polls,
             start_audit,
             dead_letter_sequences,
+            reloads,
             state,
             stop,
             mut pings,
@@ -151,6 +155,8 @@ impl Task {
                 )
                 .sharing(shared_polls)
                 .auditing(start_audit),
+                lost_interest: LostInterest::new(&settings, &health),
+                reloads,
                 settings: &settings,
                 metrics: &metrics,
                 health: &health,

@@ -4,6 +4,7 @@ use super::client::Report;
 use crate::admin::Status;
 use crate::admin::human::{self, count};
 use crate::cli::output::on_one_line;
+use crate::diagnostics::Warning;
 
 /// The characters of a small chart.
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
@@ -117,6 +118,12 @@ fn of_directory(verdict: &str, pipelines: &[(&str, &Status)]) -> Vec<String> {
             lines.push(String::new());
             lines.push(format!("{name}: {}", status.verdict));
             lines.push(format!("    -> {}", problem.remedy));
+        }
+        // Another problem must not hide a continuing loss, and the command that ends it.
+        for (_, problem) in status.problems().into_iter().skip(1) {
+            if problem.reason == Warning::PublishesVanish.as_str() {
+                lines.push(format!("  {}: {}", problem.reason, problem.detail));
+            }
         }
     }
     lines

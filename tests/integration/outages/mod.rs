@@ -3,6 +3,7 @@
 mod ack_denied;
 mod deleted_source;
 mod gone_backwards;
+mod lost_interest;
 mod low_max_deliver;
 mod removed_in_flight;
 mod revoked_permissions;
