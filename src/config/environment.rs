@@ -188,6 +188,9 @@ fn assign(
             "{place}: {path} has only one member; separate members with commas, not semicolons"
         ));
     }
+    for other in other_sources_of_secret(path) {
+        written.remove_from_file(&other);
+    }
     written.replace(path.clone(), parsed.value, place.clone());
     if target.entry.is_some() {
         written
@@ -200,6 +203,21 @@ fn assign(
         written.append_path(format!("{path}{inner}"), place);
     }
     Ok(())
+}
+
+/// If this key names the source of a secret: the keys of the secret's two other sources.
+pub(crate) fn other_sources_of_secret(key: &str) -> Vec<String> {
+    const SOURCES: [&str; 3] = ["_file", "_env", "_credential"];
+    let is_secret = |name: &&str| {
+        Target::find(keys::table(), &format!("{name}_credential"))
+            .is_some_and(|target| target.entry.is_none())
+    };
+    let name = SOURCES.iter().find_map(|source| key.strip_suffix(source));
+    let Some(secret) = name.filter(is_secret) else {
+        return Vec::new();
+    };
+    let all = SOURCES.iter().map(|source| format!("{secret}{source}"));
+    all.filter(|other| other != key).collect()
 }
 
 fn unknown_key(path: &str, table: &Table, written: &Written) -> InvalidValue {

@@ -52,7 +52,7 @@ use serde_json::{Value, json};
 pub(crate) use assignment::Assignment;
 pub use effective::{Effective, Entry, Origin};
 pub use environment::Environment;
-pub(crate) use environment::variable_of;
+pub(crate) use environment::{other_sources_of_secret, variable_of};
 pub use nearest::choice as nearest;
 pub(crate) use overrides::Override;
 pub use partitions::Partitioned;

@@ -80,6 +80,22 @@ impl Written {
         self.places.insert(path, place.clone());
     }
 
+    /// Removes a single value, unless a variable or a flag has set it.
+    pub(super) fn remove_from_file(&mut self, path: &str) {
+        let is_of_file = matches!(self.places.get(path), Some(Place::File { .. }));
+        let Some((parent, name)) = path.rsplit_once('.').filter(|_| is_of_file) else {
+            return;
+        };
+        let table = parent.split('.').try_fold(&mut self.tree, |table, name| {
+            table.get_mut(name)?.as_object_mut()
+        });
+        if let Some(table) = table {
+            table.remove(name);
+        }
+        self.places.remove(path);
+        self.order.remove(path);
+    }
+
     /// Sets a value. An earlier value of the same path goes, with the places of its members.
     pub(super) fn replace(&mut self, path: String, value: Value, place: Place) {
         let is_member = |old: &String| {

@@ -17,6 +17,10 @@ const NAME: &str = "the command line";
 /// The variable for the headers of `--header`, in a file.
 const HEADERS_VARIABLE: &str = "WEBHOOK_HEADERS";
 
+/// The comment above a key that names a variable.
+const SECRET_COMMENT: &str =
+    "The secret is not in this file: set the variable that this key names.";
+
 /// A configuration that is being written.
 pub(in crate::cli) struct Text {
     lines: Vec<Line>,
@@ -63,7 +67,7 @@ impl Text {
     pub(super) fn set(&mut self, origin: &'static str, key: &str, value: impl Into<Value>) {
         let value = value.into();
         if let Some(variable) = value.as_str().filter(|_| key.ends_with("_env")) {
-            self.comment("The secret is not in this file: set the variable that this key names.");
+            self.comment(SECRET_COMMENT);
             self.variables.push(variable.to_owned());
         }
         self.push(Some(key), format!("{key} = {value}"));
@@ -104,6 +108,29 @@ impl Text {
             .find(|line| line.section == self.section && line.key.as_deref() == Some(key))
     }
 
+    /// Removes the key with this whole path, and forgets the variable that it names.
+    fn remove(&mut self, path: &str) {
+        let has_path = |line: &Line| {
+            line.key
+                .as_ref()
+                .is_some_and(|key| format!("{}.{key}", line.section) == path)
+        };
+        let Some(position) = self.lines.iter().position(has_path) else {
+            return;
+        };
+        let removed = self.lines.remove(position);
+        if let Some(above) = position.checked_sub(1)
+            && self
+                .lines
+                .get(above)
+                .is_some_and(|line| line.text.ends_with(SECRET_COMMENT))
+        {
+            self.lines.remove(above);
+            self.variables
+                .retain(|name| !removed.text.ends_with(&format!("\"{name}\"")));
+        }
+    }
+
     /// Adds the settings of variables and flags, so that the file does the same without them.
     pub(in crate::cli) fn with_overrides(mut self) -> Self {
         let mut overrides = self.environment.overrides();
@@ -111,6 +138,9 @@ impl Text {
         overrides.sort_by_key(|setting| setting.is_secret);
         for setting in overrides {
             let (section, key) = section_and_key(&setting);
+            for other in config::other_sources_of_secret(&setting.key) {
+                self.remove(&other);
+            }
             self.section(section);
             match Value::try_from(&setting.value) {
                 Ok(value) if !setting.is_secret && setting.entry.is_none() => {
