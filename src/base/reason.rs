@@ -135,7 +135,7 @@ closed_set! {
         SuspectedCrash = "suspected_crash",
         /// No client can receive the message: its header block or subject ends the connection.
         UndeliverableMessage = "undeliverable_message",
-        /// The message is larger than the durable's `max_bytes` or than `delivery.batch_bytes`.
+        /// The message is larger than the durable's `max_bytes`.
         MessageTooLarge = "message_too_large",
         /// The message has exceeded the durable's `max_deliver`, and nobody has settled it.
         DeliveriesExhausted = "deliveries_exhausted",

@@ -184,9 +184,9 @@ codes! {
     /// need. Messages above `max_bytes` become dead letters with the reason `message_too_large`.
     /// Raise the limit that the finding names.
     PullLimit = "pull_limit", "refusal or warning; info if only defaults are affected";
-    /// The configured `delivery.batch_bytes` is smaller than the server's largest message. Raise
-    /// the value, or remove the key.
-    BatchBytesTooSmall = "batch_bytes_too_small", "refusal";
+    /// The configured `delivery.batch_bytes` is smaller than the server's largest message. Such a
+    /// message is pulled alone, which is slower.
+    BatchBytesTooSmall = "batch_bytes_too_small", "info";
     /// The durable delivers stored messages as slowly as they were published. Create another
     /// durable with the replay policy `instant`.
     ReplayOriginal = "replay_original", "warning";

@@ -235,7 +235,7 @@ impl<'a> Binder<'a> {
                 / 2)
             .max(1),
             bytes: delivery.batch_bytes,
-            bytes_give_way: self.settings.defaulted.batch_bytes,
+            bytes_give_way: true,
             expires: self.settings.consumer.expires,
             crash_limit: durable
                 .max_deliver

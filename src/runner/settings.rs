@@ -20,9 +20,7 @@ pub struct DeliverySettings {
     /// PostgreSQL or MySQL can use larger batches. See docs/internals/performance.md#at-a-distance.
     #[schemars(range(min = 1))]
     pub batch_size: usize,
-    /// The maximum size of a batch. A value that you set must be at least the server's
-    /// `max_payload` plus 1 KiB. With the default, a message above the limit is pulled alone and
-    /// forms its own batch.
+    /// The maximum size of a batch. A larger message is pulled alone and forms its own batch.
     #[serde(with = "ByteSize")]
     pub batch_bytes: usize,
     /// How long jetsink waits for more messages before it writes a batch that is not full. With

@@ -28,14 +28,12 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
         ..
     } = plan;
     let largest = facts.server.max_payload + OVERHEAD;
-    // With the default a larger message is pulled alone.
     if *batch_bytes < largest && !plan.defaulted.batch_bytes {
         let seen = format!(
-            "delivery.batch_bytes is {batch_bytes} bytes, but the server's max_payload needs at least {largest}; the largest \
-             messages would not fit in a batch"
+            "delivery.batch_bytes is {batch_bytes} bytes, and the server's max_payload allows messages of {largest}; a \
+             message that exceeds a batch is pulled alone"
         );
-        let remedy = format!("set delivery.batch_bytes to {largest} or more, or remove it");
-        findings.push(Finding::refusal(Code::BatchBytesTooSmall, seen, remedy));
+        findings.push(Finding::info(Code::BatchBytesTooSmall, seen));
     }
     for difference in &facts.differences {
         let seen = format!("durable {name} differs from the configuration: {difference}");

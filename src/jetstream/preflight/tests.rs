@@ -571,7 +571,7 @@ fn waits_and_limits_of_the_durable() {
     says(
         &bytes,
         Code::BatchBytesTooSmall,
-        Level::Refusal,
+        Level::Info,
         &["1000 bytes"],
     );
 }

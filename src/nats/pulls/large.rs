@@ -3,9 +3,8 @@
 //!
 //! The server ends every pull that is too small for the next message, and nothing behind that
 //! message arrives. A pull for one message without a limit in bytes gets it, whatever `max_bytes`
-//! the durable has (measured with 2.9.10 and 2.15.1). So jetsink pulls such a message alone. If
-//! somebody has set the limit, jetsink dead-letters the message: nobody wants one of this size
-//! here.
+//! the durable has (measured with 2.9.10 and 2.15.1). So jetsink pulls such a message alone. If it
+//! exceeds the limit of the durable, jetsink dead-letters it: nobody wants one of this size here.
 
 use super::open_pulls::PullRequest;
 use super::pull::PullSource;
@@ -35,7 +34,7 @@ impl PullSource {
     /// Why a message that was pulled alone must be dead-lettered; `None` if it exceeds no limit
     /// that somebody has set.
     pub(super) fn too_large(&self, length: usize) -> Option<Rejection> {
-        // `bytes_give_way` means that `delivery.batch_bytes` was left at its default.
+        // The limit of a pipeline always gives way. A user of the library can choose.
         let of_file = (!self.settings.bytes_give_way)
             .then_some((self.settings.bytes, "delivery.batch_bytes"));
         let max_bytes = saturating_usize(self.bound.info.config.max_bytes);

@@ -46,7 +46,7 @@ pub struct PullSettings {
     pub messages: usize,
     /// The maximum number of bytes of one pull. A larger message is pulled alone.
     pub bytes: usize,
-    /// Whether `bytes` is only a default, so that a larger message is handled like any other.
+    /// Whether a message above `bytes` is handled like any other.
     /// Otherwise such a message becomes a dead letter.
     pub bytes_give_way: bool,
     /// How long a pull stays open at the server.

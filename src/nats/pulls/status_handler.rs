@@ -161,7 +161,7 @@ impl PullSource {
             }
             PullStatus::MessageTooLarge if !of_any_size => {
                 let limit = self.pulls.limits().bytes;
-                info!(
+                debug!(
                     description,
                     limit, "the next message exceeds the size of a pull, so jetsink pulls it alone"
                 );

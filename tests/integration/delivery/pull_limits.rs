@@ -12,15 +12,29 @@ use crate::support::{
 const QUIET: Duration = Duration::from_secs(6);
 
 #[tokio::test]
-async fn a_byte_limit_that_the_largest_message_does_not_fit_is_refused_at_start() {
-    let rig = Rig::start().await;
-    let mut settings = rig.settings();
-    settings.set("delivery.batch_bytes", "1 KiB");
-    let log = Daemon::start(&settings, &[]).refuses().await;
-    assert!(
-        log.contains("batch_bytes") && log.contains("max_payload"),
-        "{log}"
-    );
+async fn a_message_above_all_byte_limits_is_stored_or_rejected_like_any_other() {
+    on_both(async |kind| {
+        let rig = RigPlan::default().on(kind).start().await;
+        let mut good = rig.client.publish_many("src.a", small(20)).await;
+        good.extend(
+            rig.client
+                .publish_many("src.big", vec![vec![b'x'; 10_000]; 3])
+                .await,
+        );
+        let rejected = rig.client.publish("src.big", vec![b'x'; 20_000]).await;
+        good.extend(rig.client.publish_many("src.a", small(20)).await);
+        let mut settings = rig.settings();
+        settings
+            .set("delivery.batch_bytes", "1 KiB")
+            .set("delivery.parked_bytes", "256 B")
+            .set("size_policy.max_payload_bytes", "15 kB");
+        let daemon = Daemon::start(&settings, &[]);
+        rig.drained().await;
+        rig.sink_holds(&good).await;
+        assert_eq!(rig.dead_letters().await, [rejected]);
+        daemon.stop().await;
+    })
+    .await;
 }
 
 /// The rejected message waits in memory for its dead letter, and the daemon writes good messages meanwhile.
@@ -71,10 +85,9 @@ async fn a_raised_max_payload_stops_nothing() {
     .await;
     let good = rig.client.publish_many("src.a", small(20)).await;
     rig.drained().await;
-    rig.sink_holds(&good).await;
-    assert_eq!(rig.dead_letters().await, (1..=large).collect::<Vec<_>>());
-    let letter = rig.client.messages("DLQ").await.remove(0);
-    assert_eq!(letter.header("Jetsink-Reason"), Some("message_too_large"));
+    rig.sink_holds(&(1..=large).chain(good).collect::<Vec<_>>())
+        .await;
+    assert_eq!(rig.dead_letters().await, [0_u64; 0]);
     daemon.ready().await;
     daemon.stop().await;
 }
@@ -99,7 +112,7 @@ mod timing {
         rig.client.publish_many("src.big", oversized(1)).await;
         rig.client.publish_many("src.small", small(20)).await;
         let mut settings = rig.settings_for_small();
-        // The smallest value that the server's max_payload allows.
+        // The largest message just fits in a batch.
         settings.set("delivery.batch_bytes", "66 KiB");
         let mut daemon = Daemon::start(&settings, &[]);
         daemon.ready().await;

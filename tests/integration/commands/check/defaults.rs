@@ -249,14 +249,8 @@ async fn the_default_batch_bytes_give_way_to_the_largest_message_of_the_server()
         stores(&sandbox, &settings, &published).await;
         assert!(sandbox.client.messages("DLQ").await.is_empty());
         settings.set("delivery.batch_bytes", "8 MiB");
-        sandbox
-            .both_say(
-                &settings,
-                "batch_bytes_too_small",
-                "refusal",
-                &["delivery.batch_bytes"],
-            )
-            .await;
+        let checked = sandbox.check(&settings).await;
+        checked.says("batch_bytes_too_small", "info", &["delivery.batch_bytes"]);
     })
     .await;
 }

@@ -74,8 +74,8 @@ async fn a_stream_that_is_sealed_and_a_durable_that_holds_all_it_may() {
         checked.says("ack_pending_at_limit", "warning", &["5"]);
         settings.set("delivery.batch_bytes", "64KiB");
         let checked = sandbox.check(&settings).await;
-        checked.says("batch_bytes_too_small", "refusal", &["65536 bytes", "max_payload"]);
-        assert_eq!(checked.code, Some(78));
+        checked.says("batch_bytes_too_small", "info", &["65536 bytes", "max_payload"]);
+        assert_eq!(checked.code, Some(2));
     })
     .await;
 }
