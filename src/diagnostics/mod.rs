@@ -12,6 +12,7 @@
 
 mod code;
 mod condition;
+pub(crate) mod connection_limit;
 mod finding;
 mod lost_commits;
 mod not_ready;

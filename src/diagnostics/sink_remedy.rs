@@ -1,12 +1,20 @@
 //! Chooses the remedy for a failure of the sink, from the words of its cause. The choice only
 //! affects advice, never what happens to a message.
 
-use super::NotReady;
+use super::{NotReady, connection_limit};
 use crate::base::tls::VERSION_1_REMEDY;
 
 /// Words of the operating system or of a server, in lower case, and the remedy for a sink that
 /// reports them. The first match applies.
-const SINK_CAUSES: [(&[&str], &str); 11] = [
+const SINK_CAUSES: [(&[&str], &str); 12] = [
+    (
+        &[
+            "too many connections",
+            "limit on connections",
+            "max_client_conn",
+        ],
+        connection_limit::DATABASE_REMEDY,
+    ),
     (
         &["no space left", "disk quota exceeded", "disk is full"],
         "Free some space on the disk that the sink writes to, or enlarge the disk.",
@@ -51,8 +59,11 @@ const SINK_CAUSES: [(&[&str], &str); 11] = [
 ];
 
 impl NotReady {
-    /// The remedy, or a more exact one for the sink's failure that `detail` describes.
+    /// The remedy, or a more exact one for the failure that `detail` describes.
     pub(crate) fn remedy_for(self, detail: &str) -> &'static str {
+        if connection_limit::is_of_nats(detail) {
+            return connection_limit::NATS_REMEDY;
+        }
         let is_of_sink = matches!(self, Self::SinkDown | Self::SinkPlaceDown);
         for_sink(detail)
             .filter(|_| is_of_sink)

@@ -11,8 +11,8 @@ use tracing::warn;
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::secret::{SecretSource, server_url};
 use crate::base::tls::VERSION_1_REMEDY;
-use crate::diagnostics::NotReady;
 use crate::diagnostics::sink_remedy::as_clause;
+use crate::diagnostics::{NotReady, connection_limit};
 use crate::nats::client::authentication;
 use crate::nats::client::connect::Observer;
 use crate::nats::settings::{ConnectionSettings, JetStreamApi, SignIn};
@@ -59,6 +59,8 @@ fn remedy(text: &str, settings: &ConnectionSettings) -> Option<String> {
         "authentication revoked",
     ]) {
         return Some(authentication_remedy(settings));
+    } else if connection_limit::is_of_nats(text) {
+        return Some(as_clause(connection_limit::NATS_REMEDY));
     } else if mentions(&["unknownissuer", "badsignature"]) {
         if let Some(file) = &tls.ca_file {
             return Some(format!(

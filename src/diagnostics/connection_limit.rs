@@ -1,0 +1,18 @@
+//! Recognizes that a server has refused a connection because it has too many, and has the advice.
+
+use super::sink_remedy::for_sink;
+
+pub(crate) const NATS_REMEDY: &str = "Raise max_connections of the NATS account or server, or connect \
+    through a leaf node, which needs one connection for all pipelines (docs/guides/pipelines.md#connections).";
+pub(crate) const DATABASE_REMEDY: &str = "Raise the limit on connections, or connect through a pooler, such \
+    as PgBouncer in transaction mode for PostgreSQL (docs/guides/pipelines.md#connections).";
+
+/// The NATS protocol has no codes for its errors, so only the text tells.
+pub(crate) fn is_of_nats(error: &str) -> bool {
+    error.to_lowercase().contains("connections exceeded")
+}
+
+/// Whether a sink's failure is such a refusal.
+pub(crate) fn is_of_sink(detail: &str) -> bool {
+    is_of_nats(detail) || for_sink(detail) == Some(DATABASE_REMEDY)
+}
