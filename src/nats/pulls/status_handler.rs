@@ -161,10 +161,14 @@ impl PullSource {
             }
             PullStatus::MessageTooLarge if !of_any_size => {
                 let limit = self.pulls.limits().bytes;
-                debug!(
-                    description,
-                    limit, "the next message exceeds the size of a pull, so jetsink pulls it alone"
-                );
+                let text = "the next message exceeds the size of a pull, so jetsink pulls it alone";
+                // Above a small `batch_bytes`, such messages are routine.
+                let is_limit_of_durable = limit < self.settings.bytes;
+                if is_limit_of_durable {
+                    info!(description, limit, "{text}");
+                } else {
+                    debug!(description, limit, "{text}");
+                }
                 self.is_next_large = true;
                 InboxEvent::Ended
             }
