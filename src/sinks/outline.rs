@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::ReadBackError;
 use super::catalog::{ExistingTable, TableCatalog};
+use super::connection_limits::SinkConnections;
 use crate::base::value::{DataType, Digits};
 use crate::message::expression::RowExpression;
 use crate::message::record::FieldPath;
@@ -22,6 +23,8 @@ pub struct TableOutline {
     pub(crate) adds_columns: bool,
     /// `None` unless the sink names a table of an SQL database.
     pub(crate) catalog: Option<Arc<dyn TableCatalog>>,
+    /// `None` unless the database limits its connections.
+    pub(crate) connections: Option<SinkConnections>,
     /// The columns of the setting `key`.
     pub(crate) key: Vec<String>,
     pub(crate) limits: ColumnLimits,

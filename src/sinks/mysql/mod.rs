@@ -5,6 +5,7 @@
 //! IGNORE` and `LOAD DATA LOCAL` are no alternatives: both turn errors into changed values.
 
 mod connect;
+mod connection_limits;
 mod counter;
 mod dialect;
 mod error;

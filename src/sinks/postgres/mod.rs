@@ -7,6 +7,7 @@
 //! (`parts.rs`).
 
 mod connect;
+mod connection_limits;
 mod copy_text;
 mod error;
 mod fill;

@@ -16,6 +16,7 @@ use crate::base::value::{Checks, Password, Url};
 use crate::delivery::BacklogStrategy;
 use crate::disposition::Fault;
 use crate::message::envelope::SourceNames;
+use crate::sinks::connection_limits::LimitedServer;
 use crate::sinks::kit::table::ledger::LedgerSetup;
 use crate::sinks::kit::table::{
     Database, Dialect, SqlSettings, TableLayout, TableSettings, Updater, lifecycle,
@@ -103,6 +104,10 @@ impl SqlSettings for PostgresSettings {
 
     fn ledger_setup(&self) -> Option<&dyn LedgerSetup> {
         Some(self)
+    }
+
+    fn limited_server(&self) -> Option<Arc<dyn LimitedServer>> {
+        Some(Arc::new(self.clone()))
     }
 
     fn table(&self) -> &TableSettings {

@@ -20,6 +20,7 @@ use crate::delivery::{BacklogStrategy, BoxFuture, Sink};
 use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
+use crate::sinks::connection_limits::{LimitedServer, SinkConnections};
 use crate::sinks::{
     BatchDefaults, ColumnFill, ColumnLimits, DestinationCheck, OpenError, ReadBack, ReadBackError,
     ReadScope, RecordKey, RowValue, Shorthand, SinkSettings, TableOutline, TableRows,
@@ -44,6 +45,11 @@ pub(in crate::sinks) trait SqlSettings:
 
     /// Returns `None` if the database does not support the setting `ledger`.
     fn ledger_setup(&self) -> Option<&dyn LedgerSetup> {
+        None
+    }
+
+    /// Returns `None` if the database has no limit on connections that a sink could exhaust.
+    fn limited_server(&self) -> Option<Arc<dyn LimitedServer>> {
         None
     }
 
@@ -107,6 +113,18 @@ fn each_parent_table<S: SqlSettings>(settings: &S, source: &SourceNames) -> Vec<
     tables.filter_map(of_parents).collect()
 }
 
+/// A sink has a connection for each table, or a single one if it has a ledger.
+fn connections<S: SqlSettings>(settings: &S) -> Option<SinkConnections> {
+    let table = settings.table();
+    let count = match (table.ledger(), table.of_parents()) {
+        (Some(_), _) => 1,
+        (None, Some(_)) => 2 * table.table_names().len(),
+        (None, None) => table.table_names().len(),
+    };
+    let server = settings.limited_server()?;
+    Some(SinkConnections { server, count })
+}
+
 #[diagnostic::do_not_recommend]
 impl<S: SqlSettings> SinkSettings for S {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
@@ -140,6 +158,7 @@ impl<S: SqlSettings> SinkSettings for S {
     fn table_outline(&self) -> Option<TableOutline> {
         Some(TableOutline {
             catalog: (!self.table().has_sql()).then(|| Arc::new(SqlCatalog(self.clone())) as _),
+            connections: connections(self),
             supports_ledger: self.ledger_setup().is_some()
                 && self.table().mapping.tables.is_empty(),
             adds_columns: self.table().add_columns,

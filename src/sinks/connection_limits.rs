@@ -1,0 +1,45 @@
+//! How many connections a database server allows, for `jetsink init` and `jetsink check`.
+
+#![cfg_attr(
+    not(any(feature = "postgres", feature = "mysql")),
+    allow(dead_code, reason = "only these databases limit their connections")
+)]
+
+use std::fmt;
+use std::sync::Arc;
+
+use crate::base::value::Url;
+use crate::delivery::BoxFuture;
+use crate::disposition::Fault;
+
+/// A database server, as one user of one database sees it.
+pub(crate) trait LimitedServer: Send + Sync + fmt::Debug {
+    /// Sinks with equal URLs have the same limits. `None` if the URL cannot be read.
+    fn url(&self) -> Option<Url>;
+
+    /// Reads the limits over a connection of its own, within a deadline.
+    fn limits(&self) -> BoxFuture<'_, Result<ServerLimits, Fault>>;
+}
+
+/// The connections that a running sink holds.
+#[derive(Clone, Debug)]
+pub(crate) struct SinkConnections {
+    pub(crate) server: Arc<dyn LimitedServer>,
+    pub(crate) count: usize,
+}
+
+pub(crate) enum ServerLimits {
+    /// The sink connects to a pooler, so the server's limits do not apply to it.
+    Pooled,
+    Direct(Vec<ConnectionLimit>),
+}
+
+pub(crate) struct ConnectionLimit {
+    /// Identifies the server, which can have several addresses.
+    pub(crate) server_id: String,
+    /// The setting, such as `CONNECTION LIMIT of role sink`.
+    pub(crate) name: String,
+    pub(crate) allowed: usize,
+    /// Without the connection that has read the limit.
+    pub(crate) used: usize,
+}
