@@ -324,4 +324,10 @@ codes! {
     /// The dead-letter stream has used 80 % of a limit. Redrive or discard [dead
     /// letters](docs/guides/dead-letters.md), or raise the limit.
     DeadLetterNearlyFull = "dead_letter_nearly_full", "warning";
+    /// The [connections](docs/guides/pipelines.md#connections) that a directory needs. It is a
+    /// warning if none would stay free. Raise the limit, or use a pooler or a leaf node.
+    ConnectionLimit = "connection_limit", "warning or info";
+    /// Streams or subjects have no file in a directory that `jetsink init` has written. To store
+    /// them, [run it again](docs/guides/all-at-once.md#a-second-run).
+    PipelineMissing = "pipeline_missing", "info";
 }

@@ -20,10 +20,12 @@
 //! | `discards.rs` | writes and parses the record of a discard |
 //! | `columns/`, `cases/` | propose the columns of a table; run the cases of `jetsink test` |
 //! | `watchable.rs`, `storable_streams.rs`, `subject_tables.rs` | find the durables, streams or subjects for which `init` writes a directory |
+//! | `capacity/` | compares the connections and consumers that a directory needs with the limits of its servers |
 //! | `config_import/` | translates a configuration of nats-sinks |
 
 pub(crate) mod arguments;
 pub(crate) mod audit;
+pub(crate) mod capacity;
 pub(crate) mod cases;
 pub(crate) mod columns;
 pub(crate) mod config_import;

@@ -193,7 +193,7 @@ impl TableSearch<'_> {
         }
     }
 
-    async fn recognize(
+    pub(crate) async fn recognize(
         &self,
         subject: &str,
     ) -> Result<(Option<DebeziumKind>, DebeziumOrigin), NatsError> {
