@@ -56,11 +56,11 @@ impl Text {
         }
     }
 
-    pub(super) fn comment(&mut self, comment: &str) {
+    pub(in crate::cli) fn comment(&mut self, comment: &str) {
         self.push(None, format!("# {comment}"));
     }
 
-    pub(super) fn section(&mut self, name: &str) {
+    pub(in crate::cli) fn section(&mut self, name: &str) {
         name.clone_into(&mut self.section);
     }
 
@@ -278,6 +278,13 @@ impl Text {
             let lines: Vec<_> = problems.iter().map(|found| self.describe(found)).collect();
             fail(EXIT_CONFIG, &lines.join("\n"))
         })
+    }
+
+    /// Loads it with the sections that it inherits from `base`. `None` if that file is missing, or
+    /// if the result is not valid.
+    pub(in crate::cli) fn load_extending(&self, base: &Path) -> Option<Loaded> {
+        let toml = format!("extends = {}\n{}", Value::from(base.to_str()?), self.toml());
+        config::parse(&toml, Path::new(NAME), &self.environment).ok()
     }
 
     /// For a text that loads: whether it needs columns before it can run.

@@ -4,12 +4,12 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use super::create;
+use super::{create, portability};
 use crate::base::text::on_one_line;
 use crate::cli::flags::Text;
 use crate::cli::{EXIT_CONFIG, fail, output};
-use crate::config::Settings;
 use crate::config::directory::uses_same_account;
+use crate::config::{Loaded, Settings};
 use crate::nats::{Connection, NatsError, find_capturing_stream};
 use crate::operations::dead_letters::pipelines::{KnownPipeline, KnownPipelines};
 
@@ -30,19 +30,21 @@ impl GeneratedDirectory<'_> {
     }
 
     /// The pipelines that run from the directory. Fails if new files would inherit another server
-    /// than the one that is `asked` for.
-    pub(super) fn read(&self, asked: &Settings) -> Result<KnownPipelines, ExitCode> {
+    /// than the one of the `command`.
+    pub(super) fn read(&self, command: &Loaded) -> Result<KnownPipelines, ExitCode> {
+        let asked = &command.settings;
         let existing = KnownPipelines::of_directory(self.path).unwrap_or_default();
-        let has_other_account = |pipeline: &KnownPipeline| {
+        let has_other_account = |pipeline: &&KnownPipeline| {
             let settings = pipeline.settings();
             settings.consumer.watches() == asked.consumer.watches()
                 && !uses_same_account(settings, asked)
         };
-        if existing.all().iter().any(has_other_account) {
+        if let Some(other) = existing.all().iter().find(has_other_account) {
             let text = format!(
-                "the {} in {} use another server or other credentials; pass the same flags, or another --output",
+                "the {} in {} use another server or other credentials:\n{}For another account, use another --output.",
                 self.contents,
-                self.path.display()
+                self.path.display(),
+                portability::differences(&other.loaded, command)
             );
             return Err(fail(EXIT_CONFIG, &text));
         }

@@ -4,32 +4,57 @@
 //! its stream.
 
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use toml::Value;
 
+use super::directory::GeneratedDirectory;
+use super::pipelines::CONTENTS;
 use crate::base::input::{Input, SMALL_FILE};
 use crate::base::subject::SubjectPattern;
 use crate::cli::{EXIT_CONFIG, fail};
 use crate::sinks::setting_flags::own_part_key;
 
 /// A `*.toml` or `*.off` file.
-pub(super) struct ExistingFile {
+pub(in crate::cli) struct ExistingFile {
     /// The name without these endings.
     pub(super) name: String,
     pub(super) is_off: bool,
     document: Value,
 }
 
-/// The files of a directory, which need not exist.
-pub(super) fn read(directory: &Path) -> Result<Vec<ExistingFile>, ExitCode> {
-    let unreadable = |error: std::io::Error| {
-        fail(
-            1,
-            &format!("cannot read the directory {}: {error}", directory.display()),
-        )
+#[derive(Debug, thiserror::Error)]
+pub(in crate::cli) enum ExistingFilesError {
+    #[error("cannot read the directory {}: {}", .0.display(), .1)]
+    Directory(PathBuf, std::io::Error),
+    #[error("{} cannot be read as TOML, so jetsink cannot tell what it covers; correct or remove it", .0.display())]
+    File(PathBuf),
+}
+
+impl ExistingFilesError {
+    /// Reports it, and returns the exit code.
+    pub(super) fn report(&self) -> ExitCode {
+        let code = match self {
+            Self::Directory(..) => 1,
+            Self::File(_) => EXIT_CONFIG,
+        };
+        fail(code, &self.to_string())
+    }
+}
+
+/// Whether `--stream '*'` or `--table '*'` has written into this directory.
+pub(in crate::cli) fn are_generated_pipelines(path: &Path) -> bool {
+    let directory = GeneratedDirectory {
+        path,
+        contents: CONTENTS,
     };
+    path.join(directory.shared_file()).exists()
+}
+
+/// The files of a directory, which need not exist.
+pub(in crate::cli) fn read(directory: &Path) -> Result<Vec<ExistingFile>, ExistingFilesError> {
+    let unreadable = |error| ExistingFilesError::Directory(directory.to_owned(), error);
     let entries = match directory.read_dir() {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries.map_err(unreadable)?,
@@ -45,11 +70,7 @@ pub(super) fn read(directory: &Path) -> Result<Vec<ExistingFile>, ExitCode> {
         // The parser's error would quote the file, which can have a secret.
         let text = Input::File(&path).text(SMALL_FILE).ok();
         let Some(document) = text.and_then(|text| text.parse().ok()) else {
-            let problem = format!(
-                "{} cannot be read as TOML, so init cannot tell what it covers; correct or remove it",
-                path.display()
-            );
-            return Err(fail(EXIT_CONFIG, &problem));
+            return Err(ExistingFilesError::File(path));
         };
         files.push(ExistingFile {
             name: name.to_owned(),
@@ -66,12 +87,12 @@ impl ExistingFile {
             .try_fold(&self.document, |value, key| value.get(*key))
     }
 
-    fn text(&self, path: &[&str]) -> Option<&str> {
+    pub(in crate::cli) fn text(&self, path: &[&str]) -> Option<&str> {
         self.value(path)?.as_str()
     }
 
     /// `None` for a shared file.
-    pub(super) fn stream(&self) -> Option<&str> {
+    pub(in crate::cli) fn stream(&self) -> Option<&str> {
         self.text(&["consumer", "stream"])
     }
 
@@ -96,7 +117,7 @@ impl ExistingFile {
     }
 
     /// Empty if it reads the whole stream.
-    pub(super) fn filters(&self) -> Vec<SubjectPattern> {
+    pub(in crate::cli) fn filters(&self) -> Vec<SubjectPattern> {
         let Some(filters) = self.value(&["consumer", "filter_subjects"]) else {
             return Vec::new();
         };

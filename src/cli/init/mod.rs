@@ -3,9 +3,12 @@
 //! With a `*` in a flag, it writes a `directory` instead: of `watchers`, or of `pipelines` for all
 //! `streams` or all `tables`. A second run adds only what the `existing_files` do not cover.
 
+mod capacity;
 mod directory;
-mod existing_files;
+pub(super) mod existing_files;
+mod memory;
 mod pipelines;
+mod portability;
 mod streams;
 mod tables;
 mod watchers;
@@ -190,11 +193,13 @@ fn add_proposal(text: &mut Text, settings: Settings) -> Result<(), ExitCode> {
 }
 
 fn write(out: &Path, text: &Text, has_dead_letter_stream: bool) -> Done {
-    let durable = text.load()?.settings.consumer.durable;
+    let loaded = text.load()?;
+    let durable = &loaded.settings.consumer.durable;
     if out.as_os_str() == "-" {
         return Ok(output::to_stdout(&text.toml()));
     }
     create(out, &text.toml())?;
+    portability::report_dependencies(&loaded);
 
     let file = out.display().to_string();
     let mut steps = next_steps(&file, text.variables(), has_dead_letter_stream);

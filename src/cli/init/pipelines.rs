@@ -3,13 +3,17 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-use super::directory::{GeneratedDirectory, safe_name};
+use super::directory::{GeneratedDirectory, report, safe_name};
 use super::existing_files::{self, ExistingFile};
-use super::secret_notes;
+use super::{capacity, memory, portability, secret_notes};
+use crate::base::error::chain;
 use crate::base::text::{counted, shell_word};
 use crate::cli::flags::{Draft, EXIT_USAGE, PipelineFlags, Text};
-use crate::cli::{Done, fail, output};
-use crate::config::Settings;
+use crate::cli::{Done, block_on, fail, output};
+use crate::config::{Loaded, Settings};
+use crate::operations::capacity::nats::connections_of;
+use crate::operations::dead_letters::pipelines::{KnownPipeline, KnownPipelines};
+use crate::pipeline::memory::{Peak, in_mebibytes};
 use crate::sinks::setting_flags::own_part_key;
 
 /// Also the default name of the directory, and the last token of the dead letters' subject.
@@ -27,21 +31,33 @@ pub(super) struct PipelineDirectory<'a> {
     pub(super) existing: Vec<ExistingFile>,
     /// How many streams or subjects have a file already.
     pub(super) covered: usize,
-    /// The name and the sections of each new file.
-    new: Vec<(String, String)>,
+    /// The existing files that are valid.
+    known: KnownPipelines,
+    new: Vec<NewPipeline>,
+}
+
+/// A file that is about to be written.
+pub(super) struct NewPipeline {
+    name: String,
+    /// The sections that the shared file does not have.
+    pub(super) text: Text,
+    /// Its settings, with those that it inherits.
+    pub(super) loaded: Loaded,
+    pub(super) has_smaller_batches: bool,
 }
 
 impl<'a> PipelineDirectory<'a> {
     pub(super) fn open(flags: &PipelineFlags, path: &'a Path) -> Result<Self, ExitCode> {
         let common = flags.with_stream(CONTENTS)?;
-        let pipelines = Self {
+        let mut pipelines = Self {
             directory: GeneratedDirectory {
                 path,
                 contents: CONTENTS,
             },
             settings: common.for_run().load()?.settings,
             common,
-            existing: existing_files::read(path)?,
+            existing: existing_files::read(path).map_err(|error| error.report())?,
+            known: KnownPipelines::default(),
             covered: 0,
             new: Vec::new(),
         };
@@ -61,9 +77,9 @@ impl<'a> PipelineDirectory<'a> {
             &format!("sink.{sink}"),
             &[own_part_key(sink), "tables", "ledger"],
         )?;
-        pipelines
+        pipelines.known = pipelines
             .directory
-            .read(&pipelines.common.for_file().load()?.settings)?;
+            .read(&pipelines.common.for_file().load()?)?;
         pipelines.common.warn_of_destination();
         Ok(pipelines)
     }
@@ -103,7 +119,9 @@ impl<'a> PipelineDirectory<'a> {
 
     /// Checks a pipeline, and notes it for a file that is named after `source`.
     pub(super) fn plan(&mut self, source: &str, mut text: Text) -> Result<(), ExitCode> {
-        text.load()?;
+        let alone = text.load()?;
+        let shared_file = self.directory.path.join(self.directory.shared_file());
+        let loaded = text.load_extending(&shared_file).unwrap_or(alone);
         text.retain_sections(|section| !SHARED_SECTIONS.contains(&section));
         let base = safe_name(source);
         let mut name = base.clone();
@@ -112,14 +130,19 @@ impl<'a> PipelineDirectory<'a> {
             number += 1;
             name = format!("{base}_{number}");
         }
-        self.new.push((name, text.toml()));
+        self.new.push(NewPipeline {
+            name,
+            text,
+            loaded,
+            has_smaller_batches: false,
+        });
         Ok(())
     }
 
     /// Some file systems ignore the case of names.
     fn has_file(&self, name: &str) -> bool {
         let existing = self.existing.iter().map(|file| &file.name);
-        let mut names = existing.chain(self.new.iter().map(|(name, _)| name));
+        let mut names = existing.chain(self.new.iter().map(|new| &new.name));
         let is_shared_file = self
             .directory
             .shared_file()
@@ -128,7 +151,7 @@ impl<'a> PipelineDirectory<'a> {
     }
 
     /// Writes the planned files, each of which stands for one `unit`: a stream or a subject.
-    pub(super) fn write(&self, dead_letter_stream: &str, unit: &str) -> Done {
+    pub(super) fn write(&mut self, dead_letter_stream: &str, unit: &str) -> Done {
         if self.new.is_empty() && self.covered == 0 {
             return Err(fail(
                 1,
@@ -137,9 +160,28 @@ impl<'a> PipelineDirectory<'a> {
         }
         let mut shared = self.common.for_shared_file(dead_letter_stream);
         shared.retain_sections(|section| SHARED_SECTIONS.contains(&section));
-        for (name, sections) in &self.new {
-            self.directory.add(name, sections, &shared)?;
+        let existing = self.known.all().iter().filter(|known| !known.is_stopped());
+        let existing: Vec<_> = existing.map(KnownPipeline::settings).collect();
+        let peak = memory::fit(&existing, &mut self.new);
+        for new in &self.new {
+            self.directory.add(&new.name, &new.text.toml(), &shared)?;
         }
+        if self.existing.is_empty() {
+            portability::report_dependencies(&self.common.for_file().load()?);
+        }
+        let new: Vec<_> = self.new.iter().map(|new| &new.loaded.settings).collect();
+        let limits = capacity::report_limits(self.settings.clone(), &existing, &new);
+        if let Err(error) = block_on(Box::pin(limits))? {
+            report(&format!(
+                "Note: the limits of the servers were not read: {}",
+                chain(&error)
+            ));
+        }
+        output::to_stderr(&self.summary(unit, peak));
+        Ok(ExitCode::SUCCESS)
+    }
+
+    fn summary(&self, unit: &str, peak: Peak) -> String {
         let path = shell_word(&self.directory.path.display().to_string());
         let mut summary = format!("Wrote {} into {path}", counted(self.new.len(), "pipeline"));
         if self.covered > 0 {
@@ -149,6 +191,7 @@ impl<'a> PipelineDirectory<'a> {
             );
         }
         summary += &format!(".\n{}.\n", self.connections());
+        summary += &self.memory(peak);
         summary += &secret_notes(self.common.for_file().variables());
         summary += &format!("Next:\n  jetsink run -c {path} --dlq-init\n");
         if self.existing.is_empty() {
@@ -158,8 +201,25 @@ impl<'a> PipelineDirectory<'a> {
                 "If the daemon is running, run this instead, and then send it SIGHUP:\n  jetsink dlq init -c {path} --share-advisories\n"
             );
         }
-        output::to_stderr(&summary);
-        Ok(ExitCode::SUCCESS)
+        summary
+    }
+
+    fn memory(&self, peak: Peak) -> String {
+        let mut text = format!("Plan for {peak} of memory");
+        if peak.bytes > memory::TARGET_BYTES {
+            text += &format!(
+                ", which is above the Helm chart's default limit of {}",
+                in_mebibytes(memory::TARGET_BYTES)
+            );
+        }
+        if !self.known.warnings.is_empty() {
+            let invalid = counted(self.known.warnings.len(), "invalid file");
+            text += &format!(". The figure leaves out {invalid}, which jetsink check names");
+        }
+        if self.new.iter().any(|new| new.has_smaller_batches) {
+            text += ". To save memory, the new files set smaller batches in [delivery]";
+        }
+        text + ".\n"
     }
 
     fn connections(&self) -> String {
@@ -167,16 +227,19 @@ impl<'a> PipelineDirectory<'a> {
             .existing
             .iter()
             .filter(|file| !file.is_off && file.stream().is_some());
-        let to_nats = self.new.len() + running.clone().count();
+        let with_other_sink = running
+            .clone()
+            .filter(|file| !file.has_sink(self.sink()))
+            .count();
+        let with_this_sink = self.new.len() + running.count() - with_other_sink;
+        let to_nats = with_this_sink * connections_of(&self.settings) + with_other_sink;
         let mut text = format!(
             "The directory needs {} to NATS",
             counted(to_nats, "connection")
         );
         let table = self.settings.sink.chosen().table_outline();
         if table.is_some_and(|table| table.catalog.is_some()) {
-            let to_database =
-                self.new.len() + running.filter(|file| file.has_sink(self.sink())).count();
-            text += &format!(", and {to_database} to the database");
+            text += &format!(", and {with_this_sink} to the database");
         }
         text
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use toml::Value;
 
 use super::directory::{self, CLOSE_TIMEOUT, GeneratedDirectory, safe_name};
-use super::next_steps;
+use super::{next_steps, portability};
 use crate::base::text::counted;
 use crate::cli::flags::{PipelineFlags, SurveyError, shell_word};
 use crate::cli::{Done, block_on, connect, fail, output};
@@ -29,7 +29,8 @@ pub(super) fn run(flags: &PipelineFlags, path: &Path) -> Done {
         path,
         contents: CONTENTS,
     };
-    let existing = directory.read(&draft.for_file().load()?.settings)?;
+    let asked = draft.for_file().load()?;
+    let existing = directory.read(&asked)?;
     let settings = draft.for_run().load()?.settings;
     let (dead_letter_stream, candidates) =
         block_on(Box::pin(survey(&directory, settings, flags.stream())))?
@@ -64,6 +65,9 @@ pub(super) fn run(flags: &PipelineFlags, path: &Path) -> Done {
         }
         directory.add(&name, &file_text(stream, durable), &shared)?;
         written += 1;
+    }
+    if existing.all().is_empty() {
+        portability::report_dependencies(&asked);
     }
     let path = path.display().to_string();
     output::to_stderr(&format!(

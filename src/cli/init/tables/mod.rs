@@ -59,7 +59,7 @@ pub(super) fn run(flags: &PipelineFlags, pattern: &str, path: &Path, is_replica:
         }
         Err(error) => return Err(error.report()),
     }
-    block_on(Box::pin(async {
+    let dead_letter_stream = block_on(Box::pin(async {
         let mut settings = pipelines.settings.clone();
         let connection = connect(&mut settings, "setup", Arc::new(()))
             .await
@@ -82,8 +82,9 @@ pub(super) fn run(flags: &PipelineFlags, pattern: &str, path: &Path, is_replica:
             .map_err(search_failure)?;
         plan(&search, tables, flags, is_replica, &mut pipelines).await?;
         connection.close(CLOSE_TIMEOUT).await;
-        pipelines.write(&dead_letter_stream, "subject")
-    }))?
+        Ok::<_, ExitCode>(dead_letter_stream)
+    }))??;
+    pipelines.write(&dead_letter_stream, "subject")
 }
 
 /// The tables of the subjects that no file covers. Names the subjects that have none.
