@@ -1,26 +1,32 @@
 //! `jetsink check -c DIRECTORY`: checks each file, and the files against each other.
 
 use std::collections::BTreeMap;
-
 use std::process::ExitCode;
+use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use serde_json::{Map, Value};
+use tokio::time::sleep;
 
 use super::summary::{Summary, exit_code, in_lines};
-use super::{Arguments, AtServer, Faults, at_server, cannot_start, unwatched, warnings};
+use super::{
+    Arguments, AtServer, Faults, at_server, cannot_start, connections, uncovered, unwatched,
+    warnings,
+};
 use crate::base::error::chain;
 use crate::base::text::counted;
 use crate::cli::output::{self, Format};
 use crate::cli::{Done, EXIT_CONFIG, block_on, directory, fail};
 use crate::config::Settings;
-use crate::config::directory::{ConfigDirectory, reads_same_stream};
+use crate::config::directory::{Checked, ConfigDirectory, reads_same_stream};
 use crate::diagnostics::Finding;
 use crate::jetstream::preflight::overlap_on_work_queue;
 use crate::pipeline::memory::{Peak, in_mebibytes, of_messages, while_idle};
 
 /// How many pipelines are checked at the server at once.
 pub(super) const CONCURRENCY: usize = 8;
+/// The time for a server to notice that the check has closed its connections.
+const RELEASE_DELAY: Duration = Duration::from_millis(100);
 
 pub(super) fn check(arguments: &Arguments) -> Done {
     let connect = arguments.connect;
@@ -99,22 +105,7 @@ fn connected(
     faults: &BTreeMap<&String, Faults>,
     arguments: &Arguments,
 ) -> Done {
-    let checks = directory.pipelines.iter().map(|(name, file)| async move {
-        let refused = |texts: Vec<String>| AtServer {
-            findings: texts.into_iter().map(cannot_start).collect(),
-            ..AtServer::default()
-        };
-        let result = match (file, faults.get(name)) {
-            (Ok(file), Some(faults)) if faults.rules.is_empty() => {
-                at_server(file.loaded.settings.clone(), faults.keys.clone()).await
-            }
-            (Ok(_), faults) => refused(faults.map(|all| all.rules.clone()).unwrap_or_default()),
-            (Err(error), _) => refused(vec![error.brief()]),
-        };
-        (name, result)
-    });
-    let mut results: BTreeMap<_, _> =
-        block_on(stream::iter(checks).buffer_unordered(CONCURRENCY).collect())?;
+    let mut results = block_on(Box::pin(check_each(directory, faults)))?;
     for (name, overlap) in overlaps_of_new_durables(directory, &results) {
         if let Some(result) = results.get_mut(name) {
             result.findings.insert(0, overlap);
@@ -128,7 +119,65 @@ fn connected(
             result.findings.push(finding);
         }
     }
+    let reachable: Vec<_> = directory
+        .valid()
+        .filter(|(name, _)| {
+            results
+                .get(name)
+                .is_some_and(|result| result.error.is_none())
+        })
+        .map(|(name, file)| (name, &file.loaded.settings))
+        .collect();
+    let of_directory = block_on(Box::pin(async {
+        let uncovered = uncovered::in_directory(&reachable, &arguments.file.config).await;
+        sleep(RELEASE_DELAY).await;
+        connections::assess(reachable)
+            .await
+            .into_iter()
+            .chain(uncovered)
+    }))?;
+    for (name, finding) in of_directory {
+        if let Some((_, result)) = results.iter_mut().find(|(other, _)| ***other == name) {
+            result.findings.push(finding);
+        }
+    }
     Ok(print(directory, &results, arguments))
+}
+
+async fn check_each<'a>(
+    directory: &'a ConfigDirectory,
+    faults: &BTreeMap<&String, Faults>,
+) -> BTreeMap<&'a String, AtServer> {
+    let files = directory.pipelines.iter();
+    let checks = files
+        .clone()
+        .map(|(name, file)| async move { (name, check_file(file, faults.get(name)).await) });
+    let mut results: BTreeMap<_, _> = stream::iter(checks)
+        .buffer_unordered(CONCURRENCY)
+        .collect()
+        .await;
+    // The concurrent checks can have taken the last connections from each other.
+    for ((name, file), result) in files.zip(results.values_mut()) {
+        if result.met_connection_limit() {
+            sleep(RELEASE_DELAY).await;
+            *result = check_file(file, faults.get(name)).await;
+        }
+    }
+    results
+}
+
+async fn check_file(file: &Checked, faults: Option<&Faults>) -> AtServer {
+    let refused = |texts: Vec<String>| AtServer {
+        findings: texts.into_iter().map(cannot_start).collect(),
+        ..AtServer::default()
+    };
+    match (file, faults) {
+        (Ok(file), Some(faults)) if faults.rules.is_empty() => {
+            Box::pin(at_server(file.loaded.settings.clone(), faults.keys.clone())).await
+        }
+        (Ok(_), faults) => refused(faults.map(|all| all.rules.clone()).unwrap_or_default()),
+        (Err(error), _) => refused(vec![error.brief()]),
+    }
 }
 
 /// The check of one pipeline sees only the durables that exist, not those that others will create.

@@ -4,10 +4,12 @@
 //! missing key is only a warning: people often check a configuration on a machine without its secrets. With `--connect` a missing
 //! key is an error, as it is for the daemon.
 
+mod connections;
 mod directory;
 mod partitions;
 mod summary;
 mod terminal;
+mod uncovered;
 mod unwatched;
 
 use std::process::ExitCode;
@@ -25,7 +27,7 @@ use crate::base::error::chain;
 use crate::base::terminal::{Colours, Tone, columns};
 use crate::base::text::counted;
 use crate::config::Settings;
-use crate::diagnostics::{Code, Finding, Level};
+use crate::diagnostics::{Code, Finding, Level, connection_limit};
 use crate::jetstream::preflight::{For, describe_partitions, inspect, needed};
 use crate::nats::{
     Connection, FactsReader, NatsError, advisory_subjects, find_capturing_stream, likely_streams,
@@ -288,6 +290,16 @@ struct AtServer {
 }
 
 impl AtServer {
+    /// Whether a server has refused the check because it has too many connections.
+    fn met_connection_limit(&self) -> bool {
+        let mut errors = self.error.iter();
+        errors.any(|error| connection_limit::is_of_nats(&chain(error)))
+            || self
+                .findings
+                .iter()
+                .any(|finding| connection_limit::is_of_sink(&finding.seen))
+    }
+
     /// The exit code, if the server could not be asked.
     fn failure(&self) -> Option<u8> {
         let is_unavailable = matches!(self.error.as_ref()?, NatsError::Connect(_))

@@ -6,13 +6,14 @@ use crate::config::Settings;
 use crate::diagnostics::{Code, Finding, Level};
 
 /// Findings for information that often mean a mistake, or that a part was not checked.
-const WORTH_A_LOOK: [Code; 10] = [
+const WORTH_A_LOOK: [Code; 11] = [
     Code::DeadLetterNotConfigured,
     Code::DurableToBeChanged,
     Code::DurableUnwatched,
     Code::NotSeen,
     Code::ParameterType,
     Code::PermissionMissing,
+    Code::PipelineMissing,
     Code::SampleMismatch,
     Code::SampleMissing,
     Code::SinkDown,

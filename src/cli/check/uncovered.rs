@@ -1,0 +1,190 @@
+//! Names the streams or subjects that have no file in a directory of `jetsink init`, since an
+//! archive of everything would otherwise become partial unnoticed.
+//!
+//! The files do not record the flags of `init`. One that stores a single subject in a table stands
+//! for `--table '*'`, and any other for `--stream '*'`.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::CLOSE_TIMEOUT;
+use crate::base::error::chain;
+use crate::base::input::expand_home;
+use crate::base::subject::SubjectPattern;
+use crate::cli::connect;
+use crate::cli::init::existing_files::{self, ExistingFile, ExistingFilesError};
+use crate::config::Settings;
+use crate::config::directory::uses_same_account;
+use crate::diagnostics::{Code, Finding};
+use crate::nats::{Connection, NatsError};
+use crate::operations::storable_streams::{self, StreamChoice};
+use crate::operations::subject_tables::{TableSearch, TableSearchError};
+use crate::sinks::catalog::TableCatalog;
+use crate::stages::transform::DebeziumKind;
+
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
+/// The finding has at most this many names.
+const MAX_NAMED: usize = 50;
+
+#[derive(Debug, thiserror::Error)]
+enum SearchError {
+    #[error(transparent)]
+    Files(#[from] ExistingFilesError),
+    #[error(transparent)]
+    Nats(#[from] NatsError),
+    #[error(transparent)]
+    Subjects(#[from] TableSearchError),
+    #[error("the search did not end within {SEARCH_TIMEOUT:?}")]
+    TimedOut,
+}
+
+/// The finding, with the name of the first pipeline. It is no warning, because the user may have
+/// chosen only some streams.
+pub(super) async fn in_directory(
+    pipelines: &[(&String, &Settings)],
+    path: &Path,
+) -> Option<(String, Finding)> {
+    let path = expand_home(path);
+    if !existing_files::are_generated_pipelines(&path) {
+        return None;
+    }
+    let with_sink = pipelines
+        .iter()
+        .filter(|(_, settings)| !settings.consumer.watches());
+    let &(name, first) = with_sink.clone().next()?;
+    let of_account: Vec<_> = with_sink
+        .map(|(_, settings)| *settings)
+        .filter(|other| uses_same_account(first, other))
+        .collect();
+    let found = timeout(
+        SEARCH_TIMEOUT,
+        Box::pin(search(first.clone(), &of_account, &path)),
+    )
+    .await;
+    let finding = match found.unwrap_or(Err(SearchError::TimedOut)) {
+        Ok(uncovered) if uncovered.is_empty() => return None,
+        Ok(uncovered) => describe(uncovered),
+        Err(error) => {
+            let seen = format!(
+                "jetsink cannot look for streams or subjects without a file: {}",
+                chain(&error)
+            );
+            Finding::info(Code::NotSeen, seen)
+        }
+    };
+    Some((name.clone(), finding))
+}
+
+fn describe(mut uncovered: Vec<String>) -> Finding {
+    if uncovered.len() > MAX_NAMED {
+        let rest = uncovered.split_off(MAX_NAMED);
+        uncovered.push(format!("and {} more", rest.len()));
+    }
+    let seen = format!(
+        "the directory has no file for {}; repeat jetsink init to add what its flags select",
+        uncovered.join(", ")
+    );
+    Finding::info(Code::PipelineMissing, seen)
+}
+
+async fn search(
+    mut account: Settings,
+    pipelines: &[&Settings],
+    path: &Path,
+) -> Result<Vec<String>, SearchError> {
+    let files = existing_files::read(path)?;
+    let connection = connect(&mut account, "check", Arc::new(())).await?;
+    let mut uncovered = Vec::new();
+    let of_streams = pipelines
+        .iter()
+        .filter(|settings| catalog_of_subject(settings).is_none());
+    // A filter that the user has added to one file must not hide new streams.
+    if let Some(example) = of_streams.min_by_key(|settings| settings.consumer.filter_subjects.len())
+    {
+        uncovered.extend(streams(&connection, example, &files).await?);
+    }
+    let split_streams: BTreeMap<_, _> = pipelines
+        .iter()
+        .filter_map(|settings| Some((&settings.consumer.stream, catalog_of_subject(settings)?)))
+        .collect();
+    for (stream, catalog) in split_streams {
+        let search = TableSearch {
+            connection: &connection,
+            stream,
+            catalog: &*catalog,
+            pattern: "*",
+            taken: &[],
+        };
+        uncovered.extend(subjects(&search, &files).await?);
+    }
+    connection.close(CLOSE_TIMEOUT).await;
+    Ok(uncovered)
+}
+
+/// The pipeline's database, if it stores a single subject there.
+fn catalog_of_subject(settings: &Settings) -> Option<Arc<dyn TableCatalog>> {
+    let catalog = settings.sink.chosen().table_outline()?.catalog?;
+    matches!(settings.consumer.filter_subjects.as_slice(), [filter] if is_literal(filter))
+        .then_some(catalog)
+}
+
+fn is_literal(subject: &str) -> bool {
+    SubjectPattern::parse(subject).is_ok_and(|pattern| pattern.is_literal())
+}
+
+/// The streams without a file that `init` would give a pipeline like the `example`.
+async fn streams(
+    connection: &Connection,
+    example: &Settings,
+    files: &[ExistingFile],
+) -> Result<Vec<String>, NatsError> {
+    let streams = storable_streams::list(connection).await?;
+    let letters = example.dead_letter.as_ref();
+    let writes_to_account = !example.sink.chosen().publishes_to().is_empty();
+    let destination = files
+        .iter()
+        .find_map(|file| file.text(&["sink", example.sink.name(), "stream"]));
+    let choice = StreamChoice {
+        streams: &streams,
+        pattern: "*",
+        filters: &example.consumer.filter_subjects,
+        dead_letter_stream: letters
+            .and_then(|letters| letters.stream.as_deref())
+            .unwrap_or_default(),
+        destination: destination.filter(|_| writes_to_account),
+    };
+    let uncovered = choice
+        .matching()
+        .filter(|stream| choice.exclusion(stream).is_none())
+        .map(|stream| stream.config.name.as_str())
+        .filter(|name| files.iter().all(|file| file.stream() != Some(*name)));
+    Ok(uncovered.map(|name| format!("stream {name}")).collect())
+}
+
+/// The subjects that no file reads, except those with Debezium's metadata.
+async fn subjects(
+    search: &TableSearch<'_>,
+    files: &[ExistingFile],
+) -> Result<Vec<String>, TableSearchError> {
+    let of_stream = files
+        .iter()
+        .filter(|file| file.stream() == Some(search.stream));
+    let filters: Vec<_> = of_stream.flat_map(ExistingFile::filters).collect();
+    let mut uncovered = Vec::new();
+    for subject in search.subjects(&[]).await? {
+        if is_literal(&subject)
+            && !filters.iter().any(|filter| filter.matches(&subject))
+            && !matches!(
+                search.recognize(&subject).await?,
+                (Some(DebeziumKind::Metadata(_)), _)
+            )
+        {
+            uncovered.push(format!("subject {subject}"));
+        }
+    }
+    Ok(uncovered)
+}
