@@ -3,9 +3,11 @@
 mod all_streams;
 mod all_tables;
 mod cloudevents;
+mod connection_limits;
 mod deployment;
 pub(crate) mod examples;
 mod filtered_deletes;
+mod generated_files;
 mod getting_started;
 mod iceberg;
 mod misspelt;
