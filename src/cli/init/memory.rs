@@ -13,7 +13,7 @@ pub(super) const TARGET_BYTES: usize = 512 << 20;
 /// `max_payload` would fill a pipeline.
 const BATCH_BYTES: [usize; 6] = [16 << 20, 8 << 20, 4 << 20, 2 << 20, 1 << 20, 512 << 10];
 /// A small message needs about this much memory, which `batch_bytes` does not count.
-const BYTES_PER_MESSAGE: usize = 512;
+const BYTES_PER_MESSAGE: usize = 1024;
 /// Rejected messages wait only for their dead letters, so a part of a batch is enough for them.
 const PARKED_PARTS_PER_BATCH: usize = 4;
 /// With smaller batches than this, the messages of [`BacklogStrategy::LargeBatches`] do not fit.

@@ -61,7 +61,7 @@ async fn thirty_pipelines_get_batches_that_fit_the_chart_unless_the_user_has_cho
     assert_ended(&shell.run(init).await, 0, "486 MiB");
     assert_eq!(
         delivery(&shell, "pipelines/S1.toml"),
-        json!({ "batch_bytes": "1 MiB", "parked_bytes": "256 KiB", "batch_size": 2048 })
+        json!({ "batch_bytes": "1 MiB", "parked_bytes": "256 KiB", "batch_size": 1024 })
     );
     assert_ended(
         &shell.run("jetsink check -c pipelines >&2").await,
