@@ -18,7 +18,7 @@ use crate::base::subject::SubjectPattern;
 use crate::cli::connect;
 use crate::cli::init::existing_files::{self, ExistingFile, ExistingFilesError};
 use crate::config::Settings;
-use crate::config::directory::uses_same_account;
+use crate::config::directory::{is_generated, uses_same_account};
 use crate::diagnostics::{Code, Finding};
 use crate::nats::{Connection, NatsError};
 use crate::operations::storable_streams::{self, StreamChoice};
@@ -49,7 +49,7 @@ pub(super) async fn in_directory(
     path: &Path,
 ) -> Option<(String, Finding)> {
     let path = expand_home(path);
-    if !existing_files::are_generated_pipelines(&path) {
+    if !is_generated(&path) {
         return None;
     }
     let with_sink = pipelines

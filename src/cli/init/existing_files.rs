@@ -9,8 +9,6 @@ use std::process::ExitCode;
 
 use toml::Value;
 
-use super::directory::GeneratedDirectory;
-use super::pipelines::CONTENTS;
 use crate::base::input::{Input, SMALL_FILE};
 use crate::base::subject::SubjectPattern;
 use crate::cli::{EXIT_CONFIG, fail};
@@ -41,15 +39,6 @@ impl ExistingFilesError {
         };
         fail(code, &self.to_string())
     }
-}
-
-/// Whether `--stream '*'` or `--table '*'` has written into this directory.
-pub(in crate::cli) fn are_generated_pipelines(path: &Path) -> bool {
-    let directory = GeneratedDirectory {
-        path,
-        contents: CONTENTS,
-    };
-    path.join(directory.shared_file()).exists()
 }
 
 /// The files of a directory, which need not exist.

@@ -51,6 +51,11 @@ pub(crate) fn is_directory(path: &Path) -> bool {
     Input::argument(path) != Input::Stdin && expand_home(path).is_dir()
 }
 
+/// Whether `jetsink init --stream '*'` or `--table '*'` has written into this directory.
+pub(crate) fn is_generated(path: &Path) -> bool {
+    expand_home(path).join("shared-by-pipelines.toml").is_file()
+}
+
 impl ConfigDirectory {
     /// Loads every file of the directory. `in_use` is what a running daemon has started with.
     ///

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::{DlqError, KeepReason};
 use crate::base::input::expand_home;
-use crate::config::directory::{ConfigDirectory, uses_same_account};
+use crate::config::directory::{ConfigDirectory, is_generated, uses_same_account};
 use crate::config::{self, ConfigError, Environment, Loaded, Settings};
 use crate::dead_letter::Summary;
 use crate::nats::ConnectionSettings;
@@ -234,8 +234,7 @@ impl KnownPipelines {
 
     /// Whether this is a directory of `jetsink init --stream '*'` or `--table '*'`.
     pub(crate) fn is_generated(&self) -> bool {
-        let directory = self.directory.as_deref();
-        directory.is_some_and(|path| expand_home(path).join("shared-by-pipelines.toml").is_file())
+        self.directory.as_deref().is_some_and(is_generated)
     }
 
     /// Whether the operator has given neither a file nor a directory.
