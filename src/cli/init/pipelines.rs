@@ -198,7 +198,7 @@ impl<'a> PipelineDirectory<'a> {
             summary += &format!("When there is a new {unit}, repeat this init command.\n");
         } else if !self.new.is_empty() {
             summary += &format!(
-                "If the daemon is running, run this instead, and then send it SIGHUP:\n  jetsink dlq init -c {path} --share-advisories\n"
+                "If the daemon is running, run this instead, and then send it SIGHUP:\n  jetsink dlq init -c {path}\n"
             );
         }
         summary
