@@ -98,7 +98,7 @@ impl Machine {
         )
     }
 
-    /// Adds a stream, or a subject of the stream `CDC`, with one message.
+    /// Adds a stream, or a table and its subject in the stream `CDC`, with one message.
     pub(super) async fn add_source(&self, name: &str) {
         let subject = format!("shop.public.{name}");
         let stream = match self.database {
@@ -106,7 +106,15 @@ impl Machine {
             None => json!({ "name": name, "subjects": [subject] }),
         };
         self.shell.client.create_stream(&stream).await;
-        self.shell.client.publish(&subject, r#"{"id":7}"#).await;
+        if let Some(database) = &self.database {
+            database
+                .sql(&format!("CREATE TABLE {name} (id int PRIMARY KEY)"))
+                .await;
+        }
+        self.shell
+            .client
+            .publish(&subject, r#"{"op":"c","after":{"id":7}}"#)
+            .await;
     }
 
     /// Waits until the `status` command finds the service ready, and the source's message is stored.
