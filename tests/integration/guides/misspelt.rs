@@ -125,7 +125,7 @@ impl Site {
             "consent": true, "coupon": "c", "cart": "c", "articles": [{ "sku": "s", "pieces": 1 }],
         });
         let change = json!({ "op": "c", "after": {
-            "id": 1, "name": "n", "credit": 1.5, "born": "1990-05-17", "settings": {}, "photo": "aGk=",
+            "id": 1, "name": "n", "credit": 1.5, "born": "1990-05-17", "settings": {}, "photo": "aGk=", "tenant": "a",
         } });
         let with_op = |op: &str| {
             let mut order = order.clone();
