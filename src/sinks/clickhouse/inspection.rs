@@ -1,8 +1,9 @@
 //! The statements that inspect and prepare a table.
 
 use super::ClickhouseSettings;
+use super::dialect::DIALECT;
 use super::error::Failure;
-use super::schema::{Schema, create, dialect};
+use super::schema::{Schema, create};
 use super::session::Server;
 use super::views::Views;
 use crate::diagnostics::Finding;
@@ -49,7 +50,7 @@ impl TableInspector for Inspection<'_> {
     }
 
     fn dialect(&self) -> Dialect<'static> {
-        dialect("", "")
+        DIALECT
     }
 
     fn location(&self) -> String {

@@ -5,6 +5,7 @@
 //! has already (`dedup.rs`, adr/0025).
 
 mod dedup;
+mod dialect;
 mod error;
 mod inspection;
 mod read_back;

@@ -1,7 +1,8 @@
 //! Runs the query of `jetsink audit`, and parses the response while it arrives.
 
+use super::dialect::DIALECT;
 use super::error::code_in_body;
-use super::schema::{Schema, dialect};
+use super::schema::Schema;
 use super::session::Server;
 use super::{Clickhouse, ClickhouseSettings};
 use crate::delivery::BoxFuture;
@@ -36,7 +37,7 @@ impl ReadOnlyDatabase for ClickhouseSettings {
             let server = Server::new(self, self.client()?)?;
             let schema = Schema::read(&server, &settings.table, &TableLayout::new(settings)).await;
             let schema = schema.map_err(|error| self.cannot_use(error.detail()))?;
-            Ok((schema.table, dialect("", "").text))
+            Ok((schema.table, DIALECT.text))
         })
     }
 

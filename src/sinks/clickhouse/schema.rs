@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use super::dialect::DIALECT;
 use super::error::Failure;
 use super::session::Server;
-use super::types::{TimeSupport, column_type, inner_type, sql_type};
+use super::types::{TimeSupport, column_type};
 use crate::diagnostics::{Code, Finding};
 use crate::disposition::Fault;
 use crate::sinks::kit::table::{
-    Dialect, ITEM_INDEX, NormalForm, Repertoire, Replacement, Syntax, TableColumn, TableLayout,
-    TableProblem, TableSchema, TextRules, list, literal, qualified, quoted,
+    Dialect, ITEM_INDEX, NormalForm, TableColumn, TableLayout, TableProblem, TableSchema, list,
+    literal, qualified, quoted,
 };
 
 /// Without these settings ClickHouse confirms an insert before the disk has it.
@@ -141,7 +142,7 @@ impl Schema {
             }
             Some(table) if self.merges_items(layout) => Some(self.item_index_missing(name, table)),
             // The checks that all databases share. The empty arguments matter only to CREATE TABLE.
-            Some(table) => dialect("", "").missing(&qualified(name), Some(table), layout),
+            Some(table) => DIALECT.missing(&qualified(name), Some(table), layout),
         };
         missing.map(|missing| missing.finding("run"))
     }
@@ -289,37 +290,10 @@ pub(super) fn create(name: &str, layout: &TableLayout, old: Option<&TableSchema>
             format!("ReplacingMergeTree PARTITION BY toYYYYMM({})", list(time)),
         ),
     };
-    dialect(
-        &version,
-        &format!(" ENGINE = {engine} SETTINGS {FSYNC_SETTINGS}"),
-    )
-    .create(&qualified(name), layout, old)
-}
-
-pub(super) fn dialect<'a>(more_columns: &'a str, ending: &'a str) -> Dialect<'a> {
     Dialect {
-        number: "UInt64",
-        time: "DateTime64(6, 'UTC')",
-        json: "String CODEC(ZSTD)",
-        sql_type,
-        column_type: |name| column_type(name, TimeSupport::default()),
-        text: TextRules {
-            repertoire: Repertoire::AnyBytes,
-            validates: false,
-        },
-        more_columns,
-        ending,
-        is_number: |type_name| {
-            ["64", "128", "256"]
-                .iter()
-                .any(|bits| inner_type(type_name).trim_start_matches('U') == format!("Int{bits}"))
-        },
-        is_time: |type_name| {
-            (6..=9).any(|digits| inner_type(type_name).starts_with(&format!("DateTime64({digits}")))
-        },
-        can_change_types: true,
-        is_case_sensitive: true,
-        replacement: Replacement::OnMerge,
-        syntax: Syntax::STANDARD,
+        more_columns: &version,
+        ending: &format!(" ENGINE = {engine} SETTINGS {FSYNC_SETTINGS}"),
+        ..DIALECT
     }
+    .create(&qualified(name), layout, old)
 }

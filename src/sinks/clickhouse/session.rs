@@ -11,11 +11,12 @@ use reqwest::{Method, Response, Url};
 use tokio::time::Instant;
 
 use super::ClickhouseSettings;
+use super::dialect::DIALECT;
 use super::error::{Failure, Names, code_in_body};
 use super::inspection::Inspection;
 use super::rivals::{VersionQuery, write_literal};
 use super::row;
-use super::schema::{Schema, dialect};
+use super::schema::Schema;
 use super::views::{DEFAULT_QUERY_SIZE, Views};
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::error::chain;
@@ -225,7 +226,7 @@ impl Session {
             table: qualified(&settings.table.table),
             version_query: VersionQuery::new(&layout, &table),
             has_created_table,
-            converter: RowConverter::new(&layout, &table, dialect("", "").text).with_warned(warned),
+            converter: RowConverter::new(&layout, &table, DIALECT.text).with_warned(warned),
             schema,
             layout,
             created_at: Instant::now(),

@@ -7,8 +7,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Clickhouse;
+use super::dialect::DIALECT;
 use super::inspection::Inspection;
-use super::schema::dialect;
 use super::session::Server;
 use crate::base::value::{Checks, ConfigDuration, Password, Url};
 use crate::disposition::Fault;
@@ -98,7 +98,7 @@ impl SqlSettings for ClickhouseSettings {
     const SHORTHAND: Shorthand = super::shorthand::SHORTHAND;
 
     fn dialect() -> Dialect<'static> {
-        dialect("", "")
+        DIALECT
     }
 
     /// Each insert makes a part of the table, which ClickHouse must merge with others. It wants few and large ones.

@@ -3,9 +3,10 @@
 use tokio_postgres::{Client, Error};
 
 use super::PostgresSettings;
+use super::dialect::DIALECT;
 use super::error::cannot_use;
 use super::query::rows;
-use super::schema::{DIALECT, Schema};
+use super::schema::Schema;
 use super::session::set_lock_timeout;
 use crate::diagnostics::Finding;
 use crate::disposition::Fault;

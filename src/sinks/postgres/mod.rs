@@ -9,6 +9,7 @@
 mod connect;
 mod connection_limits;
 mod copy_text;
+mod dialect;
 mod error;
 mod fill;
 mod ignored_variables;

@@ -7,8 +7,9 @@ use tokio_postgres::error::SqlState;
 use tokio_postgres::{Error, SimpleQueryMessage};
 
 use super::connect::connect;
+use super::dialect::DIALECT;
 use super::error::cannot_use;
-use super::schema::{DIALECT, Schema};
+use super::schema::Schema;
 use super::{Postgres, PostgresSettings};
 use crate::delivery::BoxFuture;
 use crate::sinks::ReadBackError;

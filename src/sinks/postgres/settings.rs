@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::Postgres;
 use super::connect::connect;
+use super::dialect::DIALECT;
 use super::fill::PostgresUpdater;
 use super::inspection::Inspection;
-use super::schema::DIALECT;
 use super::server::Server;
 use super::ssl_mode::Variables;
 use crate::base::value::{Checks, Password, Url};

@@ -1,6 +1,6 @@
 //! Which columns `add_columns` adds. The decision is the same for all databases.
 
-use super::settings::DIALECT;
+use super::dialect::DIALECT;
 use crate::sinks::kit::table::{TableColumn, TableSchema};
 
 /// The statements for a table that has `columns`, with a unique index on the first.

@@ -4,8 +4,8 @@ use rusqlite::Statement;
 use rusqlite::types::ValueRef;
 
 use super::connection::read_table;
+use super::dialect::DIALECT;
 use super::error::cannot_use;
-use super::settings::DIALECT;
 use super::{Sqlite, SqliteSettings};
 use crate::base::json;
 use crate::disposition::Fault;

@@ -4,8 +4,9 @@ use rusqlite::{Connection, OpenFlags, TransactionBehavior};
 use tokio::runtime::Handle;
 
 use super::connection::{check_orphaned_wal, connect, read_table};
+use super::dialect::DIALECT;
 use super::error::cannot_use;
-use super::settings::{DIALECT, SqliteSettings};
+use super::settings::SqliteSettings;
 use crate::diagnostics::{Code, Finding};
 use crate::disposition::Fault;
 use crate::sinks::DestinationCheck;

@@ -11,10 +11,10 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::connection::{FileId, check_is_in_place, connect, file_id, read_table};
+use super::dialect::DIALECT;
 use super::error::{cannot_use, fault_of, is_code, is_conflict};
 use super::gaps::{LastTransaction, rest_of_gap};
 use super::insert::bind;
-use super::settings::DIALECT;
 use super::{Sqlite, SqliteSettings};
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::value::DataType;

@@ -2,6 +2,7 @@
 //! (docs/guides/databases.md#sqlite).
 
 mod connection;
+mod dialect;
 mod error;
 mod fill;
 mod gaps;

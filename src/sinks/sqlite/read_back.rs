@@ -5,8 +5,8 @@ use rusqlite::config::DbConfig;
 use tokio::task::block_in_place;
 
 use super::connection::{connect, read_table};
+use super::dialect::DIALECT;
 use super::error::cannot_use;
-use super::settings::DIALECT;
 use super::{Sqlite, SqliteSettings};
 use crate::delivery::BoxFuture;
 use crate::sinks::ReadBackError;

@@ -1,9 +1,10 @@
 //! The columns that jetsink adds to an existing table, with `add_columns = true`.
 
+use super::dialect::Dialect;
 use super::existing::{TableColumn, TableSchema};
 use super::layout::{ColumnSource, LayoutColumn, TableLayout};
 use super::settings::TableSettings;
-use super::sql::{Dialect, quoted};
+use super::sql::quoted;
 use crate::diagnostics::{Code, Finding};
 use crate::disposition::Fault;
 

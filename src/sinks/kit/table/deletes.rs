@@ -5,11 +5,12 @@
 //! NATS server leaves when it removes a subject's last message, such as an expired key of a bucket.
 
 use super::column_type::ColumnType;
+use super::dialect::Dialect;
 use super::existing::{TableColumn, TableSchema};
 use super::layout::{ColumnSource, DELETED, LayoutColumn, TableLayout};
 use super::requirements::TableProblem;
 use super::settings::TableSettings;
-use super::sql::{Dialect, list, quoted};
+use super::sql::{list, quoted};
 use crate::base::value::DataType;
 use crate::diagnostics::{Code, Finding};
 use crate::message::record::FieldPath;

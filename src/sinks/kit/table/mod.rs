@@ -30,6 +30,7 @@ mod convert;
 #[cfg(feature = "object_store")]
 mod declared;
 mod deletes;
+mod dialect;
 mod encoder;
 mod epochs;
 mod existing;
@@ -74,6 +75,7 @@ pub(in crate::sinks) use convert::{
 #[cfg(feature = "object_store")]
 pub(in crate::sinks) use declared::{DeclaredColumn, ValueBuffer, ValueReader};
 pub(in crate::sinks) use deletes::Replacement;
+pub(in crate::sinks) use dialect::{Dialect, Syntax};
 pub(in crate::sinks) use existing::{TableColumn, TableSchema};
 pub(in crate::sinks) use fill::{Update, Updater};
 pub(in crate::sinks) use insert_limit::InsertLimit;
@@ -87,6 +89,6 @@ pub(in crate::sinks) use row_key::TimePrecision;
 pub(in crate::sinks) use rows::{BatchRows, MessageValue};
 pub(in crate::sinks) use search::RefusalSearch;
 pub(in crate::sinks) use sink::{Database, IntegerRows, TableSink, TestRow};
-pub(in crate::sinks) use sql::{Dialect, Syntax, list, literal, qualified, quoted};
+pub(in crate::sinks) use sql::{list, literal, qualified, quoted};
 pub(in crate::sinks) use sql_settings::SqlSettings;
 pub(in crate::sinks) use version::RowVersion;

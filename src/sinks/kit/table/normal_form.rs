@@ -9,9 +9,10 @@
 
 use super::column_type::ColumnType;
 use super::deletes::Replacement;
+use super::dialect::Dialect;
 use super::existing::TableSchema;
 use super::layout::{ColumnSource, LayoutColumn, TableLayout};
-use super::sql::{Dialect, list, quoted};
+use super::sql::{list, quoted};
 use crate::base::value::DataType;
 use crate::diagnostics::{Code, Finding};
 

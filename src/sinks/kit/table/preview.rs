@@ -3,10 +3,10 @@
 
 use super::column_type::ColumnType;
 use super::convert::{ColumnValue, RowConverter};
+use super::dialect::Dialect;
 use super::existing::{TableColumn, TableSchema};
 use super::layout::{ColumnSource, TableLayout};
 use super::settings::TableSettings;
-use super::sql::Dialect;
 use crate::disposition::Refusal;
 use crate::message::record::Record;
 use crate::sinks::{RowValue, TableRows};

@@ -5,9 +5,10 @@
 use super::column_type::ColumnType;
 use super::convert::target_type;
 use super::deletes::Replacement;
+use super::dialect::{Dialect, Syntax};
 use super::existing::{TableColumn, TableSchema};
 use super::layout::{BUILTIN, ColumnSource, ITEM_INDEX, STREAM_CREATED, TableLayout};
-use super::sql::{Dialect, Syntax, list, quoted};
+use super::sql::{list, quoted};
 use crate::diagnostics::{Code, Finding};
 
 const LEDGER_OFFER: &str = ". To leave the table as it is, set ledger (docs/guides/own-tables.md). \

@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use super::column_type::ColumnType;
 use super::convert::RowConverter;
+use super::dialect::Dialect;
 use super::existing::{TableColumn, TableSchema};
 use super::layout::{BUILTIN, ColumnSource, LayoutColumn, TableLayout};
 use super::normal_form::holds_hyphenated_uuid;
 use super::settings::TableSettings;
-use super::sql::{Dialect, quoted};
+use super::sql::quoted;
 use crate::base::value::{DataType, Digits};
 use crate::diagnostics::{Code, Finding};
 use crate::message::record::Record;
