@@ -14,7 +14,8 @@ use crate::disposition::Fault;
 
 /// A database server, as one user of one database sees it.
 pub(crate) trait LimitedServer: Send + Sync + fmt::Debug {
-    /// Sinks with equal URLs have the same limits. `None` if the URL cannot be read.
+    /// Sinks with equal URLs have the same limits. `None` if the URL cannot be read, or the
+    /// database has no such limits.
     fn url(&self) -> Option<Url>;
 
     /// Reads the limits over a connection of its own, within a deadline.

@@ -8,12 +8,10 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedRwLockReadGuard, RwLock};
 
-use super::Clickhouse;
+use super::dialect::DIALECT;
 use super::error::Failure;
 use super::session::Session;
-use crate::sinks::kit::table::{
-    BatchRows, Database as _, ITEM_INDEX, MessageValue, TableLayout, list, literal,
-};
+use crate::sinks::kit::table::{BatchRows, ITEM_INDEX, MessageValue, TableLayout, list, literal};
 
 /// Finds out which messages of a batch the table already has. Most batches begin above the highest
 /// stream sequence in the table. For those jetsink skips the query.
@@ -178,8 +176,8 @@ fn rows_of(session: &Session, messages: &[Message<'_>]) -> String {
         "FROM {} WHERE {stream} = {} AND {time} BETWEEN {} AND {} AND {sequence} IN ({})",
         session.table,
         literal(messages.first().map_or("", |message| message.stream)),
-        Clickhouse::time(times().min().unwrap_or_default()),
-        Clickhouse::time(times().max().unwrap_or_default()),
+        (DIALECT.syntax.time_literal)(times().min().unwrap_or_default()),
+        (DIALECT.syntax.time_literal)(times().max().unwrap_or_default()),
         sequences.join(",")
     )
 }

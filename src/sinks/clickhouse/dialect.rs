@@ -1,7 +1,9 @@
 //! The SQL of ClickHouse, where it differs from that of other databases.
 
 use super::types::{TimeSupport, column_type, inner_type, sql_type};
-use crate::sinks::kit::table::{Dialect, Repertoire, Replacement, Syntax, TextRules};
+use crate::sinks::kit::table::{
+    Dialect, Repertoire, Replacement, Syntax, TextRules, TimePrecision,
+};
 
 pub(super) const DIALECT: Dialect<'_> = Dialect {
     number: "UInt64",
@@ -26,5 +28,12 @@ pub(super) const DIALECT: Dialect<'_> = Dialect {
     can_change_types: true,
     is_case_sensitive: true,
     replacement: Replacement::OnMerge,
-    syntax: Syntax::STANDARD,
+    microseconds: |time| format!("toUnixTimestamp64Micro({time})"),
+    time_precision: TimePrecision::TRUNCATED_SECONDS,
+    ledger: None,
+    syntax: Syntax {
+        time_literal: |text| format!("parseDateTime64BestEffort('{text}', 6, 'UTC')"),
+        only_newest: " FINAL",
+        ..Syntax::STANDARD
+    },
 };

@@ -33,8 +33,7 @@ use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::{
-    BatchRows, Database, IntegerRows, Literals, ParentVersion, RowVersion, TableLayout,
-    WarnedColumns, qualified,
+    BatchRows, Database, IntegerRows, Literals, RowVersion, WarnedColumns, qualified,
 };
 use crate::sinks::kit::web_client::WebClient;
 
@@ -191,11 +190,6 @@ impl Clickhouse {
 }
 
 impl Database for Clickhouse {
-    const NAME: &'static str = "clickhouse";
-    const CONCURRENCY: usize = usize::MAX;
-    const SKIPS_OLDER_ROWS: bool = false;
-    const ONLY_NEWEST: &'static str = " FINAL";
-
     fn store<'a>(
         &'a self,
         rows: &'a Arc<BatchRows>,
@@ -210,14 +204,6 @@ impl Database for Clickhouse {
 
     fn is_new(&self) -> bool {
         self.is_new
-    }
-
-    fn time(text: &str) -> String {
-        format!("parseDateTime64BestEffort('{text}', 6, 'UTC')")
-    }
-
-    fn microseconds(time: &str) -> String {
-        format!("toUnixTimestamp64Micro({time})")
     }
 
     fn select_positions(&self, sql: String) -> BoxFuture<'_, Result<IntegerRows, Fault>> {
@@ -250,15 +236,6 @@ impl Database for Clickhouse {
 
     fn literals<'a>(&'a self, rows: &'a Arc<BatchRows>) -> BoxFuture<'a, Result<Literals, Fault>> {
         Box::pin(async move { Ok(self.session().await?.literals(rows)) })
-    }
-
-    fn delete_items(
-        layout: &TableLayout,
-        table: &str,
-        parents: &[ParentVersion],
-        deleted: &str,
-    ) -> String {
-        layout.delete_items_by_insert(table, parents, deleted)
     }
 
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {

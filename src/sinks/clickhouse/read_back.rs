@@ -1,15 +1,14 @@
 //! Runs the query of `jetsink audit`, and parses the response while it arrives.
 
+use super::ClickhouseSettings;
 use super::dialect::DIALECT;
 use super::error::code_in_body;
 use super::schema::Schema;
 use super::session::Server;
-use super::{Clickhouse, ClickhouseSettings};
 use crate::delivery::BoxFuture;
 use crate::sinks::ReadBackError;
 use crate::sinks::kit::table::{
-    Database as _, IntegerRow, ReadOnlyDatabase, TableLayout, TableSchema, TableSettings,
-    TextRules, next_in_time, qualified,
+    IntegerRow, ReadOnlyDatabase, TableLayout, TableSchema, TableSettings, TextRules, next_in_time,
 };
 use crate::sinks::kit::web;
 
@@ -21,14 +20,6 @@ const SETTINGS: &str = "SETTINGS final = 1, read_overflow_mode = 'throw', \
 const MAX_ROW_BYTES: usize = 100;
 
 impl ReadOnlyDatabase for ClickhouseSettings {
-    fn microseconds(time: &str) -> String {
-        Clickhouse::microseconds(time)
-    }
-
-    fn table(name: &str) -> String {
-        qualified(name)
-    }
-
     fn describe<'a>(
         &'a self,
         settings: &'a TableSettings,

@@ -4,12 +4,10 @@
 
 use std::ops::Range;
 
-use super::Clickhouse;
+use super::dialect::DIALECT;
 use super::types::inner_type;
 use super::views::write_string;
-use crate::sinks::kit::table::{
-    BatchRows, ColumnValue, Database as _, TableLayout, TableSchema, list, quoted,
-};
+use crate::sinks::kit::table::{BatchRows, ColumnValue, TableLayout, TableSchema, list, quoted};
 
 /// How many rows of other keys the query can return.
 const MAX_OTHER_ROWS: usize = 1000;
@@ -64,8 +62,8 @@ impl VersionQuery {
         keys: &[u8],
     ) -> Option<Vec<u8>> {
         let limit = numbers.len() + MAX_OTHER_ROWS;
-        let can_outrank = layout.can_outrank(rows, numbers, Clickhouse::time)?;
-        let version = layout.version_in_sql(Clickhouse::microseconds);
+        let can_outrank = layout.can_outrank(rows, numbers, DIALECT.syntax.time_literal)?;
+        let version = layout.version_in_sql(DIALECT.microseconds);
         let mut sql = format!("SELECT {version} FROM {table} WHERE {can_outrank}").into_bytes();
         if !self.columns.is_empty() {
             let names = list(self.columns.iter().map(|(_, name)| name.as_str()));

@@ -11,16 +11,17 @@ use super::dialect::DIALECT;
 use super::inspection::Inspection;
 use super::session::Server;
 use crate::base::value::{Checks, ConfigDuration, Password, Url};
+use crate::delivery::{BacklogStrategy, BoxFuture};
 use crate::disposition::Fault;
-use crate::message::envelope::SourceNames;
 use crate::sinks::kit::table::{
-    Database, Dialect, SqlSettings, TableLayout, TableSettings, Updater, lifecycle,
+    Connecting, Database, Dialect, SqlSettings, SqlSinkProfile, TableLayout, TableSettings,
+    Updater, lifecycle,
 };
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::kit::web;
 use crate::sinks::kit::web_client::{Protocol, WebClient};
-use crate::sinks::{BatchDefaults, DestinationCheck, ReadBackError, Shorthand};
+use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError};
 
 /// Writes each message as a row of a ClickHouse table. See docs/guides/databases.md#clickhouse.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -95,19 +96,26 @@ impl UrlSettings for ClickhouseSettings {
 }
 
 impl SqlSettings for ClickhouseSettings {
-    const SHORTHAND: Shorthand = super::shorthand::SHORTHAND;
-
-    fn dialect() -> Dialect<'static> {
-        DIALECT
+    fn profile(&self) -> SqlSinkProfile {
+        SqlSinkProfile {
+            name: "clickhouse",
+            shorthand: super::shorthand::SHORTHAND,
+            column_limits: ColumnLimits::DEFAULT,
+            // Each insert makes a part of the table, which ClickHouse must merge with others. It
+            // wants few and large ones.
+            batches: BatchDefaults {
+                batch_size: Some(5000),
+                linger: Some(ConfigDuration(Duration::from_secs(1))),
+                ..BatchDefaults::default()
+            },
+            backlog_strategy: BacklogStrategy::Ordinary,
+            concurrency: usize::MAX,
+            is_local: false,
+        }
     }
 
-    /// Each insert makes a part of the table, which ClickHouse must merge with others. It wants few and large ones.
-    fn preferred_batches() -> BatchDefaults {
-        BatchDefaults {
-            batch_size: Some(5000),
-            linger: Some(ConfigDuration(Duration::from_secs(1))),
-            ..BatchDefaults::default()
-        }
+    fn dialect(&self) -> Dialect<'static> {
+        DIALECT
     }
 
     fn table(&self) -> &TableSettings {
@@ -147,19 +155,29 @@ impl SqlSettings for ClickhouseSettings {
         format!("{database}{table} of {}", self.shown_url())
     }
 
-    async fn check_table(self, source: &Arc<SourceNames>) -> Result<DestinationCheck, Fault> {
-        let server = Server::new(&self, self.client()?)?;
-        lifecycle::inspect(&mut Inspection::new(&self, &server), &source.stream).await
+    fn check_table<'a>(
+        &'a self,
+        stream: &'a str,
+    ) -> BoxFuture<'a, Result<DestinationCheck, Fault>> {
+        Box::pin(async move {
+            let server = Server::new(self, self.client()?)?;
+            lifecycle::inspect(&mut Inspection::new(self, &server), stream).await
+        })
     }
 
-    async fn open_table(self) -> Result<impl Database + 'static, Fault> {
-        Clickhouse::open(self).await
+    fn open_table(&self) -> Connecting<'_, dyn Database> {
+        Box::pin(async { Ok(Box::new(Clickhouse::open(self.clone()).await?) as _) })
     }
 
-    async fn open_updater(&self, _layout: &TableLayout) -> Result<Box<dyn Updater>, ReadBackError> {
-        Err(ReadBackError::Refused(
-            "ClickHouse cannot update single rows; read the stream into a new table with a new durable"
-                .into(),
-        ))
+    fn open_updater<'a>(
+        &'a self,
+        _layout: &'a TableLayout,
+    ) -> BoxFuture<'a, Result<Box<dyn Updater>, ReadBackError>> {
+        Box::pin(async move {
+            Err(ReadBackError::Refused(
+                "ClickHouse cannot update single rows; read the stream into a new table with a new durable"
+                    .into(),
+            ))
+        })
     }
 }

@@ -3,12 +3,8 @@
 use super::MysqlSettings;
 use super::connect::{Connection, cell};
 use super::error::cannot_use;
-use crate::base::value::Url;
-use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
-use crate::sinks::connection_limits::{ConnectionLimit, LimitedServer, ServerLimits};
-use crate::sinks::kit::table::lifecycle::in_time;
-use crate::sinks::kit::url::UrlSettings as _;
+use crate::sinks::connection_limits::{ConnectionLimit, ServerLimits};
 
 /// Two rows, which need no privilege. In a session, `max_user_connections` is the account's own
 /// limit if it has one.
@@ -17,17 +13,7 @@ const LIMITS: &str = "SELECT CONNECTION_ID(), CONCAT(@@hostname, ':', @@port), @
     WHERE USER = LEFT(USER(), CHAR_LENGTH(USER()) - LOCATE('@', REVERSE(USER()))); \
     SHOW GLOBAL STATUS LIKE 'Threads_connected'";
 
-impl LimitedServer for MysqlSettings {
-    fn url(&self) -> Option<Url> {
-        self.current_url().ok()
-    }
-
-    fn limits(&self) -> BoxFuture<'_, Result<ServerLimits, Fault>> {
-        Box::pin(in_time(self.shown_url(), read(self)))
-    }
-}
-
-async fn read(settings: &MysqlSettings) -> Result<ServerLimits, Fault> {
+pub(super) async fn read(settings: &MysqlSettings) -> Result<ServerLimits, Fault> {
     let mut connection = Connection::open(settings).await?;
     let rows = connection.query(LIMITS).await;
     let id_in_handshake = connection.client.id().to_string();

@@ -1,7 +1,14 @@
 //! The SQL of MySQL and MariaDB, where it differs from that of other databases or from each other.
 
+use std::time::Duration;
+
+use super::catalog::{select_cascade_removals, select_cascades, select_features};
 use super::types::{TypeName, column_type, sql_type};
-use crate::sinks::kit::table::{Dialect, KeySyntax, Repertoire, Replacement, Syntax, TextRules};
+use crate::sinks::kit::table::ledger::Grammar;
+use crate::sinks::kit::table::{
+    Dialect, KeySyntax, LedgerDialect, Repertoire, Replacement, Syntax, TextRules, TimePrecision,
+    literal,
+};
 
 /// An index has at most 3,072 bytes, and a character takes four. The rest is for short columns.
 const INDEX_CHARACTERS: usize = 750;
@@ -56,6 +63,17 @@ impl Flavor {
             can_change_types: false,
             is_case_sensitive: false,
             replacement: Replacement::Immediate,
+            microseconds: |time| {
+                format!("TIMESTAMPDIFF(MICROSECOND, '1970-01-01 00:00:00', {time})")
+            },
+            time_precision: TimePrecision::TRUNCATED_SECONDS,
+            ledger: Some(LedgerDialect {
+                grammar: Grammar::Mysql,
+                max_transaction_duration: Duration::from_millis(500),
+                select_cascades,
+                select_cascade_removals,
+                select_features,
+            }),
             syntax: Syntax {
                 text: "longtext",
                 key_type: match self {
@@ -64,13 +82,22 @@ impl Flavor {
                 },
                 names_indexes: true,
                 deletes_need_derived_table: true,
-                new_types_need_cast: false,
                 keys: KeySyntax {
                     concat: |parts| format!("concat({})", parts.join(", ")),
                     // In MySQL the name of a constraint must be unique in the whole database.
                     constraint: |mark| format!("CHECK ('{mark}' <> '')"),
                     ..KeySyntax::STANDARD
                 },
+                integer: "SIGNED",
+                time_literal: |text| literal(&text.trim_end_matches('Z').replace('T', " ")),
+                // The first comparison uses the index, whose collation can ignore the case.
+                has_text: |column, text| {
+                    format!("{column} = {text} AND {}", has_same_bytes(column, text))
+                },
+                for_operator: with_backticks,
+                // A `timestamp` column is compared in the time zone of the session.
+                use_utc: "SET time_zone = '+00:00'; ",
+                ..Syntax::STANDARD
             },
         }
     }

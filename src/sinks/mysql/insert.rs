@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use tracing::warn;
 
-use super::Mysql;
 use super::counter::Counter;
 use super::dialect::{Flavor, has_same_bytes};
 use super::literal::{Precision, Spelling, Unfit};
@@ -16,8 +15,8 @@ use super::schema::Schema;
 use super::types::TypeName;
 use crate::disposition::Refusal;
 use crate::sinks::kit::table::{
-    BatchRows, ColumnType, ColumnValue, Database as _, Literals, Lookup, LookupQueries,
-    MessageValue, RowConverter, TableLayout, list, quoted,
+    BatchRows, ColumnType, ColumnValue, Literals, Lookup, LookupQueries, MessageValue,
+    RowConverter, TableLayout, list, quoted,
 };
 
 /// No `bigint` holds this value, so assigning it fails the statement.
@@ -168,12 +167,12 @@ impl Insert {
             counter: counter.map(Arc::new),
             version_query_head: format!(
                 "SELECT {} FROM {table} WHERE ({}) IN ",
-                layout.version_in_sql(Mysql::microseconds),
+                layout.version_in_sql(flavor.dialect().microseconds),
                 list(layout.key_positions().map(|(_, name)| name))
             ),
             columns,
             converter,
-            lookup: Lookup::new::<Mysql>(table, layout, &schema.table),
+            lookup: Lookup::new(&flavor.dialect(), table, layout, &schema.table),
         }
     }
 

@@ -4,6 +4,7 @@
 //! A batch is one transaction of multi-row `INSERT … ON DUPLICATE KEY UPDATE` statements. `INSERT
 //! IGNORE` and `LOAD DATA LOCAL` are no alternatives: both turn errors into changed values.
 
+mod catalog;
 mod connect;
 mod connection_limits;
 mod counter;
@@ -42,11 +43,11 @@ use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::locks::LockContention;
 use crate::sinks::kit::table::{
     BatchRows, Database, InsertLimit, IntegerRows, Literals, RowVersion, StoredMessage,
-    TableLayout, TestRow, literal, qualified,
+    TableLayout, TestRow, qualified,
 };
 
 /// One connection, and the settings to open another one.
-pub(in crate::sinks) struct Mysql {
+struct Mysql {
     settings: MysqlSettings,
     /// The open session. A request takes it out, so a cancelled request drops the session, whose
     /// late responses would confuse the next request.
@@ -176,8 +177,9 @@ impl Mysql {
 }
 
 impl Database for Mysql {
-    const NAME: &'static str = "mysql";
-    const HAS_TRIGGERS: bool = true;
+    fn has_triggers(&self) -> bool {
+        true
+    }
 
     fn store<'a>(
         &'a self,
@@ -224,14 +226,6 @@ impl Database for Mysql {
         self.is_new
     }
 
-    fn for_operator(sql: String) -> String {
-        // A `timestamp` column is compared in the time zone of the session.
-        format!(
-            "SET time_zone = '+00:00'; {}",
-            dialect::with_backticks(&sql)
-        )
-    }
-
     fn test_row<'a>(&'a self, row: &'a Arc<BatchRows>) -> BoxFuture<'a, Option<TestRow>> {
         Box::pin(async move {
             let failed = SyncMutex::new(None);
@@ -250,14 +244,6 @@ impl Database for Mysql {
                 Err(fault) => fault.is_unclear().then_some(TestRow::Refused),
             }
         })
-    }
-
-    fn time(text: &str) -> String {
-        literal(&text.trim_end_matches('Z').replace('T', " "))
-    }
-
-    fn microseconds(time: &str) -> String {
-        format!("TIMESTAMPDIFF(MICROSECOND, '1970-01-01 00:00:00', {time})")
     }
 
     fn select_integers(&self, sql: String) -> BoxFuture<'_, Result<IntegerRows, Fault>> {
@@ -285,14 +271,6 @@ impl Database for Mysql {
             };
             Ok(slot.insert(session).literals(rows))
         })
-    }
-
-    fn has_text(column: &str, literal: &str) -> String {
-        // The first comparison uses the index, whose collation can ignore the case.
-        format!(
-            "{column} = {literal} AND {}",
-            dialect::has_same_bytes(column, literal)
-        )
     }
 
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {

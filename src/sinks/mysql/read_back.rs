@@ -3,31 +3,20 @@
 use mysql_async::Error;
 use mysql_async::prelude::Queryable as _;
 
+use super::MysqlSettings;
 use super::connect::{Connection, cell, texts};
 use super::error::{NO_SUCH_TABLE, cannot_use, code_of, is_denied};
 use super::schema::Schema;
-use super::{Mysql, MysqlSettings};
 use crate::delivery::BoxFuture;
 use crate::sinks::ReadBackError;
 use crate::sinks::kit::table::{
-    Database as _, IntegerRow, ReadOnlyDatabase, TableSchema, TableSettings, TextRules,
-    next_in_time, qualified,
+    IntegerRow, ReadOnlyDatabase, TableSchema, TableSettings, TextRules, next_in_time, qualified,
 };
 
 /// With a weaker default the query could see rows that are rolled back later.
 const SNAPSHOT: &str = "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ";
 
 impl ReadOnlyDatabase for MysqlSettings {
-    const INTEGER: &'static str = "SIGNED";
-
-    fn microseconds(time: &str) -> String {
-        Mysql::microseconds(time)
-    }
-
-    fn table(name: &str) -> String {
-        qualified(name)
-    }
-
     fn describe<'a>(
         &'a self,
         settings: &'a TableSettings,

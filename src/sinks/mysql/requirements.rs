@@ -263,10 +263,6 @@ impl TableInspector for Inspection<'_> {
         self.schema.as_mut().map(|schema| &mut schema.table)
     }
 
-    fn for_operator(sql: String) -> String {
-        with_backticks(&sql)
-    }
-
     async fn create(&mut self) -> Result<(), Fault> {
         let sql = self.dialect().create(&self.name, &self.layout, None);
         match self.connection.query(&sql).await {

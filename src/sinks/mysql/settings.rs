@@ -1,29 +1,28 @@
 //! Settings of the mysql sink.
 
-use std::sync::Arc;
-
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Mysql;
 use super::dialect::Flavor;
 use super::fill::MysqlUpdater;
+use super::ledger::MysqlLedger;
 use super::requirements::Inspection;
 use super::server::Server;
 use super::time_zone;
 use crate::base::value::{Checks, Password, Url};
 use crate::base::variable;
-use crate::delivery::BacklogStrategy;
+use crate::delivery::{BacklogStrategy, BoxFuture};
 use crate::disposition::Fault;
-use crate::message::envelope::SourceNames;
-use crate::sinks::connection_limits::LimitedServer;
-use crate::sinks::kit::table::ledger::LedgerSetup;
+use crate::sinks::connection_limits::ServerLimits;
+use crate::sinks::kit::table::ledger::{ConnectionPurpose, LedgerConnection};
 use crate::sinks::kit::table::{
-    Database, Dialect, SqlSettings, TableLayout, TableSettings, Updater, lifecycle,
+    Connecting, Database, Dialect, SqlSettings, SqlSinkProfile, TableLayout, TableSettings,
+    Updater, lifecycle,
 };
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
-use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError, Shorthand};
+use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError};
 
 /// Writes each message as a row of a table in MySQL or MariaDB. See docs/guides/databases.md#mysql-and-mariadb.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -80,36 +79,32 @@ impl UrlSettings for MysqlSettings {
 }
 
 impl SqlSettings for MysqlSettings {
-    const SHORTHAND: Shorthand = super::shorthand::SHORTHAND;
-    const BACKLOG_STRATEGY: BacklogStrategy = BacklogStrategy::LargeBatches;
-    /// A row has 8,126 bytes, and the unique index takes some.
-    const COLUMN_LIMITS: ColumnLimits = ColumnLimits {
-        row_width: 6800,
-        width_of: super::types::bytes_in_row,
-        pads_decimals: true,
-        rounds_decimals: false,
-        has_arrays: false,
-    };
-
-    /// MySQL and MariaDB have the same types.
-    fn dialect() -> Dialect<'static> {
-        Flavor::Mysql.dialect()
-    }
-
-    /// Each batch costs several round trips and one wait for the server's disk.
-    fn preferred_batches() -> BatchDefaults {
-        BatchDefaults {
-            batch_size: Some(2000),
-            ..BatchDefaults::default()
+    fn profile(&self) -> SqlSinkProfile {
+        SqlSinkProfile {
+            name: "mysql",
+            shorthand: super::shorthand::SHORTHAND,
+            // A row has 8,126 bytes, and the unique index takes some.
+            column_limits: ColumnLimits {
+                row_width: 6800,
+                width_of: super::types::bytes_in_row,
+                pads_decimals: true,
+                rounds_decimals: false,
+                has_arrays: false,
+            },
+            // Each batch costs several round trips and one wait for the server's disk.
+            batches: BatchDefaults {
+                batch_size: Some(2000),
+                ..BatchDefaults::default()
+            },
+            backlog_strategy: BacklogStrategy::LargeBatches,
+            concurrency: 1,
+            is_local: false,
         }
     }
 
-    fn ledger_setup(&self) -> Option<&dyn LedgerSetup> {
-        Some(self)
-    }
-
-    fn limited_server(&self) -> Option<Arc<dyn LimitedServer>> {
-        Some(Arc::new(self.clone()))
+    /// MySQL and MariaDB have the same types.
+    fn dialect(&self) -> Dialect<'static> {
+        Flavor::Mysql.dialect()
     }
 
     fn table(&self) -> &TableSettings {
@@ -130,18 +125,39 @@ impl SqlSettings for MysqlSettings {
         format!("{} of {}", self.table.shown_name(), self.shown_url())
     }
 
-    async fn check_table(self, source: &Arc<SourceNames>) -> Result<DestinationCheck, Fault> {
-        let mut inspection = Inspection::connect(&self).await?;
-        let check = lifecycle::inspect(&mut inspection, &source.stream).await?;
-        inspection.connection.close().await;
-        Ok(check)
+    fn check_table<'a>(
+        &'a self,
+        stream: &'a str,
+    ) -> BoxFuture<'a, Result<DestinationCheck, Fault>> {
+        Box::pin(async move {
+            let mut inspection = Inspection::connect(self).await?;
+            let check = lifecycle::inspect(&mut inspection, stream).await?;
+            inspection.connection.close().await;
+            Ok(check)
+        })
     }
 
-    async fn open_table(self) -> Result<impl Database + 'static, Fault> {
-        Mysql::open(self).await
+    fn open_table(&self) -> Connecting<'_, dyn Database> {
+        Box::pin(async { Ok(Box::new(Mysql::open(self.clone()).await?) as _) })
     }
 
-    async fn open_updater(&self, layout: &TableLayout) -> Result<Box<dyn Updater>, ReadBackError> {
-        Ok(Box::new(MysqlUpdater::open(self, layout).await?))
+    fn open_ledger(&self, _purpose: ConnectionPurpose) -> Connecting<'_, dyn LedgerConnection> {
+        Box::pin(async { Ok(Box::new(MysqlLedger::connect(self).await?) as _) })
+    }
+
+    fn open_updater<'a>(
+        &'a self,
+        layout: &'a TableLayout,
+    ) -> BoxFuture<'a, Result<Box<dyn Updater>, ReadBackError>> {
+        Box::pin(async move { Ok(Box::new(MysqlUpdater::open(self, layout).await?) as _) })
+    }
+
+    fn limited_url(&self) -> Option<Url> {
+        self.current_url().ok()
+    }
+
+    fn connection_limits(&self) -> BoxFuture<'_, Result<ServerLimits, Fault>> {
+        let limits = super::connection_limits::read(self);
+        Box::pin(lifecycle::in_time(self.shown_url(), limits))
     }
 }

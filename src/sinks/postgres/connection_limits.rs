@@ -6,12 +6,8 @@ use super::PostgresSettings;
 use super::connect::connect;
 use super::error::cannot_use;
 use super::query::rows;
-use crate::base::value::Url;
-use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
-use crate::sinks::connection_limits::{ConnectionLimit, LimitedServer, ServerLimits};
-use crate::sinks::kit::table::lifecycle::in_time;
-use crate::sinks::kit::url::UrlSettings as _;
+use crate::sinks::connection_limits::{ConnectionLimit, ServerLimits};
 
 /// The id of the session's process, and its age in seconds.
 const PROCESS: &str = "SELECT pid, extract(epoch FROM clock_timestamp() - backend_start) \
@@ -40,17 +36,7 @@ const LIMITS: &str = "
         FROM pg_database WHERE datname = current_database()
     ) AS limits";
 
-impl LimitedServer for PostgresSettings {
-    fn url(&self) -> Option<Url> {
-        self.current_url().ok()
-    }
-
-    fn limits(&self) -> BoxFuture<'_, Result<ServerLimits, Fault>> {
-        Box::pin(in_time(self.shown_url(), read(self)))
-    }
-}
-
-async fn read(settings: &PostgresSettings) -> Result<ServerLimits, Fault> {
+pub(super) async fn read(settings: &PostgresSettings) -> Result<ServerLimits, Fault> {
     let (client, connection) = connect(settings).await?;
     let unusable = |error| cannot_use(settings, &error);
     let limits = rows(&client, LIMITS).await.map_err(unusable)?;

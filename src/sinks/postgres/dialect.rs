@@ -1,8 +1,14 @@
 //! The SQL of PostgreSQL, where it differs from that of other databases.
 
+use std::time::Duration;
+
+use super::copy_text::text_literal;
+use super::ledger::replica::select_features;
 use super::types::{column_type, sql_type};
+use crate::sinks::kit::table::ledger::Grammar;
 use crate::sinks::kit::table::{
-    Dialect, KeySyntax, PADDED_NUMBER, Repertoire, Replacement, Syntax, TextRules,
+    Dialect, KeySyntax, LedgerDialect, PADDED_NUMBER, Repertoire, Replacement, Syntax, TextRules,
+    TimePrecision, qualified,
 };
 
 pub(super) const DIALECT: Dialect<'_> = Dialect {
@@ -24,6 +30,18 @@ pub(super) const DIALECT: Dialect<'_> = Dialect {
     can_change_types: true,
     is_case_sensitive: true,
     replacement: Replacement::Immediate,
+    microseconds: |time| format!("(extract(epoch FROM {time}) * 1000000)::bigint"),
+    time_precision: TimePrecision {
+        default_digits: 6,
+        rounds: true,
+    },
+    ledger: Some(LedgerDialect {
+        grammar: Grammar::Postgres,
+        max_transaction_duration: Duration::from_millis(500),
+        select_cascades,
+        select_cascade_removals,
+        select_features,
+    }),
     syntax: Syntax {
         new_types_need_cast: true,
         keys: KeySyntax {
@@ -33,3 +51,22 @@ pub(super) const DIALECT: Dialect<'_> = Dialect {
         ..Syntax::STANDARD
     },
 };
+
+fn select_cascades(name: &str) -> String {
+    format!(
+        "SELECT DISTINCT conrelid::regclass FROM pg_constraint \
+         WHERE confrelid = to_regclass({}) AND confdeltype IN ('c', 'n', 'd') AND conislocal",
+        text_literal(&qualified(name))
+    )
+}
+
+fn select_cascade_removals(name: &str) -> String {
+    format!(
+        "SELECT relname, format('ALTER TABLE %s DROP CONSTRAINT %2$I, ADD CONSTRAINT %2$I %3$s;', \
+           conrelid::regclass, conname, regexp_replace(pg_get_constraintdef(c.oid), \
+           ' ON DELETE (CASCADE|SET NULL|SET DEFAULT)( [(][^)]*[)])?', '')) \
+         FROM pg_constraint c JOIN pg_class ON pg_class.oid = conrelid \
+         WHERE confrelid = to_regclass({}) AND confdeltype IN ('c', 'n', 'd') AND conislocal",
+        text_literal(&qualified(name))
+    )
+}

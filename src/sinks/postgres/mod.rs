@@ -61,7 +61,7 @@ const STAGE_LIFETIME: Duration = Duration::from_secs(3600);
 const DROP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One connection, and the settings to open another one.
-pub(in crate::sinks) struct Postgres {
+struct Postgres {
     settings: PostgresSettings,
     /// The open session. A write takes it out, so a cancelled write drops the session, whose late
     /// responses would confuse the next write.
@@ -241,8 +241,9 @@ async fn expire_stage(slot: Arc<Mutex<Option<Session>>>) {
 }
 
 impl Database for Postgres {
-    const NAME: &'static str = "postgres";
-    const HAS_TRIGGERS: bool = true;
+    fn has_triggers(&self) -> bool {
+        true
+    }
 
     fn store<'a>(
         &'a self,
@@ -307,10 +308,6 @@ impl Database for Postgres {
                 }
             }
         })
-    }
-
-    fn microseconds(time: &str) -> String {
-        format!("(extract(epoch FROM {time}) * 1000000)::bigint")
     }
 
     fn select_positions(&self, sql: String) -> BoxFuture<'_, Result<IntegerRows, Fault>> {

@@ -6,32 +6,18 @@ use futures_util::TryStreamExt as _;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Error, SimpleQueryMessage};
 
+use super::PostgresSettings;
 use super::connect::connect;
 use super::dialect::DIALECT;
 use super::error::cannot_use;
 use super::schema::Schema;
-use super::{Postgres, PostgresSettings};
 use crate::delivery::BoxFuture;
 use crate::sinks::ReadBackError;
 use crate::sinks::kit::table::{
-    Database as _, IntegerRow, ReadOnlyDatabase, TableLayout, TableSchema, TableSettings,
-    TextRules, TimePrecision, next_in_time, qualified,
+    IntegerRow, ReadOnlyDatabase, TableLayout, TableSchema, TableSettings, TextRules, next_in_time,
 };
 
 impl ReadOnlyDatabase for PostgresSettings {
-    const TIME_PRECISION: TimePrecision = TimePrecision {
-        default_digits: 6,
-        rounds: true,
-    };
-
-    fn microseconds(time: &str) -> String {
-        Postgres::microseconds(time)
-    }
-
-    fn table(name: &str) -> String {
-        qualified(name)
-    }
-
     fn describe<'a>(
         &'a self,
         settings: &'a TableSettings,

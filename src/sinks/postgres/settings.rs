@@ -1,7 +1,5 @@
 //! Settings of the postgres sink.
 
-use std::sync::Arc;
-
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -10,20 +8,21 @@ use super::connect::connect;
 use super::dialect::DIALECT;
 use super::fill::PostgresUpdater;
 use super::inspection::Inspection;
+use super::ledger::PostgresLedger;
 use super::server::Server;
 use super::ssl_mode::Variables;
 use crate::base::value::{Checks, Password, Url};
-use crate::delivery::BacklogStrategy;
+use crate::delivery::{BacklogStrategy, BoxFuture};
 use crate::disposition::Fault;
-use crate::message::envelope::SourceNames;
-use crate::sinks::connection_limits::LimitedServer;
-use crate::sinks::kit::table::ledger::LedgerSetup;
+use crate::sinks::connection_limits::ServerLimits;
+use crate::sinks::kit::table::ledger::{ConnectionPurpose, LedgerConnection};
 use crate::sinks::kit::table::{
-    Database, Dialect, SqlSettings, TableLayout, TableSettings, Updater, lifecycle,
+    Connecting, Database, Dialect, SqlSettings, SqlSinkProfile, TableLayout, TableSettings,
+    Updater, lifecycle,
 };
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
-use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError, Shorthand};
+use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError};
 
 /// Writes each message as a row of a PostgreSQL table. See docs/guides/databases.md#postgresql.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -79,35 +78,31 @@ impl UrlSettings for PostgresSettings {
 }
 
 impl SqlSettings for PostgresSettings {
-    const SHORTHAND: Shorthand = super::shorthand::SHORTHAND;
-    const BACKLOG_STRATEGY: BacklogStrategy = BacklogStrategy::LargeBatches;
-    /// A row has 8,160 bytes, and jetsink's own columns take some.
-    const COLUMN_LIMITS: ColumnLimits = ColumnLimits {
-        row_width: 7700,
-        width_of: super::types::bytes_in_row,
-        pads_decimals: false,
-        rounds_decimals: false,
-        has_arrays: true,
-    };
-
-    fn dialect() -> Dialect<'static> {
-        DIALECT
-    }
-
-    /// Each batch costs several responses of the server and one wait for its disk.
-    fn preferred_batches() -> BatchDefaults {
-        BatchDefaults {
-            batch_size: Some(2000),
-            ..BatchDefaults::default()
+    fn profile(&self) -> SqlSinkProfile {
+        SqlSinkProfile {
+            name: "postgres",
+            shorthand: super::shorthand::SHORTHAND,
+            // A row has 8,160 bytes, and jetsink's own columns take some.
+            column_limits: ColumnLimits {
+                row_width: 7700,
+                width_of: super::types::bytes_in_row,
+                pads_decimals: false,
+                rounds_decimals: false,
+                has_arrays: true,
+            },
+            // Each batch costs several responses of the server and one wait for its disk.
+            batches: BatchDefaults {
+                batch_size: Some(2000),
+                ..BatchDefaults::default()
+            },
+            backlog_strategy: BacklogStrategy::LargeBatches,
+            concurrency: 1,
+            is_local: false,
         }
     }
 
-    fn ledger_setup(&self) -> Option<&dyn LedgerSetup> {
-        Some(self)
-    }
-
-    fn limited_server(&self) -> Option<Arc<dyn LimitedServer>> {
-        Some(Arc::new(self.clone()))
+    fn dialect(&self) -> Dialect<'static> {
+        DIALECT
     }
 
     fn table(&self) -> &TableSettings {
@@ -127,16 +122,37 @@ impl SqlSettings for PostgresSettings {
         format!("{} of {}", self.table.shown_name(), self.shown_url())
     }
 
-    async fn check_table(self, source: &Arc<SourceNames>) -> Result<DestinationCheck, Fault> {
-        let (client, _connection) = connect(&self).await?;
-        lifecycle::inspect(&mut Inspection::new(&self, &client), &source.stream).await
+    fn check_table<'a>(
+        &'a self,
+        stream: &'a str,
+    ) -> BoxFuture<'a, Result<DestinationCheck, Fault>> {
+        Box::pin(async move {
+            let (client, _connection) = connect(self).await?;
+            lifecycle::inspect(&mut Inspection::new(self, &client), stream).await
+        })
     }
 
-    async fn open_table(self) -> Result<impl Database + 'static, Fault> {
-        Postgres::open(self).await
+    fn open_table(&self) -> Connecting<'_, dyn Database> {
+        Box::pin(async { Ok(Box::new(Postgres::open(self.clone()).await?) as _) })
     }
 
-    async fn open_updater(&self, layout: &TableLayout) -> Result<Box<dyn Updater>, ReadBackError> {
-        Ok(Box::new(PostgresUpdater::open(self, layout).await?))
+    fn open_ledger(&self, _purpose: ConnectionPurpose) -> Connecting<'_, dyn LedgerConnection> {
+        Box::pin(async { Ok(Box::new(PostgresLedger::connect(self).await?) as _) })
+    }
+
+    fn open_updater<'a>(
+        &'a self,
+        layout: &'a TableLayout,
+    ) -> BoxFuture<'a, Result<Box<dyn Updater>, ReadBackError>> {
+        Box::pin(async move { Ok(Box::new(PostgresUpdater::open(self, layout).await?) as _) })
+    }
+
+    fn limited_url(&self) -> Option<Url> {
+        self.current_url().ok()
+    }
+
+    fn connection_limits(&self) -> BoxFuture<'_, Result<ServerLimits, Fault>> {
+        let limits = super::connection_limits::read(self);
+        Box::pin(lifecycle::in_time(self.shown_url(), limits))
     }
 }

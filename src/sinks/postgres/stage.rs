@@ -3,8 +3,8 @@
 
 use sha2::{Digest as _, Sha256};
 
-use super::Postgres;
-use crate::sinks::kit::table::{Database as _, TableLayout, TableSchema, list, quoted};
+use super::dialect::DIALECT;
+use crate::sinks::kit::table::{TableLayout, TableSchema, list, quoted};
 
 /// The name of the staged rows within a statement, and the beginning of their table's name.
 pub(super) const STAGE: &str = "jetsink_rows";
@@ -178,7 +178,7 @@ pub(super) fn version_conflict_query(
     Some(format!(
         "SELECT {} FROM {table} WHERE ({key}) IN (SELECT {key} FROM {source}) \
          AND (SELECT count(*) FROM (SELECT DISTINCT {key} FROM {source}) AS keys) > {changed}",
-        layout.version_in_sql(Postgres::microseconds)
+        layout.version_in_sql(DIALECT.microseconds)
     ))
 }
 

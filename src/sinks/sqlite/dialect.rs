@@ -1,7 +1,13 @@
 //! The SQL of SQLite, where it differs from that of other databases.
 
+use std::time::Duration;
+
 use super::types::{sql_type, strict_type};
-use crate::sinks::kit::table::{Dialect, KeySyntax, Repertoire, Replacement, Syntax, TextRules};
+use crate::sinks::kit::table::ledger::Grammar;
+use crate::sinks::kit::table::{
+    Dialect, KeySyntax, LedgerDialect, Repertoire, Replacement, Syntax, TextRules, TimePrecision,
+    literal, quoted,
+};
 
 pub(super) const DIALECT: Dialect<'_> = Dialect {
     number: "integer",
@@ -26,7 +32,23 @@ pub(super) const DIALECT: Dialect<'_> = Dialect {
     can_change_types: false,
     is_case_sensitive: false,
     replacement: Replacement::Immediate,
+    // The fraction is read apart, since SQLite rounds times to milliseconds.
+    microseconds: |time| {
+        format!(
+            "unixepoch(substr({time}, 1, 19)) * 1000000 + CAST(substr({time}, 21, 6) AS INTEGER)"
+        )
+    },
+    time_precision: TimePrecision::TRUNCATED_SECONDS,
+    ledger: Some(LedgerDialect {
+        grammar: Grammar::Sqlite,
+        // A transaction locks the whole file.
+        max_transaction_duration: Duration::from_millis(40),
+        select_cascades,
+        select_cascade_removals: select_cascades,
+        select_features,
+    }),
     syntax: Syntax {
+        table_name: quoted,
         keys: KeySyntax {
             // SQLite has no regular expressions.
             is_padded: |column| {
@@ -42,3 +64,24 @@ pub(super) const DIALECT: Dialect<'_> = Dialect {
         ..Syntax::STANDARD
     },
 };
+
+fn select_cascades(name: &str) -> String {
+    format!(
+        "SELECT DISTINCT name FROM sqlite_schema, pragma_foreign_key_list(name) \
+         WHERE type = 'table' AND \"table\" = {} COLLATE NOCASE AND on_delete NOT IN ('RESTRICT', 'NO ACTION')",
+        literal(name)
+    )
+}
+
+/// A trigger counts as routing if it inserts a row and then cancels the statement's own change.
+fn select_features(name: &str) -> String {
+    let name = literal(name);
+    let objects = format!("FROM sqlite_schema WHERE tbl_name = {name} COLLATE NOCASE");
+    format!(
+        "SELECT 'name', lower(name), '' {objects} AND type = 'table' \
+         UNION ALL SELECT type, name, '' {objects} AND type IN ('view', 'trigger') \
+         UNION ALL SELECT 'router', 'trigger ' || name, printf('DROP TRIGGER \"%w\";', name) {objects} \
+           AND type = 'trigger' AND sql LIKE '%BEGIN%INTO%RAISE%(%IGNORE%)%' \
+         UNION ALL SELECT 'reference', lower(\"table\"), '' FROM pragma_foreign_key_list({name})"
+    )
+}

@@ -3,14 +3,14 @@
 use rusqlite::Statement;
 use rusqlite::types::ValueRef;
 
+use super::SqliteSettings;
 use super::connection::read_table;
 use super::dialect::DIALECT;
 use super::error::cannot_use;
-use super::{Sqlite, SqliteSettings};
 use crate::base::json;
 use crate::disposition::Fault;
 use crate::sinks::kit::table::{
-    ColumnValue, Database as _, Lookup, RowConverter, RowVersion, TableLayout, quoted,
+    ColumnValue, Lookup, RowConverter, RowVersion, TableLayout, quoted,
 };
 
 /// The SQL, and the conversion of its parameters.
@@ -71,13 +71,13 @@ impl Insert {
         Ok(Self {
             version_query: format!(
                 "SELECT {} FROM {name} WHERE {}",
-                layout.version_in_sql(Sqlite::microseconds),
+                layout.version_in_sql(DIALECT.microseconds),
                 has_key.collect::<Vec<_>>().join(" AND ")
             ),
             key: layout.key_positions().map(|(index, _)| index).collect(),
             sql: format!("INSERT INTO {name} ({columns}) VALUES ({values}) {on_conflict}"),
             converter: RowConverter::new(&layout, &table, DIALECT.text),
-            lookup: Lookup::new::<Sqlite>(&name, &layout, &table),
+            lookup: Lookup::new(&DIALECT, &name, &layout, &table),
             has_triggers: has_triggers(connection, &settings.table.table).map_err(cannot_use)?,
             schema_version,
         })

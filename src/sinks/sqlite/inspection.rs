@@ -11,7 +11,7 @@ use crate::diagnostics::{Code, Finding};
 use crate::disposition::Fault;
 use crate::sinks::DestinationCheck;
 use crate::sinks::kit::table::lifecycle::{self, TableInspector};
-use crate::sinks::kit::table::{Dialect, TableSchema, TableSettings, nullable_warning, quoted};
+use crate::sinks::kit::table::{Dialect, TableSchema, TableSettings, nullable_warning};
 
 /// Inspects the file without changing it.
 pub(super) async fn inspect(
@@ -91,10 +91,6 @@ impl TableInspector for Inspection<'_> {
 
     fn table_mut(&mut self) -> Option<&mut TableSchema> {
         self.table.as_mut()
-    }
-
-    fn name(&self) -> String {
-        quoted(&self.settings.table.table)
     }
 
     async fn read(&mut self) -> Result<(), Fault> {

@@ -10,25 +10,26 @@ use rusqlite::{Connection, Error, InterruptHandle, OpenFlags, ffi};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
+use super::SqliteSettings;
 use super::connection::{FileId, check_is_in_place, connect, file_id, read_table};
 use super::dialect::DIALECT;
 use super::error::{cannot_use, fault_of, is_code, is_conflict};
 use super::gaps::{LastTransaction, rest_of_gap};
 use super::insert::bind;
-use super::{Sqlite, SqliteSettings};
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::value::DataType;
+use crate::delivery::BoxFuture;
 use crate::disposition::{Fault, Refusal};
 use crate::sinks::kit::table::ledger::{
-    ConnectionPurpose, Execution, FailureCause, Grammar, LedgerConnection, LedgerConnector,
-    SavepointFailure, Statement, TableDescription, TextRows,
+    ConnectionPurpose, Execution, FailureCause, LedgerConnection, SavepointFailure, Statement,
+    TableDescription, TextRows,
 };
-use crate::sinks::kit::table::{ColumnValue, Dialect, TableLayout, TableSettings, literal};
+use crate::sinks::kit::table::{ColumnValue, Dialect, TableLayout, TableSettings};
 
 /// If taking the lock needs longer than this, another connection has held it.
 const NOTICEABLE_WAIT: Duration = Duration::from_millis(5);
 
-pub(in crate::sinks) struct SqliteLedger {
+pub(super) struct SqliteLedger {
     file: Arc<Mutex<OpenFile>>,
     interrupt: InterruptHandle,
     last_transaction: LastTransaction,
@@ -45,18 +46,13 @@ struct OpenFile {
 /// The index of a statement, and its values.
 type OwnedExecution = (usize, Vec<ColumnValue<'static>>);
 
-impl LedgerConnector for SqliteSettings {
-    const GRAMMAR: Grammar = Grammar::Sqlite;
-    /// A transaction locks the whole file.
-    const MAX_TRANSACTION_DURATION: Duration = Duration::from_millis(40);
-
-    type Plain = Sqlite;
-    type Connection = SqliteLedger;
-
+impl SqliteLedger {
     /// The file is the application's, so it is never created.
-    async fn connect(&self, access: ConnectionPurpose) -> Result<SqliteLedger, Fault> {
-        let settings = self.clone();
-        let flags = match access {
+    pub(super) async fn connect(
+        settings: SqliteSettings,
+        purpose: ConnectionPurpose,
+    ) -> Result<Self, Fault> {
+        let flags = match purpose {
             ConnectionPurpose::Check => OpenFlags::SQLITE_OPEN_READ_ONLY,
             ConnectionPurpose::Write => OpenFlags::SQLITE_OPEN_READ_WRITE,
         };
@@ -72,7 +68,7 @@ impl LedgerConnector for SqliteSettings {
             if settings.table.is_replica() {
                 disable_triggers_and_foreign_keys(&connection).map_err(own_fault)?;
             }
-            Ok(SqliteLedger {
+            Ok(Self {
                 interrupt: connection.get_interrupt_handle(),
                 last_transaction: LastTransaction::default(),
                 file: Arc::new(Mutex::new(OpenFile {
@@ -85,9 +81,7 @@ impl LedgerConnector for SqliteSettings {
         });
         opening.await.map_err(|_| thread_ended())?
     }
-}
 
-impl SqliteLedger {
     async fn with_file<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut OpenFile) -> Result<T, Fault> + Send + 'static,
@@ -161,137 +155,142 @@ impl LedgerConnection for SqliteLedger {
         }
     }
 
-    async fn query(&mut self, sql: &str) -> Result<TextRows, Fault> {
-        let sql = sql.to_owned();
-        self.with_file(move |file| {
-            check_is_in_place(&file.settings.path, file.id)?;
-            file.query(&sql).map_err(own_fault)
-        })
-        .await
-    }
-
-    async fn begin(&mut self) -> Result<(), Fault> {
-        self.query("BEGIN").await?;
-        // Only a query makes the connection notice that another program has changed the schema.
-        self.query("SELECT 1 FROM sqlite_schema LIMIT 1")
+    fn query<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<TextRows, Fault>> {
+        Box::pin(async move {
+            let sql = sql.to_owned();
+            self.with_file(move |file| {
+                check_is_in_place(&file.settings.path, file.id)?;
+                file.query(&sql).map_err(own_fault)
+            })
             .await
-            .map(drop)
-    }
-
-    async fn begin_locked(
-        &mut self,
-        select: &str,
-        _waits_for_locks: bool,
-    ) -> Result<TextRows, Fault> {
-        sleep(self.last_transaction.pause(SystemClock.now())).await;
-        let began = SystemClock.now();
-        self.query("BEGIN IMMEDIATE").await?;
-        // Another pipeline may have released the lock because a gap has begun.
-        let locked_at = SystemClock.now();
-        if locked_at > began.plus(NOTICEABLE_WAIT) {
-            let pause = rest_of_gap(locked_at);
-            if !pause.is_zero() {
-                self.query("ROLLBACK").await?;
-                sleep(pause).await;
-                self.query("BEGIN IMMEDIATE").await?;
-            }
-        }
-        self.last_transaction.began = SystemClock.now();
-        self.query(select).await
-    }
-
-    async fn describe(
-        &mut self,
-        name: &str,
-        _layout: &TableLayout,
-    ) -> Result<TableDescription, Fault> {
-        let settings = TableSettings {
-            table: name.to_owned(),
-            ..TableSettings::default()
-        };
-        let table =
-            self.with_file(move |file| read_table(&file.connection, &settings).map_err(own_fault));
-        Ok(TableDescription {
-            table: table.await?,
-            ..TableDescription::default()
         })
     }
 
-    fn select_cascades(name: &str) -> String {
-        format!(
-            "SELECT DISTINCT name FROM sqlite_schema, pragma_foreign_key_list(name) \
-             WHERE type = 'table' AND \"table\" = {} COLLATE NOCASE AND on_delete NOT IN ('RESTRICT', 'NO ACTION')",
-            literal(name)
-        )
+    fn begin(&mut self) -> BoxFuture<'_, Result<(), Fault>> {
+        Box::pin(async move {
+            self.query("BEGIN").await?;
+            // Only a query makes the connection notice that another program has changed the schema.
+            self.query("SELECT 1 FROM sqlite_schema LIMIT 1")
+                .await
+                .map(drop)
+        })
     }
 
-    /// A trigger counts as routing if it inserts a row and then cancels the statement's own change.
-    fn select_features(name: &str) -> String {
-        let name = literal(name);
-        let objects = format!("FROM sqlite_schema WHERE tbl_name = {name} COLLATE NOCASE");
-        format!(
-            "SELECT 'name', lower(name), '' {objects} AND type = 'table' \
-             UNION ALL SELECT type, name, '' {objects} AND type IN ('view', 'trigger') \
-             UNION ALL SELECT 'router', 'trigger ' || name, printf('DROP TRIGGER \"%w\";', name) {objects} \
-               AND type = 'trigger' AND sql LIKE '%BEGIN%INTO%RAISE%(%IGNORE%)%' \
-             UNION ALL SELECT 'reference', lower(\"table\"), '' FROM pragma_foreign_key_list({name})"
-        )
-    }
-
-    async fn table_version(&mut self, _name: &str) -> Result<String, Fault> {
-        let rows = self.query("PRAGMA schema_version").await?;
-        Ok(rows.into_iter().flatten().flatten().collect())
-    }
-
-    async fn prepare(&mut self, statements: &[Statement]) -> Result<Vec<Vec<String>>, Fault> {
-        let statements = statements.to_vec();
-        self.with_file(move |file| {
-            // A cached statement would report a dropped table only when a message runs it.
-            for statement in &statements {
-                if let Err(error) = file.connection.prepare(&statement.text) {
-                    return Err(lasting_cause(error)
-                        .map_or_else(|fault| fault, |cause| statement.unusable(&cause)));
+    fn begin_locked<'a>(
+        &'a mut self,
+        select: &'a str,
+        _waits_for_locks: bool,
+    ) -> BoxFuture<'a, Result<TextRows, Fault>> {
+        Box::pin(async move {
+            sleep(self.last_transaction.pause(SystemClock.now())).await;
+            let began = SystemClock.now();
+            self.query("BEGIN IMMEDIATE").await?;
+            // Another pipeline may have released the lock because a gap has begun.
+            let locked_at = SystemClock.now();
+            if locked_at > began.plus(NOTICEABLE_WAIT) {
+                let pause = rest_of_gap(locked_at);
+                if !pause.is_zero() {
+                    self.query("ROLLBACK").await?;
+                    sleep(pause).await;
+                    self.query("BEGIN IMMEDIATE").await?;
                 }
             }
-            file.statements = statements;
-            Ok(Vec::new())
+            self.last_transaction.began = SystemClock.now();
+            self.query(select).await
         })
-        .await
     }
 
-    async fn run(&mut self, part: &[Execution<'_>]) -> Result<(), SavepointFailure> {
-        let part: Vec<_> = part.iter().map(to_owned).collect();
-        let failure = self.with_file(move |file| file.run(&part)).await;
-        failure
-            .map_err(|fault| SavepointFailure::new(0, fault))?
-            .map_or(Ok(()), Err)
-    }
-
-    async fn commit(&mut self) -> Result<(), Fault> {
-        let committed = self
-            .with_file(|file| {
-                file.connection.execute_batch("COMMIT").map_err(fault_of)?;
-                check_is_in_place(&file.settings.path, file.id)
+    fn describe<'a>(
+        &'a mut self,
+        name: &'a str,
+        _layout: &'a TableLayout,
+    ) -> BoxFuture<'a, Result<TableDescription, Fault>> {
+        Box::pin(async move {
+            let settings = TableSettings {
+                table: name.to_owned(),
+                ..TableSettings::default()
+            };
+            let table = self
+                .with_file(move |file| read_table(&file.connection, &settings).map_err(own_fault));
+            Ok(TableDescription {
+                table: table.await?,
+                ..TableDescription::default()
             })
-            .await;
-        self.last_transaction.note_end(SystemClock.now());
-        committed
-    }
-
-    async fn roll_back(&mut self) -> Result<(), Fault> {
-        self.last_transaction.note_end(SystemClock.now());
-        self.with_file(|file| {
-            if file.connection.is_autocommit() {
-                return Ok(());
-            }
-            file.connection.execute_batch("ROLLBACK").map_err(own_fault)
         })
-        .await
     }
 
-    async fn close(self) {
-        // SQLite copies its log into the file when the last connection is dropped.
-        drop(spawn_blocking(move || drop(self)).await);
+    fn table_version<'a>(&'a mut self, _name: &'a str) -> BoxFuture<'a, Result<String, Fault>> {
+        Box::pin(async move {
+            let rows = self.query("PRAGMA schema_version").await?;
+            Ok(rows.into_iter().flatten().flatten().collect())
+        })
+    }
+
+    fn prepare<'a>(
+        &'a mut self,
+        statements: &'a [Statement],
+    ) -> BoxFuture<'a, Result<Vec<Vec<String>>, Fault>> {
+        Box::pin(async move {
+            let statements = statements.to_vec();
+            self.with_file(move |file| {
+                // A cached statement would report a dropped table only when a message runs it.
+                for statement in &statements {
+                    if let Err(error) = file.connection.prepare(&statement.text) {
+                        return Err(lasting_cause(error)
+                            .map_or_else(|fault| fault, |cause| statement.unusable(&cause)));
+                    }
+                }
+                file.statements = statements;
+                Ok(Vec::new())
+            })
+            .await
+        })
+    }
+
+    fn run<'a>(
+        &'a mut self,
+        part: &'a [Execution<'_>],
+    ) -> BoxFuture<'a, Result<(), SavepointFailure>> {
+        Box::pin(async move {
+            let part: Vec<_> = part.iter().map(to_owned).collect();
+            let failure = self.with_file(move |file| file.run(&part)).await;
+            failure
+                .map_err(|fault| SavepointFailure::new(0, fault))?
+                .map_or(Ok(()), Err)
+        })
+    }
+
+    fn commit(&mut self) -> BoxFuture<'_, Result<(), Fault>> {
+        Box::pin(async move {
+            let committed = self
+                .with_file(|file| {
+                    file.connection.execute_batch("COMMIT").map_err(fault_of)?;
+                    check_is_in_place(&file.settings.path, file.id)
+                })
+                .await;
+            self.last_transaction.note_end(SystemClock.now());
+            committed
+        })
+    }
+
+    fn roll_back(&mut self) -> BoxFuture<'_, Result<(), Fault>> {
+        Box::pin(async move {
+            self.last_transaction.note_end(SystemClock.now());
+            self.with_file(|file| {
+                if file.connection.is_autocommit() {
+                    return Ok(());
+                }
+                file.connection.execute_batch("ROLLBACK").map_err(own_fault)
+            })
+            .await
+        })
+    }
+
+    fn close(self: Box<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            // SQLite copies its log into the file when the last connection is dropped.
+            drop(spawn_blocking(move || drop(self)).await);
+        })
     }
 }
 

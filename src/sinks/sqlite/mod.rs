@@ -29,7 +29,7 @@ use crate::sinks::kit::table::{
 };
 
 /// The database file. One thread uses it at a time.
-pub(in crate::sinks) struct Sqlite {
+struct Sqlite {
     settings: SqliteSettings,
     /// The open connection. `None` after a failure: the next use opens the file again.
     connection: Arc<Mutex<Option<Connection>>>,
@@ -76,8 +76,9 @@ impl Sqlite {
 }
 
 impl Database for Sqlite {
-    const NAME: &'static str = "sqlite";
-    const HAS_TRIGGERS: bool = true;
+    fn has_triggers(&self) -> bool {
+        true
+    }
 
     fn store<'a>(
         &'a self,
@@ -128,13 +129,6 @@ impl Database for Sqlite {
         let row = Arc::clone(row);
         let rehearsed = self.run(move |connection| connection.rehearse(&row));
         Box::pin(async { rehearsed.await.ok().flatten() })
-    }
-
-    fn microseconds(time: &str) -> String {
-        // The fraction is read apart, since SQLite rounds times to milliseconds.
-        format!(
-            "unixepoch(substr({time}, 1, 19)) * 1000000 + CAST(substr({time}, 21, 6) AS INTEGER)"
-        )
     }
 
     fn select_integers(&self, sql: String) -> BoxFuture<'_, Result<IntegerRows, Fault>> {

@@ -4,27 +4,17 @@ use rusqlite::OpenFlags;
 use rusqlite::config::DbConfig;
 use tokio::task::block_in_place;
 
+use super::SqliteSettings;
 use super::connection::{connect, read_table};
 use super::dialect::DIALECT;
 use super::error::cannot_use;
-use super::{Sqlite, SqliteSettings};
 use crate::delivery::BoxFuture;
 use crate::sinks::ReadBackError;
 use crate::sinks::kit::table::{
-    Database as _, IntegerRow, ReadOnlyDatabase, TableSchema, TableSettings, TextRules, quoted,
+    IntegerRow, ReadOnlyDatabase, TableSchema, TableSettings, TextRules,
 };
 
 impl ReadOnlyDatabase for SqliteSettings {
-    const IS_LOCAL: bool = true;
-
-    fn microseconds(time: &str) -> String {
-        Sqlite::microseconds(time)
-    }
-
-    fn table(name: &str) -> String {
-        quoted(name)
-    }
-
     fn describe<'a>(
         &'a self,
         settings: &'a TableSettings,

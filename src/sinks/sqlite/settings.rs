@@ -1,7 +1,6 @@
 //! Settings of the sqlite sink.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -9,15 +8,17 @@ use serde::{Deserialize, Serialize};
 use super::Sqlite;
 use super::dialect::DIALECT;
 use super::fill::SqliteUpdater;
+use super::ledger::SqliteLedger;
 use crate::base::value::{Checks, is_not_set};
+use crate::delivery::{BacklogStrategy, BoxFuture};
 use crate::diagnostics::Finding;
 use crate::disposition::Fault;
-use crate::message::envelope::SourceNames;
-use crate::sinks::kit::table::ledger::LedgerSetup;
+use crate::sinks::kit::table::ledger::{ConnectionPurpose, LedgerConnection};
 use crate::sinks::kit::table::{
-    Database, Dialect, SqlSettings, TableLayout, TableSchema, TableSettings, Updater, quoted,
+    Connecting, Database, Dialect, SqlSettings, SqlSinkProfile, TableLayout, TableSchema,
+    TableSettings, Updater, quoted,
 };
-use crate::sinks::{ColumnLimits, DestinationCheck, ReadBackError, Shorthand};
+use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError};
 
 /// Writes each message as a row of a table in one SQLite file. See docs/guides/databases.md#sqlite.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -41,19 +42,24 @@ impl SqliteSettings {
 }
 
 impl SqlSettings for SqliteSettings {
-    const SHORTHAND: Shorthand = super::shorthand::SHORTHAND;
-    const COLUMN_LIMITS: ColumnLimits = ColumnLimits {
-        rounds_decimals: true,
-        has_arrays: false,
-        ..ColumnLimits::DEFAULT
-    };
-
-    fn dialect() -> Dialect<'static> {
-        DIALECT
+    fn profile(&self) -> SqlSinkProfile {
+        SqlSinkProfile {
+            name: "sqlite",
+            shorthand: super::shorthand::SHORTHAND,
+            column_limits: ColumnLimits {
+                rounds_decimals: true,
+                has_arrays: false,
+                ..ColumnLimits::DEFAULT
+            },
+            batches: BatchDefaults::default(),
+            backlog_strategy: BacklogStrategy::Ordinary,
+            concurrency: 1,
+            is_local: true,
+        }
     }
 
-    fn ledger_setup(&self) -> Option<&dyn LedgerSetup> {
-        Some(self)
+    fn dialect(&self) -> Dialect<'static> {
+        DIALECT
     }
 
     fn will_create_database(&self) -> bool {
@@ -89,15 +95,27 @@ impl SqlSettings for SqliteSettings {
         format!("{} of {}", self.table.shown_name(), self.path.display())
     }
 
-    async fn check_table(self, source: &Arc<SourceNames>) -> Result<DestinationCheck, Fault> {
-        super::inspection::inspect(self, source.stream.to_string()).await
+    fn check_table<'a>(
+        &'a self,
+        stream: &'a str,
+    ) -> BoxFuture<'a, Result<DestinationCheck, Fault>> {
+        Box::pin(super::inspection::inspect(self.clone(), stream.to_owned()))
     }
 
-    async fn open_table(self) -> Result<impl Database + 'static, Fault> {
-        Sqlite::open(self).await
+    fn open_table(&self) -> Connecting<'_, dyn Database> {
+        Box::pin(async { Ok(Box::new(Sqlite::open(self.clone()).await?) as _) })
     }
 
-    async fn open_updater(&self, _layout: &TableLayout) -> Result<Box<dyn Updater>, ReadBackError> {
-        Ok(Box::new(SqliteUpdater::open(self)?))
+    fn open_ledger(&self, purpose: ConnectionPurpose) -> Connecting<'_, dyn LedgerConnection> {
+        Box::pin(
+            async move { Ok(Box::new(SqliteLedger::connect(self.clone(), purpose).await?) as _) },
+        )
+    }
+
+    fn open_updater<'a>(
+        &'a self,
+        _layout: &'a TableLayout,
+    ) -> BoxFuture<'a, Result<Box<dyn Updater>, ReadBackError>> {
+        Box::pin(async move { Ok(Box::new(SqliteUpdater::open(self)?) as _) })
     }
 }

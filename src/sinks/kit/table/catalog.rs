@@ -1,20 +1,26 @@
 //! Describes the existing tables of an SQL database to `jetsink columns` and `jetsink init`, by
 //! implementing [`TableCatalog`].
 
-use super::ledger::Grammar;
+use std::sync::Arc;
+
+use super::ledger::{Grammar, LedgerSetup};
 use super::lifecycle::in_time;
 use super::{ColumnType, SqlSettings, TableColumn, TableSchema, TableSettings};
+use crate::base::value::Url;
 use crate::delivery::BoxFuture;
+use crate::disposition::Fault;
 use crate::sinks::ReadBackError;
 use crate::sinks::catalog::{
     CascadingKey, ColumnContent, ColumnFallback, ExistingColumn, ExistingTable, TableCatalog,
 };
+use crate::sinks::connection_limits::{LimitedServer, ServerLimits};
 use crate::sinks::table_features::TableFeatures;
 
 /// The catalog of the database that these settings name.
-pub(super) struct SqlCatalog<S>(pub(super) S);
+#[derive(Debug)]
+pub(super) struct SqlCatalog(pub(super) Arc<dyn SqlSettings>);
 
-impl<S: SqlSettings> TableCatalog for SqlCatalog<S> {
+impl TableCatalog for SqlCatalog {
     fn configured_table(&self) -> &str {
         self.0
             .table()
@@ -46,19 +52,20 @@ impl<S: SqlSettings> TableCatalog for SqlCatalog<S> {
         name: &'a str,
     ) -> BoxFuture<'a, Result<TableFeatures, ReadBackError>> {
         Box::pin(async move {
-            let ledger = self.0.ledger_setup().ok_or(ReadBackError::Unsupported)?;
+            let ledger = LedgerSetup::new(Arc::clone(&self.0)).ok_or(ReadBackError::Unsupported)?;
             Ok(in_time(self.0.shown_table(), ledger.features(name)).await?)
         })
     }
 
     fn has_schemas(&self) -> bool {
         self.0
-            .ledger_setup()
-            .is_some_and(|ledger| ledger.grammar() == Grammar::Postgres)
+            .dialect()
+            .ledger
+            .is_some_and(|ledger| ledger.grammar == Grammar::Postgres)
     }
 
     fn is_case_sensitive(&self) -> bool {
-        S::dialect().is_case_sensitive
+        self.0.dialect().is_case_sensitive
     }
 
     fn cascades<'a>(
@@ -67,11 +74,21 @@ impl<S: SqlSettings> TableCatalog for SqlCatalog<S> {
     ) -> BoxFuture<'a, Result<Vec<CascadingKey>, ReadBackError>> {
         Box::pin(async move {
             // Only a ledger deletes rows.
-            let Some(ledger) = self.0.ledger_setup() else {
+            let Some(ledger) = LedgerSetup::new(Arc::clone(&self.0)) else {
                 return Ok(Vec::new());
             };
             Ok(in_time(self.0.shown_table(), ledger.cascades(name)).await?)
         })
+    }
+}
+
+impl LimitedServer for SqlCatalog {
+    fn url(&self) -> Option<Url> {
+        self.0.limited_url()
+    }
+
+    fn limits(&self) -> BoxFuture<'_, Result<ServerLimits, Fault>> {
+        self.0.connection_limits()
     }
 }
 

@@ -20,7 +20,7 @@ use crate::message::record::FieldPath;
 const KEPT_SEQUENCES: u64 = 1_000_000;
 
 /// When a database replaces the old row of a key.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sinks) enum Replacement {
     /// A new row of a key replaces the old one at once.
     Immediate,

@@ -7,6 +7,8 @@
 //! may lack a timestamp, and then its column `stream_created` does; the rows that share a value
 //! there are an *epoch*.
 
+use std::sync::Arc;
+
 use super::convert::{ColumnValue, RowConverter};
 use super::encoder::RowEncoder;
 use super::epochs::{Epoch, EpochQuery, Epochs, MAX_STEPS, StepBack};
@@ -59,8 +61,8 @@ impl Update {
 }
 
 /// Fills one column in the tables of a sink.
-pub(super) struct TableFill<S> {
-    database: S,
+pub(super) struct TableFill {
+    database: Arc<dyn SqlSettings>,
     column: String,
     /// The earliest time at which the stream is known to have existed.
     stream_existed_at: Timestamp,
@@ -103,19 +105,19 @@ struct EpochFilter {
     steps: Vec<StepBack>,
 }
 
-impl<S: SqlSettings> TableFill<S> {
+impl TableFill {
     /// Connects to each table, and checks that the column can be filled. `tables` has the settings
     /// for each table of `database`.
     pub(super) async fn open(
-        database: S,
-        tables: Vec<S>,
+        database: Arc<dyn SqlSettings>,
+        tables: Vec<&dyn SqlSettings>,
         column: &str,
         scope: &ReadScope,
         stream: &str,
     ) -> Result<Self, ReadBackError> {
         let mut targets = Vec::new();
         for table in tables {
-            targets.push(TableToFill::open(&table, column, scope, stream).await?);
+            targets.push(TableToFill::open(table, column, scope, stream).await?);
         }
         Ok(Self {
             database,
@@ -126,7 +128,7 @@ impl<S: SqlSettings> TableFill<S> {
     }
 }
 
-impl<S: SqlSettings> ColumnFill for TableFill<S> {
+impl ColumnFill for TableFill {
     fn fill<'a>(
         &'a mut self,
         records: &'a [Record],
@@ -162,7 +164,7 @@ impl<S: SqlSettings> ColumnFill for TableFill<S> {
             let mut nulls = 0;
             let mut visit = |[count, ..]: IntegerRow| nulls += count.map_or(0, i64::unsigned_abs);
             for name in self.database.table().table_names() {
-                let table = <S as super::ReadOnlyDatabase>::table(name);
+                let table = (self.database.dialect().syntax.table_name)(name);
                 let sql = format!("SELECT count(*) FROM {table} WHERE {column} IS NULL");
                 self.database.select(name, sql, &mut visit).await?;
             }
@@ -172,8 +174,8 @@ impl<S: SqlSettings> ColumnFill for TableFill<S> {
 }
 
 impl TableToFill {
-    async fn open<S: SqlSettings>(
-        database: &S,
+    async fn open(
+        database: &dyn SqlSettings,
         column: &str,
         scope: &ReadScope,
         stream: &str,
@@ -197,7 +199,7 @@ impl TableToFill {
             epoch_filter = Some(EpochFilter::read(database, &layout, scope, stream).await?);
         }
         let earlier_streams_condition = (!layout.key.is_empty()).then(|| {
-            let created = S::microseconds(&quoted(STREAM_CREATED));
+            let created = (database.dialect().microseconds)(&quoted(STREAM_CREATED));
             format!(
                 " AND {created} < {}",
                 scope.stream_existed_at.0.div_euclid(1000)
@@ -329,15 +331,16 @@ impl ColumnSubset {
 }
 
 impl EpochFilter {
-    async fn read<S: SqlSettings>(
-        database: &S,
+    async fn read(
+        database: &dyn SqlSettings,
         layout: &TableLayout,
         scope: &ReadScope,
         stream: &str,
     ) -> Result<Self, ReadBackError> {
         let name = &database.table().table;
-        let query = EpochQuery::new(layout, stream, S::microseconds);
-        let sql = query.sql(&<S as super::ReadOnlyDatabase>::table(name));
+        let dialect = database.dialect();
+        let query = EpochQuery::new(layout, stream, dialect.microseconds);
+        let sql = query.sql(&(dialect.syntax.table_name)(name));
         let mut in_table = Vec::new();
         let mut visit = |row: IntegerRow| in_table.extend(Epoch::read(&row));
         database.select(name, sql, &mut visit).await?;
@@ -346,7 +349,11 @@ impl EpochFilter {
                 .column_of(&ColumnSource::StreamCreated)
                 .unwrap_or_default(),
         );
-        Ok(Self::new(S::microseconds(&created), &in_table, scope))
+        Ok(Self::new(
+            (dialect.microseconds)(&created),
+            &in_table,
+            scope,
+        ))
     }
 
     fn new(created: String, in_table: &[Epoch], scope: &ReadScope) -> Self {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::{Dialect, TableLayout, TableSchema, TableSettings, qualified};
+use super::{Dialect, TableLayout, TableSchema, TableSettings};
 use crate::diagnostics::Finding;
 use crate::disposition::Fault;
 use crate::jetstream::preflight::DestinationHistory;
@@ -25,12 +25,7 @@ pub(in crate::sinks) trait TableInspector: Send {
 
     /// Returns the name of the table in SQL.
     fn name(&self) -> String {
-        qualified(&self.settings().table)
-    }
-
-    /// Rewrites a statement so that an operator can paste it into the database's own client.
-    fn for_operator(sql: String) -> String {
-        sql
+        (self.dialect().syntax.table_name)(&self.settings().table)
     }
 
     /// Reads the table from the catalog.
@@ -117,17 +112,17 @@ pub(in crate::sinks) fn in_time<T>(
 }
 
 /// Collects the findings about the table, and whether it already has rows of this stream.
-async fn compare<D: TableInspector>(
-    database: &mut D,
+async fn compare(
+    database: &mut impl TableInspector,
     stream: &str,
 ) -> Result<DestinationCheck, Fault> {
+    let dialect = database.dialect();
     let for_operator = |finding: Finding| Finding {
-        remedy: D::for_operator(finding.remedy),
+        remedy: (dialect.syntax.for_operator)(&finding.remedy),
         ..finding
     };
     database.read().await?;
     let name = database.name();
-    let dialect = database.dialect();
     let settings = database.settings().clone();
     let added = dialect.simulate_additions(&name, database.table_mut(), &settings);
     let layout = database.layout();
@@ -181,11 +176,11 @@ async fn create(database: &mut impl TableInspector) -> Result<bool, Fault> {
     }
 }
 
-async fn add_columns<D: TableInspector>(database: &mut D) -> Result<(), Fault> {
+async fn add_columns(database: &mut impl TableInspector) -> Result<(), Fault> {
     let dialect = database.dialect();
     let additions = dialect.additions(&database.name(), database.table(), database.settings());
     for mut addition in additions {
-        addition.sql = D::for_operator(addition.sql);
+        addition.sql = (dialect.syntax.for_operator)(&addition.sql);
         let added = database.alter(&addition.sql).await;
         database.read().await?;
         addition.report_result(added, database.table())?;

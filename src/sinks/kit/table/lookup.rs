@@ -9,10 +9,11 @@ use std::ops::Range;
 use rustc_hash::FxHashMap;
 
 use super::convert::{ColumnValue, RowConverter};
+use super::dialect::Dialect;
 use super::existing::TableSchema;
 use super::layout::{ColumnSource, TableLayout, time_text};
 use super::rows::BatchRows;
-use super::sink::{Database, IntegerRows};
+use super::sink::IntegerRows;
 use super::sql::{list, literal, quoted};
 use super::version::RowVersion;
 use crate::base::clock::Timestamp;
@@ -69,7 +70,8 @@ struct WantedMessage<'a> {
 
 impl Lookup {
     /// Prepares lookups in `table`, whose name is quoted already.
-    pub(in crate::sinks) fn new<D: Database>(
+    pub(in crate::sinks) fn new(
+        dialect: &Dialect<'_>,
         table: &str,
         layout: &TableLayout,
         existing: &TableSchema,
@@ -84,8 +86,8 @@ impl Lookup {
             table: table.to_owned(),
             layout: layout.clone(),
             index: index.map(|(column, name)| (column, quoted(name))).collect(),
-            time: D::time,
-            microseconds: D::microseconds,
+            time: dialect.syntax.time_literal,
+            microseconds: dialect.microseconds,
         }
     }
 

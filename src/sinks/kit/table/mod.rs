@@ -75,14 +75,14 @@ pub(in crate::sinks) use convert::{
 #[cfg(feature = "object_store")]
 pub(in crate::sinks) use declared::{DeclaredColumn, ValueBuffer, ValueReader};
 pub(in crate::sinks) use deletes::Replacement;
-pub(in crate::sinks) use dialect::{Dialect, Syntax};
+pub(in crate::sinks) use dialect::{Dialect, LedgerDialect, Syntax};
 pub(in crate::sinks) use existing::{TableColumn, TableSchema};
 pub(in crate::sinks) use fill::{Update, Updater};
 pub(in crate::sinks) use insert_limit::InsertLimit;
 pub(in crate::sinks) use layout::{ITEM_INDEX, TableLayout};
 pub(in crate::sinks) use lookup::{Lookup, LookupQueries, StoredMessage};
 pub(in crate::sinks) use normal_form::{KeySyntax, NormalForm, PADDED_NUMBER};
-pub(in crate::sinks) use parents::{Literals, ParentVersion};
+pub(in crate::sinks) use parents::Literals;
 pub(in crate::sinks) use read_back::{IntegerRow, ReadOnlyDatabase, TableReader, next_in_time};
 pub(in crate::sinks) use requirements::{TableProblem, nullable_warning};
 pub(in crate::sinks) use row_key::TimePrecision;
@@ -90,5 +90,5 @@ pub(in crate::sinks) use rows::{BatchRows, MessageValue};
 pub(in crate::sinks) use search::RefusalSearch;
 pub(in crate::sinks) use sink::{Database, IntegerRows, TableSink, TestRow};
 pub(in crate::sinks) use sql::{list, literal, qualified, quoted};
-pub(in crate::sinks) use sql_settings::SqlSettings;
+pub(in crate::sinks) use sql_settings::{Connecting, SqlSettings, SqlSinkProfile};
 pub(in crate::sinks) use version::RowVersion;

@@ -4,17 +4,20 @@
 //! of its name. It rises by a microsecond at each step back, which is when the server has lost
 //! messages and reuses their sequences. The rows of lost messages do not count.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::timeout;
 
 use super::convert::TextRules;
+use super::dialect::Dialect;
 use super::epochs::{Epoch, EpochQuery, MAX_STEPS, StepBack};
 use super::existing::TableSchema;
 use super::layout::{ColumnSource, TableLayout};
-use super::row_key::{KeyMaker, TimePrecision};
+use super::row_key::KeyMaker;
 use super::settings::TableSettings;
 use super::sql::{literal, quoted};
+use super::sql_settings::SqlSettings;
 use crate::base::clock::Timestamp;
 use crate::delivery::BoxFuture;
 use crate::message::record::Record;
@@ -32,23 +35,6 @@ pub(in crate::sinks) type IntegerRow = [Option<i64>; 4];
 
 /// Runs queries without changing the database.
 pub(in crate::sinks) trait ReadOnlyDatabase: Send + Sync {
-    /// The type of `CAST` for an integer of 64 bits.
-    const INTEGER: &'static str = "bigint";
-
-    /// Whether the database is a file on this machine.
-    const IS_LOCAL: bool = false;
-
-    const TIME_PRECISION: TimePrecision = TimePrecision {
-        default_digits: 0,
-        rounds: false,
-    };
-
-    /// Returns the SQL that converts the expression `time` to microseconds since 1970.
-    fn microseconds(time: &str) -> String;
-
-    /// Returns the name of a table in SQL.
-    fn table(name: &str) -> String;
-
     /// Reads the schema of the table that these settings name, which is `None` if the table does
     /// not exist. Also returns the database's rules for text.
     fn describe<'a>(
@@ -67,8 +53,9 @@ pub(in crate::sinks) trait ReadOnlyDatabase: Send + Sync {
 }
 
 /// Reads the tables of a sink.
-pub(in crate::sinks) struct TableReader<D> {
-    database: D,
+pub(in crate::sinks) struct TableReader {
+    database: Arc<dyn SqlSettings>,
+    dialect: Dialect<'static>,
     settings: TableSettings,
     layout: TableLayout,
     stream: String,
@@ -76,9 +63,9 @@ pub(in crate::sinks) struct TableReader<D> {
     key_makers: Vec<KeyMaker>,
 }
 
-impl<D: ReadOnlyDatabase> TableReader<D> {
+impl TableReader {
     pub(in crate::sinks) fn new(
-        database: D,
+        database: Arc<dyn SqlSettings>,
         settings: &TableSettings,
         stream: &str,
     ) -> Result<Self, ReadBackError> {
@@ -91,6 +78,7 @@ impl<D: ReadOnlyDatabase> TableReader<D> {
             ));
         }
         Ok(Self {
+            dialect: database.dialect(),
             database,
             settings: settings.clone(),
             layout: layout.of_versions().clone(),
@@ -109,8 +97,8 @@ impl<D: ReadOnlyDatabase> TableReader<D> {
         if self.layout.key.is_empty() || self.layout.timestamp().is_some() {
             return Ok(Vec::new());
         }
-        let query = EpochQuery::new(&self.layout, &self.stream, D::microseconds);
-        let sql = query.sql(&D::table(table));
+        let query = EpochQuery::new(&self.layout, &self.stream, self.dialect.microseconds);
+        let sql = query.sql(&(self.dialect.syntax.table_name)(table));
         let mut in_table = Vec::new();
         let mut visit = |row: IntegerRow| in_table.extend(Epoch::read(&row));
         self.database.select(table, sql, &mut visit).await?;
@@ -133,9 +121,9 @@ impl<D: ReadOnlyDatabase> TableReader<D> {
         );
         let rows = format!("FROM {table} WHERE {of_stream}");
         let in_scope = format!("{rows} AND {sequence} BETWEEN {first} AND {last}");
-        let select = format!("SELECT CAST({sequence} AS {})", D::INTEGER);
+        let select = format!("SELECT CAST({sequence} AS {})", self.dialect.syntax.integer);
         if let Some(created) = self.column(&ColumnSource::StreamCreated) {
-            let created = D::microseconds(&created);
+            let created = (self.dialect.microseconds)(&created);
             let mut is_current = present_stream_condition(&created, &rows, scope);
             for step in steps {
                 is_current.push_str(&format!(
@@ -145,11 +133,14 @@ impl<D: ReadOnlyDatabase> TableReader<D> {
                 ));
             }
             let time = self.column(&ColumnSource::Timestamp);
-            let time = time.map_or_else(|| "NULL".to_owned(), |time| D::microseconds(&time));
+            let time = time.map_or_else(
+                || "NULL".to_owned(),
+                |time| (self.dialect.microseconds)(&time),
+            );
             return format!("{select}, {time}, 1, 1 {in_scope} AND {is_current}");
         }
         let time = self.column(&ColumnSource::Timestamp).unwrap_or_default();
-        let select = format!("{select}, {}", D::microseconds(&time));
+        let select = format!("{select}, {}", (self.dialect.microseconds)(&time));
         match self.column(&ColumnSource::ItemIndex) {
             Some(item) => format!(
                 "{select}, count(DISTINCT {item}), count(*) {in_scope} GROUP BY {sequence}, {time}"
@@ -159,7 +150,7 @@ impl<D: ReadOnlyDatabase> TableReader<D> {
     }
 }
 
-impl<D: ReadOnlyDatabase> ReadBack for TableReader<D> {
+impl ReadBack for TableReader {
     fn shape(&self) -> RecordShape {
         if self.layout.has_items() {
             RecordShape::OnePerItem
@@ -175,7 +166,7 @@ impl<D: ReadOnlyDatabase> ReadBack for TableReader<D> {
     }
 
     fn is_local(&self) -> bool {
-        D::IS_LOCAL
+        self.database.profile().is_local
     }
 
     fn prepare_keys(&mut self) -> BoxFuture<'_, Result<(), ReadBackError>> {
@@ -186,7 +177,7 @@ impl<D: ReadOnlyDatabase> ReadBack for TableReader<D> {
                 let (table, text) = next_in_time(name, self.database.describe(&settings)).await??;
                 let absent = || ReadBackError::Unavailable(format!("table {name} does not exist"));
                 let table = table.ok_or_else(absent)?;
-                let maker = KeyMaker::new(settings, table, text, D::TIME_PRECISION);
+                let maker = KeyMaker::new(settings, table, text, self.dialect.time_precision);
                 self.key_makers.push(maker);
             }
             Ok(())
@@ -216,7 +207,7 @@ impl<D: ReadOnlyDatabase> ReadBack for TableReader<D> {
             let ledger = self.settings.ledger().map(std::slice::from_ref);
             for table in ledger.unwrap_or_else(|| self.settings.table_names()) {
                 let steps = self.steps(table, scope).await?;
-                let sql = self.query(&D::table(table), scope, &steps);
+                let sql = self.query(&(self.dialect.syntax.table_name)(table), scope, &steps);
                 self.database.select(table, sql, &mut visit).await?;
             }
             Ok(())

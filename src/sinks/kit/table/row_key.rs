@@ -24,6 +24,13 @@ pub(in crate::sinks) struct TimePrecision {
     pub(in crate::sinks) rounds: bool,
 }
 
+impl TimePrecision {
+    pub(in crate::sinks) const TRUNCATED_SECONDS: Self = Self {
+        default_digits: 0,
+        rounds: false,
+    };
+}
+
 /// Makes the keys of one table.
 pub(super) struct KeyMaker {
     /// The settings of a sink that has only this table.

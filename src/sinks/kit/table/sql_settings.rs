@@ -4,59 +4,52 @@
 //! with the setting `ledger`, which records applied messages in a separate table, is checked and
 //! opened by [`LedgerSetup`] instead.
 
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::catalog::SqlCatalog;
 use super::fill::TableFill;
-use super::ledger::LedgerSetup;
+use super::ledger::{ConnectionPurpose, LedgerConnection, LedgerSetup};
 use super::routing::check_tables;
 use super::{
     Database, Dialect, ReadOnlyDatabase, TableLayout, TableReader, TableSettings, TableSink,
     Updater,
 };
-use crate::base::value::Checks;
+use crate::base::value::{Checks, Url};
 use crate::delivery::{BacklogStrategy, BoxFuture, Sink};
 use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
-use crate::sinks::connection_limits::{LimitedServer, SinkConnections};
+use crate::sinks::connection_limits::{ServerLimits, SinkConnections};
 use crate::sinks::{
     BatchDefaults, ColumnFill, ColumnLimits, DestinationCheck, OpenError, ReadBack, ReadBackError,
     ReadScope, RecordKey, RowValue, Shorthand, SinkSettings, TableOutline, TableRows,
 };
 
-/// The part of the settings' behaviour that differs between the SQL sinks.
-pub(in crate::sinks) trait SqlSettings:
-    ReadOnlyDatabase + Clone + 'static
-{
-    const SHORTHAND: Shorthand;
-    const COLUMN_LIMITS: ColumnLimits = ColumnLimits::DEFAULT;
+/// The facts about an SQL sink that depend neither on its settings nor on its SQL.
+pub(in crate::sinks) struct SqlSinkProfile {
+    pub(in crate::sinks) name: &'static str,
+    pub(in crate::sinks) shorthand: Shorthand,
+    pub(in crate::sinks) column_limits: ColumnLimits,
+    /// The batch size and linger time that apply unless they are configured.
+    pub(in crate::sinks) batches: BatchDefaults,
     /// The strategy for a table that has neither `key` nor `ledger`.
-    const BACKLOG_STRATEGY: BacklogStrategy = BacklogStrategy::Ordinary;
+    pub(in crate::sinks) backlog_strategy: BacklogStrategy,
+    /// How many transactions or inserts can run at once.
+    pub(in crate::sinks) concurrency: usize,
+    /// Whether the database is a file on this machine.
+    pub(in crate::sinks) is_local: bool,
+}
 
-    /// Returns the dialect that converts the rows of a preview.
-    fn dialect() -> Dialect<'static>;
+/// The settings of an SQL sink, which name its dialect and open its connections.
+pub(in crate::sinks) trait SqlSettings:
+    ReadOnlyDatabase + fmt::Debug + 'static
+{
+    fn profile(&self) -> SqlSinkProfile;
 
-    /// Returns the batch size and linger time that apply unless they are configured.
-    fn preferred_batches() -> BatchDefaults {
-        BatchDefaults::default()
-    }
-
-    /// Returns `None` if the database does not support the setting `ledger`.
-    fn ledger_setup(&self) -> Option<&dyn LedgerSetup> {
-        None
-    }
-
-    /// Returns `None` if the database has no limit on connections that a sink could exhaust.
-    fn limited_server(&self) -> Option<Arc<dyn LimitedServer>> {
-        None
-    }
-
-    /// Returns whether the database is a file that does not exist yet.
-    fn will_create_database(&self) -> bool {
-        false
-    }
+    /// Returns the dialect, as far as it is known without a connection.
+    fn dialect(&self) -> Dialect<'static>;
 
     fn table(&self) -> &TableSettings;
 
@@ -68,32 +61,51 @@ pub(in crate::sinks) trait SqlSettings:
     /// Returns the table and its database, without secrets: `orders of postgres://db/shop`.
     fn shown_table(&self) -> String;
 
+    /// Returns whether the database is a file that does not exist yet.
+    fn will_create_database(&self) -> bool {
+        false
+    }
+
     /// Inspects the single table of these settings, and changes nothing.
-    fn check_table(
-        self,
-        source: &Arc<SourceNames>,
-    ) -> impl Future<Output = Result<DestinationCheck, Fault>> + Send;
+    fn check_table<'a>(&'a self, stream: &'a str)
+    -> BoxFuture<'a, Result<DestinationCheck, Fault>>;
 
     /// Connects to the database, and prepares the single table of these settings.
-    fn open_table(self) -> impl Future<Output = Result<impl Database + 'static, Fault>> + Send;
+    fn open_table(&self) -> Connecting<'_, dyn Database>;
 
     /// Connects for updates of these columns in the single table of these settings.
-    fn open_updater(
-        &self,
-        layout: &TableLayout,
-    ) -> impl Future<Output = Result<Box<dyn Updater>, ReadBackError>> + Send;
+    fn open_updater<'a>(
+        &'a self,
+        layout: &'a TableLayout,
+    ) -> BoxFuture<'a, Result<Box<dyn Updater>, ReadBackError>>;
+
+    /// Connects for the setting `ledger`. Only a database with [`Dialect::ledger`] needs this.
+    fn open_ledger(&self, _purpose: ConnectionPurpose) -> Connecting<'_, dyn LedgerConnection> {
+        Box::pin(async { Err(Fault::sink_down("the database does not support ledger")) })
+    }
+
+    /// Returns the URL of a server whose limit on connections a sink could exhaust.
+    fn limited_url(&self) -> Option<Url> {
+        None
+    }
+
+    /// Reads the limits of that server over a connection of its own, within a deadline.
+    fn connection_limits(&self) -> BoxFuture<'_, Result<ServerLimits, Fault>> {
+        Box::pin(async { Ok(ServerLimits::Direct(Vec::new())) })
+    }
 }
 
+pub(in crate::sinks) type Connecting<'a, Connection, Error = Fault> =
+    BoxFuture<'a, Result<Box<Connection>, Error>>;
+
 /// Returns the ledger's setup if the setting `ledger` is set.
-fn ledger<S: SqlSettings>(settings: &S) -> Option<&dyn LedgerSetup> {
-    settings
-        .table()
-        .ledger()
-        .and_then(|_| settings.ledger_setup())
+fn ledger<S: SqlSettings + Clone>(settings: &S) -> Option<LedgerSetup> {
+    settings.table().ledger()?;
+    LedgerSetup::new(Arc::new(settings.clone()))
 }
 
 /// Splits the settings into one copy for each table.
-fn each_table<S: SqlSettings>(settings: &S, source: &SourceNames) -> Vec<S> {
+fn each_table<S: SqlSettings + Clone>(settings: &S, source: &SourceNames) -> Vec<S> {
     let single_table = |table| {
         let mut single_table = settings.clone();
         *single_table.table_mut() = table;
@@ -104,7 +116,7 @@ fn each_table<S: SqlSettings>(settings: &S, source: &SourceNames) -> Vec<S> {
 }
 
 /// Returns the settings for each table of parents. Only the setting `parent_key` adds such tables.
-fn each_parent_table<S: SqlSettings>(settings: &S, source: &SourceNames) -> Vec<S> {
+fn each_parent_table<S: SqlSettings + Clone>(settings: &S, source: &SourceNames) -> Vec<S> {
     let of_parents = |mut single_table: S| {
         *single_table.table_mut() = single_table.table().of_parents()?;
         Some(single_table)
@@ -114,23 +126,23 @@ fn each_parent_table<S: SqlSettings>(settings: &S, source: &SourceNames) -> Vec<
 }
 
 /// A sink has a connection for each table, or a single one if it has a ledger.
-fn connections<S: SqlSettings>(settings: &S) -> Option<SinkConnections> {
+fn connections(settings: Arc<dyn SqlSettings>) -> SinkConnections {
     let table = settings.table();
     let count = match (table.ledger(), table.of_parents()) {
         (Some(_), _) => 1,
         (None, Some(_)) => 2 * table.table_names().len(),
         (None, None) => table.table_names().len(),
     };
-    let server = settings.limited_server()?;
-    Some(SinkConnections { server, count })
+    let server = Arc::new(SqlCatalog(settings));
+    SinkConnections { server, count }
 }
 
 #[diagnostic::do_not_recommend]
-impl<S: SqlSettings> SinkSettings for S {
+impl<S: SqlSettings + Clone> SinkSettings for S {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
         self.check_database_values(checks);
         self.table_mut().check(checks);
-        let grammar = self.ledger_setup().map(LedgerSetup::grammar);
+        let grammar = self.dialect().ledger.map(|ledger| ledger.grammar);
         self.table().check_ledger(grammar, checks);
     }
 
@@ -138,34 +150,36 @@ impl<S: SqlSettings> SinkSettings for S {
         BatchDefaults {
             // Unique indexes still apply, and only the source's order is sure to satisfy them.
             strict: self.table().is_replica().then_some(true),
-            ..S::preferred_batches()
+            ..self.profile().batches
         }
     }
 
     fn backlog_strategy(&self) -> BacklogStrategy {
         // A transaction that changes existing rows holds their locks, so it must stay short.
         if self.table().key.is_empty() && !self.has_ledger() {
-            S::BACKLOG_STRATEGY
+            self.profile().backlog_strategy
         } else {
             BacklogStrategy::Ordinary
         }
     }
 
     fn shorthand(&self) -> Option<Shorthand> {
-        Some(S::SHORTHAND)
+        Some(self.profile().shorthand)
     }
 
     fn table_outline(&self) -> Option<TableOutline> {
+        let settings: Arc<dyn SqlSettings> = Arc::new(self.clone());
         Some(TableOutline {
-            catalog: (!self.table().has_sql()).then(|| Arc::new(SqlCatalog(self.clone())) as _),
-            connections: connections(self),
-            supports_ledger: self.ledger_setup().is_some()
+            catalog: (!self.table().has_sql())
+                .then(|| Arc::new(SqlCatalog(Arc::clone(&settings))) as _),
+            connections: Some(connections(settings)),
+            supports_ledger: self.dialect().ledger.is_some()
                 && self.table().mapping.tables.is_empty(),
             adds_columns: self.table().add_columns,
             rows: self.table().mapping.rows.clone(),
             supports_rows: self.table().ledger().is_none(),
             key: self.table().key.clone(),
-            limits: S::COLUMN_LIMITS,
+            limits: self.profile().column_limits,
             reserved: Vec::new(),
             values: self.table().ordered_values(),
             #[cfg(feature = "object_store")]
@@ -220,13 +234,13 @@ impl<S: SqlSettings> SinkSettings for S {
     }
 
     fn row(&self, record: &Record) -> Result<Vec<RowValue>, Refusal> {
-        S::dialect()
+        self.dialect()
             .preview(self.table(), record)
             .map(TableRows::into_first)
     }
 
     fn rows(&self, record: &Record) -> Result<Option<TableRows>, Refusal> {
-        S::dialect().preview(self.table(), record).map(Some)
+        self.dialect().preview(self.table(), record).map(Some)
     }
 
     fn takes_markers(&self, stream: &str) -> bool {
@@ -238,10 +252,10 @@ impl<S: SqlSettings> SinkSettings for S {
         source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, DestinationCheck> {
         if let Some(ledger) = ledger(self) {
-            return ledger.check(source);
+            return Box::pin(ledger.check(source));
         }
         let check = |settings: S| async move {
-            let check = settings.check_table(source).await;
+            let check = settings.check_table(&source.stream).await;
             check.unwrap_or_else(|fault| DestinationCheck::down(fault.detail()))
         };
         let tables = each_table(self, source).into_iter();
@@ -253,7 +267,7 @@ impl<S: SqlSettings> SinkSettings for S {
         // The row of a parent shows which of its messages is stored, also one without items.
         let parents = self.table().of_parents();
         let table = parents.as_ref().unwrap_or_else(|| self.table());
-        let reader = TableReader::new(self.clone(), table, &source.stream)?;
+        let reader = TableReader::new(Arc::new(self.clone()), table, &source.stream)?;
         Ok(Box::new(reader))
     }
 
@@ -270,7 +284,15 @@ impl<S: SqlSettings> SinkSettings for S {
                 return Err(ReadBackError::Refused(problem.into()));
             }
             let tables = each_table(self, source);
-            let fill = TableFill::open(self.clone(), tables, column, scope, &source.stream).await?;
+            let tables = tables.iter().map(|table| table as _).collect();
+            let fill = TableFill::open(
+                Arc::new(self.clone()),
+                tables,
+                column,
+                scope,
+                &source.stream,
+            )
+            .await?;
             Ok(Box::new(fill) as _)
         })
     }
@@ -280,7 +302,7 @@ impl<S: SqlSettings> SinkSettings for S {
         source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
         if let Some(ledger) = ledger(self) {
-            return ledger.open(source);
+            return Box::pin(ledger.open(source));
         }
         Box::pin(async move {
             let mut databases = Vec::new();
@@ -289,7 +311,7 @@ impl<S: SqlSettings> SinkSettings for S {
                 let opened = settings.open_table().await;
                 databases.push(opened.map_err(|fault| OpenError::Down(fault.detail().to_owned()))?);
             }
-            Ok(Arc::new(TableSink::new(databases, self.table(), source)) as _)
+            Ok(Arc::new(TableSink::new(databases, self, source)) as _)
         })
     }
 }

@@ -41,7 +41,7 @@ pub(super) async fn verify_privilege(client: &Client) -> Result<(), Fault> {
 
 /// A trigger counts as routing if other tables inherit from its table, or if its function inserts
 /// rows and only returns NULL.
-pub(super) fn select_features(name: &str) -> String {
+pub(in crate::sinks::postgres) fn select_features(name: &str) -> String {
     let table = select_oid(name);
     let triggers = format!("FROM pg_trigger WHERE tgrelid = {table} AND NOT tgisinternal");
     let before_insert = format!("{triggers} AND tgtype & {BEFORE_INSERT} = {BEFORE_INSERT}");

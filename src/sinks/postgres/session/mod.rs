@@ -18,6 +18,7 @@ use tokio_postgres::{Client, Error};
 use tokio_util::task::AbortOnDropHandle;
 
 pub(super) use self::steps::Progress;
+use super::PostgresSettings;
 use super::connect::connect;
 use super::copy_text::{LengthLimit, Lines, sql_literal};
 use super::dialect::DIALECT;
@@ -29,7 +30,6 @@ use super::schema::version_query;
 use super::screen::screen;
 use super::stage::{NUMBER_COLUMNS, Stage, version_conflict_query};
 use super::types::max_length;
-use super::{Postgres, PostgresSettings};
 use crate::disposition::Fault;
 use crate::sinks::kit::table::lifecycle::{self, TableInspector as _};
 use crate::sinks::kit::table::locks::LOCK_TIMEOUT;
@@ -165,7 +165,7 @@ impl Session {
             version_sql: format!("SELECT FROM ONLY {table} LIMIT 0; {}", version_query(name)),
             version: schema.version,
             converter: RowConverter::new(layout, &existing, DIALECT.text),
-            lookup: Lookup::new::<Postgres>(&table, layout, &existing),
+            lookup: Lookup::new(&DIALECT, &table, layout, &existing),
             length_limits,
             classifier,
             table,

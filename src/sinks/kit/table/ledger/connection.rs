@@ -1,4 +1,4 @@
-//! The traits that a database implements to support a ledger.
+//! The trait that a database implements to support a ledger.
 //!
 //! The *ledger* is a table in which jetsink records the applied messages, in the same transaction
 //! as their statements. Those statements come from the setting `sql`, or are generated for the
@@ -7,38 +7,17 @@
 use std::time::Duration;
 
 use super::parameters::Parameter;
-use super::parse::Grammar;
 use super::statements::{Statement, StatementRole};
+use crate::delivery::BoxFuture;
 use crate::diagnostics::Finding;
 use crate::disposition::{Fault, Refusal};
-use crate::sinks::kit::table::{
-    ColumnValue, Database, Dialect, SqlSettings, TableLayout, TableSchema,
-};
+use crate::sinks::kit::table::{ColumnValue, Dialect, TableLayout, TableSchema};
 
 /// The timeout for the ledger's lock, which all daemons and partitions of a pipeline take in turn.
 pub(in crate::sinks) const LEDGER_LOCK_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The result of a query. `None` is NULL.
 pub(in crate::sinks) type TextRows = Vec<Vec<Option<String>>>;
-
-/// The settings of a database that supports a ledger.
-pub(in crate::sinks) trait LedgerConnector: SqlSettings {
-    const GRAMMAR: Grammar;
-
-    /// A transaction begins no further statements after this time, since the application may be
-    /// waiting for its locks.
-    const MAX_TRANSACTION_DURATION: Duration = Duration::from_millis(500);
-
-    /// The implementation of the same database without a ledger. It supplies the sink's name and
-    /// the SQL for times.
-    type Plain: Database;
-    type Connection: LedgerConnection;
-
-    fn connect(
-        &self,
-        access: ConnectionPurpose,
-    ) -> impl Future<Output = Result<Self::Connection, Fault>> + Send;
-}
 
 /// Says whether a connection only inspects the database, or also writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -164,52 +143,38 @@ pub(in crate::sinks) trait LedgerConnection: Send + Sync + 'static {
     }
 
     /// Runs one of jetsink's own statements, which contains no value from a message.
-    fn query(&mut self, sql: &str) -> impl Future<Output = Result<TextRows, Fault>> + Send;
+    fn query<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<TextRows, Fault>>;
 
     /// Begins a transaction that changes no rows.
-    fn begin(&mut self) -> impl Future<Output = Result<(), Fault>> + Send;
+    fn begin(&mut self) -> BoxFuture<'_, Result<(), Fault>>;
 
     /// Begins a transaction, and locks and returns the rows of a query. Later queries see all that
     /// the previous holder of that lock has committed. `waits_for_locks` applies to other locks.
     /// With the setting `replica`, the transaction runs without triggers and foreign keys, as far
     /// as the database can turn them off.
-    fn begin_locked(
-        &mut self,
-        select: &str,
+    fn begin_locked<'a>(
+        &'a mut self,
+        select: &'a str,
         waits_for_locks: bool,
-    ) -> impl Future<Output = Result<TextRows, Fault>> + Send;
+    ) -> BoxFuture<'a, Result<TextRows, Fault>>;
 
     /// Reads a table into which jetsink writes the columns of `layout`. Fails if that is unsafe.
-    fn describe(
-        &mut self,
-        name: &str,
-        layout: &TableLayout,
-    ) -> impl Future<Output = Result<TableDescription, Fault>> + Send;
-
-    /// Returns the query for the names of the tables whose rows a delete in this table deletes or
-    /// changes.
-    fn select_cascades(name: &str) -> String;
-
-    /// Returns a query with a row for each cascading foreign key that refers to this table. A row
-    /// has the unqualified name of the referring table, and the statement that removes the cascade
-    /// if the database has such a statement.
-    fn select_cascade_removals(name: &str) -> String {
-        Self::select_cascades(name)
-    }
-
-    /// Returns the query whose rows `TableFeatures::from_rows` reads.
-    fn select_features(name: &str) -> String;
+    fn describe<'a>(
+        &'a mut self,
+        name: &'a str,
+        layout: &'a TableLayout,
+    ) -> BoxFuture<'a, Result<TableDescription, Fault>>;
 
     /// Returns a text that changes whenever a column of the table, or its row-level security,
     /// changes.
-    fn table_version(&mut self, name: &str) -> impl Future<Output = Result<String, Fault>> + Send;
+    fn table_version<'a>(&'a mut self, name: &'a str) -> BoxFuture<'a, Result<String, Fault>>;
 
     /// Prepares statements for this transaction. Returns the type names of each statement's
     /// placeholders, or nothing if the database infers none.
-    fn prepare(
-        &mut self,
-        statements: &[Statement],
-    ) -> impl Future<Output = Result<Vec<Vec<String>>, Fault>> + Send;
+    fn prepare<'a>(
+        &'a mut self,
+        statements: &'a [Statement],
+    ) -> BoxFuture<'a, Result<Vec<Vec<String>>, Fault>>;
 
     /// Returns notes about the parameters of the prepared statements whose types can round or
     /// truncate a result.
@@ -219,23 +184,20 @@ pub(in crate::sinks) trait LedgerConnection: Send + Sync + 'static {
 
     /// Finds the mistakes and missing privileges that [`prepare`](Self::prepare) has not found in
     /// these statements, without running them.
-    fn verify(
-        &mut self,
-        _prepared: &[Statement],
-    ) -> impl Future<Output = Result<(), Fault>> + Send {
-        std::future::ready(Ok(()))
+    fn verify<'a>(&'a mut self, _prepared: &'a [Statement]) -> BoxFuture<'a, Result<(), Fault>> {
+        Box::pin(std::future::ready(Ok(())))
     }
 
     /// Runs the statements in order, under one savepoint, and stops at the first failure.
-    fn run(
-        &mut self,
-        batch: &[Execution<'_>],
-    ) -> impl Future<Output = Result<(), SavepointFailure>> + Send;
+    fn run<'a>(
+        &'a mut self,
+        batch: &'a [Execution<'_>],
+    ) -> BoxFuture<'a, Result<(), SavepointFailure>>;
 
-    fn commit(&mut self) -> impl Future<Output = Result<(), Fault>> + Send;
+    fn commit(&mut self) -> BoxFuture<'_, Result<(), Fault>>;
 
     /// Rolls the transaction back. Also succeeds if the transaction has ended already.
-    fn roll_back(&mut self) -> impl Future<Output = Result<(), Fault>> + Send;
+    fn roll_back(&mut self) -> BoxFuture<'_, Result<(), Fault>>;
 
-    fn close(self) -> impl Future<Output = ()> + Send;
+    fn close(self: Box<Self>) -> BoxFuture<'static, ()>;
 }

@@ -11,9 +11,7 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use super::connection::{
-    ConnectionPurpose, FailureCause, LedgerConnection as _, LedgerConnector, TextRows,
-};
+use super::connection::{ConnectionPurpose, FailureCause, TextRows};
 use super::parameters::RunMode;
 use super::prune::Pruning;
 use super::session::{LedgerContext, LedgerSession};
@@ -46,11 +44,11 @@ enum TransactionFailure {
 }
 
 /// The application's tables and their ledger, presented to the table sink as a single table.
-pub(super) struct Ledger<S: LedgerConnector> {
-    pub(super) context: LedgerContext<S>,
+pub(super) struct Ledger {
+    pub(super) context: LedgerContext,
     /// The open session. Each use takes it out, so a cancelled or failed use drops the session and
     /// with it the transaction.
-    pub(super) session: Mutex<Option<LedgerSession<S>>>,
+    pub(super) session: Mutex<Option<LedgerSession>>,
     pruning: Mutex<Pruning>,
     locks: LockContention,
     waiting: parking_lot::Mutex<WaitingMessages>,
@@ -60,8 +58,8 @@ pub(super) struct Ledger<S: LedgerConnector> {
     is_new: bool,
 }
 
-impl<S: LedgerConnector> Ledger<S> {
-    pub(super) fn new(context: LedgerContext<S>, session: LedgerSession<S>, is_new: bool) -> Self {
+impl Ledger {
+    pub(super) fn new(context: LedgerContext, session: LedgerSession, is_new: bool) -> Self {
         let max_retry_delay = context.settings.table().mapping.ledger.max_retry_delay;
         Self {
             waiting: WaitingMessages::new(max_retry_delay, context.tables.has_key()).into(),
@@ -74,12 +72,12 @@ impl<S: LedgerConnector> Ledger<S> {
         }
     }
 
-    fn connect(&self) -> BoxFuture<'_, Result<LedgerSession<S>, Fault>> {
+    fn connect(&self) -> BoxFuture<'_, Result<LedgerSession, Fault>> {
         Box::pin(async {
             let mut session = LedgerSession::new(
                 self.context
                     .settings
-                    .connect(ConnectionPurpose::Write)
+                    .open_ledger(ConnectionPurpose::Write)
                     .await?,
             );
             session.verify(&self.context).await?;
@@ -93,8 +91,8 @@ impl<S: LedgerConnector> Ledger<S> {
     /// which old entries have been pruned.
     pub(super) async fn lock(
         &self,
-        slot: &mut Option<LedgerSession<S>>,
-    ) -> Result<(LedgerSession<S>, Option<Timestamp>), Fault> {
+        slot: &mut Option<LedgerSession>,
+    ) -> Result<(LedgerSession, Option<Timestamp>), Fault> {
         let waits_for_locks = !self.locks.are_contended();
         if let Some(mut session) = slot.take() {
             match session.lock(&self.context.tables, waits_for_locks).await {
@@ -170,7 +168,7 @@ impl<S: LedgerConnector> Ledger<S> {
     /// message or the database is the cause.
     async fn apply_and_commit(
         &self,
-        session: &mut LedgerSession<S>,
+        session: &mut LedgerSession,
         rows: &BatchRows,
         messages: &[PositionedMessage<'_>],
         pruned_until: Option<Timestamp>,
@@ -375,9 +373,7 @@ impl<S: LedgerConnector> Ledger<S> {
     }
 }
 
-impl<S: LedgerConnector> Database for Ledger<S> {
-    const NAME: &'static str = S::Plain::NAME;
-
+impl Database for Ledger {
     fn store<'a>(
         &'a self,
         rows: &'a Arc<BatchRows>,
@@ -402,14 +398,6 @@ impl<S: LedgerConnector> Database for Ledger<S> {
             }
             self.rehearse(row).await.ok().flatten()
         })
-    }
-
-    fn time(text: &str) -> String {
-        S::Plain::time(text)
-    }
-
-    fn microseconds(time: &str) -> String {
-        S::microseconds(time)
     }
 
     fn select_integers(&self, sql: String) -> BoxFuture<'_, Result<IntegerRows, Fault>> {

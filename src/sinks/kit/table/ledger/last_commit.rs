@@ -9,7 +9,6 @@ use std::ops::RangeInclusive;
 
 use parking_lot::Mutex;
 
-use super::connection::{LedgerConnection as _, LedgerConnector};
 use super::entries::{Entries, EntryId};
 use super::session::{LedgerContext, LedgerSession};
 use crate::base::clock::Timestamp;
@@ -79,12 +78,12 @@ impl LastCommit {
     }
 }
 
-impl<S: LedgerConnector> LedgerSession<S> {
+impl LedgerSession {
     /// Warns the operator, once, if the `stored` entries show that the last commit is lost. The
     /// warning names the range of sequences that may be affected.
     pub(super) async fn compare_with_last_commit(
         &mut self,
-        context: &LedgerContext<S>,
+        context: &LedgerContext,
         stored: &Entries,
         pruned_until: Option<Timestamp>,
     ) -> Result<(), Fault> {

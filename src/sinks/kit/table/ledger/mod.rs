@@ -12,7 +12,7 @@
 //! | `transaction` | runs the statements of new messages, and records those messages |
 //! | `entries` | decides from the ledger's rows which messages are new |
 //! | `tables` | has the SQL for the ledger itself |
-//! | `connection`, `session` | the traits that a database implements, and an open connection |
+//! | `connection`, `session` | the trait that a database implements, and an open connection |
 //! | `waits` | decides whether a failed message waits or is refused |
 //! | `prune` | deletes old rows of the ledger |
 //! | `last_commit` | notices that the database has lost commits |
@@ -37,10 +37,10 @@ mod waits;
 
 pub(in crate::sinks) use connection::{
     ConnectionPurpose, Execution, FailureCause, LEDGER_LOCK_TIMEOUT, LedgerConnection,
-    LedgerConnector, SavepointFailure, TableDescription, TextRows,
+    SavepointFailure, TableDescription, TextRows,
 };
 pub(in crate::sinks) use parameters::Parameter;
 pub(in crate::sinks) use parse::Grammar;
 pub(super) use settings::{LedgerKeys, SqlSetting};
-pub(in crate::sinks) use setup::LedgerSetup;
+pub(super) use setup::LedgerSetup;
 pub(in crate::sinks) use statements::Statement;

@@ -10,7 +10,6 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
-use super::connection::{LedgerConnection as _, LedgerConnector};
 use super::database::Ledger;
 use super::entries::stored_identity;
 use super::tables::{AppliedMessage, ENTRIES_PER_STATEMENT, read_applied};
@@ -47,11 +46,7 @@ struct PruningPass<'a> {
 impl Pruning {
     /// Prunes at most once per [`INTERVAL`], and logs a failure. A ledger with an entry for each
     /// key is never pruned.
-    pub(super) async fn run_if_due<S: LedgerConnector>(
-        &mut self,
-        ledger: &Ledger<S>,
-        stream: &dyn StreamHistory,
-    ) {
+    pub(super) async fn run_if_due(&mut self, ledger: &Ledger, stream: &dyn StreamHistory) {
         let tables = &ledger.context.tables;
         if tables.has_key() || self.last_run.is_some_and(|time| time.elapsed() < INTERVAL) {
             return;
@@ -66,11 +61,7 @@ impl Pruning {
         }
     }
 
-    async fn run<S: LedgerConnector>(
-        &mut self,
-        ledger: &Ledger<S>,
-        stream: &dyn StreamHistory,
-    ) -> Result<(), Fault> {
+    async fn run(&mut self, ledger: &Ledger, stream: &dyn StreamHistory) -> Result<(), Fault> {
         let pass = |next, budget| PruningPass {
             stream,
             now: SystemClock.now(),
@@ -90,7 +81,7 @@ impl Pruning {
 impl PruningPass<'_> {
     /// Prunes page after page until the budget is used up. Returns the sequence at which to resume,
     /// or `None` if no old entries follow.
-    async fn run<S: LedgerConnector>(mut self, ledger: &Ledger<S>) -> Result<Option<u64>, Fault> {
+    async fn run(mut self, ledger: &Ledger) -> Result<Option<u64>, Fault> {
         while self.budget > 0 {
             let pruned = timeout(PAGE_TIMEOUT, Box::pin(self.prune_page(ledger))).await;
             let has_old_entries = pruned
@@ -104,7 +95,7 @@ impl PruningPass<'_> {
 
     /// Reads the next page of entries, and deletes the old entries whose messages have left the
     /// stream. Returns whether the page had any old entries.
-    async fn prune_page<S: LedgerConnector>(&mut self, ledger: &Ledger<S>) -> Result<bool, Fault> {
+    async fn prune_page(&mut self, ledger: &Ledger) -> Result<bool, Fault> {
         let tables = &ledger.context.tables;
         let page = ledger
             .select(&tables.select_applied(self.next, ENTRIES_PER_STATEMENT))

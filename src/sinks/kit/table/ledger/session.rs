@@ -4,9 +4,12 @@
 //! statements (the setting `sql`), or statements that jetsink generates for the application's
 //! table, the *target*.
 
-use super::connection::{LedgerConnection as _, LedgerConnector, TextRows};
+use std::sync::Arc;
+
+use super::connection::{LedgerConnection, TextRows};
 use super::last_commit::CommitWatch;
 use super::parameters::{ParameterTypes, StatementProgram};
+use super::setup::LedgerSetup;
 use super::statements::{Statement, StatementGenerator};
 use super::tables::LedgerTables;
 use super::target;
@@ -14,12 +17,15 @@ use crate::base::clock::Timestamp;
 use crate::diagnostics::Finding;
 use crate::disposition::Fault;
 use crate::message::envelope::SourceNames;
-use crate::sinks::kit::table::{ReadOnlyDatabase, TableLayout, TableSchema, WarnedColumns};
+use crate::sinks::kit::table::{
+    LedgerDialect, SqlSettings, TableLayout, TableSchema, WarnedColumns,
+};
 use crate::sinks::table_features::TableFeatures;
 
 /// The settings and the state that outlive a connection.
-pub(super) struct LedgerContext<S> {
-    pub(super) settings: S,
+pub(super) struct LedgerContext {
+    pub(super) settings: Arc<dyn SqlSettings>,
+    pub(super) dialect: LedgerDialect,
     /// The columns of the encoded rows.
     pub(super) layout: TableLayout,
     /// The configured columns, with which each row begins.
@@ -30,8 +36,8 @@ pub(super) struct LedgerContext<S> {
 }
 
 /// A connection, and what it has read about the target table.
-pub(super) struct LedgerSession<S: LedgerConnector> {
-    pub(super) connection: S::Connection,
+pub(super) struct LedgerSession {
+    pub(super) connection: Box<dyn LedgerConnection>,
     /// A fingerprint of the target's definition, and its schema. `None` with `sql`, and before the
     /// first read.
     target: Option<(String, TableSchema)>,
@@ -43,14 +49,16 @@ pub(super) struct LedgerSession<S: LedgerConnector> {
     pub(super) savepoint_batch_size: usize,
 }
 
-impl<S: LedgerConnector> LedgerContext<S> {
-    pub(super) fn new(settings: &S, source: &SourceNames) -> Self {
+impl LedgerContext {
+    pub(super) fn new(setup: &LedgerSetup, source: &SourceNames) -> Self {
+        let settings = &setup.settings;
         let layout = TableLayout::new(&settings.table().for_stream(&source.stream));
         Self {
-            settings: settings.clone(),
+            settings: Arc::clone(settings),
+            dialect: setup.dialect,
             parameters: layout.clone().into_parameters(),
             layout,
-            tables: LedgerTables::new(settings, source),
+            tables: LedgerTables::new(&**settings, setup.dialect.grammar, source),
             warned: WarnedColumns::default(),
             commits: CommitWatch::default(),
         }
@@ -59,15 +67,15 @@ impl<S: LedgerConnector> LedgerContext<S> {
     fn user_statements(&self) -> Result<Vec<Statement>, Fault> {
         let settings = self.settings.table().mapping.ledger.sql.iter().enumerate();
         let statement = |(index, setting)| {
-            let parsed = Statement::of_user(index, setting, &self.parameters, S::GRAMMAR);
+            let parsed = Statement::of_user(index, setting, &self.parameters, self.dialect.grammar);
             parsed.map_err(|error| Fault::sink_down(format!("statement {} {error}", index + 1)))
         };
         settings.map(statement).collect()
     }
 }
 
-impl<S: LedgerConnector> LedgerSession<S> {
-    pub(super) const fn new(connection: S::Connection) -> Self {
+impl LedgerSession {
+    pub(super) const fn new(connection: Box<dyn LedgerConnection>) -> Self {
         Self {
             connection,
             target: None,
@@ -80,7 +88,7 @@ impl<S: LedgerConnector> LedgerSession<S> {
     /// Checks that the statements for a message can run, without running them, and returns them.
     pub(super) async fn verify(
         &mut self,
-        context: &LedgerContext<S>,
+        context: &LedgerContext,
     ) -> Result<StatementProgram, Fault> {
         self.connection.begin().await?;
         let program = self.prepare(context).await?;
@@ -109,7 +117,7 @@ impl<S: LedgerConnector> LedgerSession<S> {
     /// can change the server's session, and a migration can change the types.
     pub(super) async fn prepare(
         &mut self,
-        context: &LedgerContext<S>,
+        context: &LedgerContext,
     ) -> Result<StatementProgram, Fault> {
         let settings = context.settings.table();
         if !settings.has_sql() {
@@ -119,10 +127,10 @@ impl<S: LedgerConnector> LedgerSession<S> {
         let statements = match target {
             Some(table) => {
                 let generator = StatementGenerator {
-                    name: <S as ReadOnlyDatabase>::table(&settings.table),
+                    name: (self.connection.dialect().syntax.table_name)(&settings.table),
                     table,
                     layout: &context.parameters,
-                    grammar: S::GRAMMAR,
+                    grammar: context.dialect.grammar,
                     has_row_security: self.has_row_security,
                     has_short_lock_timeout: self.connection.has_short_lock_timeout(),
                 };
@@ -151,7 +159,7 @@ impl<S: LedgerConnector> LedgerSession<S> {
 
     /// Reads the target's schema again if its definition has changed. Fails if jetsink cannot write
     /// the configured columns into that table.
-    async fn refresh_target(&mut self, context: &LedgerContext<S>) -> Result<(), Fault> {
+    async fn refresh_target(&mut self, context: &LedgerContext) -> Result<(), Fault> {
         let name = &context.settings.table().table;
         let layout = &context.parameters;
         let version = self.connection.table_version(name).await?;
@@ -177,23 +185,22 @@ impl<S: LedgerConnector> LedgerSession<S> {
         self.findings
             .extend(target::findings(name, &table, layout, &dialect));
         if context.settings.table().is_replica() {
-            self.check_replica(name, layout).await?;
+            self.check_replica(context).await?;
         }
         self.target = Some((version, table));
         Ok(())
     }
 
     /// Fails if the target needs its triggers or rules to store a row.
-    async fn check_replica(&mut self, name: &str, layout: &TableLayout) -> Result<(), Fault> {
-        let rows = self
-            .connection
-            .query(&S::Connection::select_features(name))
-            .await?;
+    async fn check_replica(&mut self, context: &LedgerContext) -> Result<(), Fault> {
+        let name = &context.settings.table().table;
+        let sql = (context.dialect.select_features)(name);
+        let rows = self.connection.query(&sql).await?;
         let features = TableFeatures::from_rows(rows);
         self.findings
             .extend(features.unavoidable_trigger_warning(name));
         features
-            .check_replica(name, &Vec::from_iter(layout.names()))
+            .check_replica(name, &Vec::from_iter(context.parameters.names()))
             .map_err(|obstacle| Fault::sink_down(obstacle.to_string()))
     }
 

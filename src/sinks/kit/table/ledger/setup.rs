@@ -5,13 +5,12 @@
 
 use std::sync::Arc;
 
-use super::connection::{ConnectionPurpose, LedgerConnection as _, LedgerConnector, TextRows};
+use super::connection::{ConnectionPurpose, TextRows};
 use super::database::Ledger;
-use super::parse::Grammar;
 use super::session::{LedgerContext, LedgerSession};
 use super::tables::{LedgerTableDefinition, LedgerTables};
 use super::target;
-use crate::delivery::{BoxFuture, Sink};
+use crate::delivery::Sink;
 use crate::diagnostics::{Code, Finding};
 use crate::disposition::Fault;
 use crate::jetstream::preflight::DestinationHistory;
@@ -19,123 +18,123 @@ use crate::message::envelope::SourceNames;
 use crate::message::record::Record;
 use crate::sinks::catalog::CascadingKey;
 use crate::sinks::kit::table::lifecycle::in_time;
-use crate::sinks::kit::table::{Database as _, TableSink};
+use crate::sinks::kit::table::{LedgerDialect, SqlSettings, TableSink};
 use crate::sinks::table_features::TableFeatures;
 use crate::sinks::{DestinationCheck, OpenError};
 
 /// Checks and opens a table sink that has the setting `ledger`, in place of the usual steps.
-pub(in crate::sinks) trait LedgerSetup: Sync {
-    fn grammar(&self) -> Grammar;
+pub(in crate::sinks) struct LedgerSetup {
+    pub(super) settings: Arc<dyn SqlSettings>,
+    pub(super) dialect: LedgerDialect,
+}
+
+impl LedgerSetup {
+    /// Returns `None` if the database does not support a ledger.
+    pub(in crate::sinks) fn new(settings: Arc<dyn SqlSettings>) -> Option<Self> {
+        let dialect = settings.dialect().ledger?;
+        Some(Self { settings, dialect })
+    }
 
     /// Inspects the statements and the ledger, and changes nothing.
-    fn check<'a>(&'a self, source: &'a SourceNames) -> BoxFuture<'a, DestinationCheck>;
+    pub(in crate::sinks) async fn check(self, source: &SourceNames) -> DestinationCheck {
+        let context = LedgerContext::new(&self, source);
+        let mut session = match self.settings.open_ledger(ConnectionPurpose::Check).await {
+            Ok(connection) => LedgerSession::new(connection),
+            Err(fault) => return DestinationCheck::down(fault.detail()),
+        };
+        let mut check = DestinationCheck::default();
+        let inspected = in_time(
+            self.settings.shown_table(),
+            session.inspect(&context, &mut check),
+        )
+        .await;
+        for finding in session.findings {
+            if !check.findings.contains(&finding) {
+                check.findings.push(finding);
+            }
+        }
+        match inspected {
+            Ok(()) => session.connection.close().await,
+            Err(fault) => {
+                check
+                    .findings
+                    .push(Finding::warning(Code::SinkTable, fault.detail(), ""))
+            }
+        }
+        check
+    }
 
     /// Returns the foreign keys by which a delete in this table deletes or changes other rows.
-    fn cascades<'a>(&'a self, table: &'a str) -> BoxFuture<'a, Result<Vec<CascadingKey>, Fault>>;
+    pub(in crate::sinks) async fn cascades(self, table: &str) -> Result<Vec<CascadingKey>, Fault> {
+        let rows = self
+            .query_catalog(&(self.dialect.select_cascade_removals)(table))
+            .await?;
+        let keys = rows.into_iter().map(|row| {
+            let mut values = row.into_iter();
+            CascadingKey {
+                child: values.next().flatten().unwrap_or_default(),
+                removal: values.next().flatten(),
+            }
+        });
+        Ok(keys.collect())
+    }
 
-    fn features<'a>(&'a self, table: &'a str) -> BoxFuture<'a, Result<TableFeatures, Fault>>;
+    pub(in crate::sinks) async fn features(self, table: &str) -> Result<TableFeatures, Fault> {
+        let rows = self
+            .query_catalog(&(self.dialect.select_features)(table))
+            .await?;
+        Ok(TableFeatures::from_rows(rows))
+    }
 
     /// Creates the ledger if necessary, and opens the sink.
-    fn open<'a>(
-        &'a self,
-        source: &'a Arc<SourceNames>,
-    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>>;
-}
-
-impl<S: LedgerConnector> LedgerSetup for S {
-    fn grammar(&self) -> Grammar {
-        S::GRAMMAR
+    pub(in crate::sinks) async fn open(
+        self,
+        source: &Arc<SourceNames>,
+    ) -> Result<Arc<dyn Sink>, OpenError> {
+        let down = |fault: Fault| OpenError::Down(fault.detail().to_owned());
+        let context = LedgerContext::new(&self, source);
+        let mut session = LedgerSession::new(
+            self.settings
+                .open_ledger(ConnectionPurpose::Write)
+                .await
+                .map_err(down)?,
+        );
+        let prepared = in_time(self.settings.shown_table(), async {
+            session.verify(&context).await?;
+            let is_new = session.create(&context.tables).await?;
+            session.verify_ledger(&context.tables).await?;
+            Ok((
+                is_new,
+                session.select(&context.tables.select_state()).await?,
+            ))
+        });
+        let (is_new, state) = prepared.await.map_err(down)?;
+        if let Err(refusal) = context.tables.read_state(&state) {
+            return Err(OpenError::Refused(refusal.text().into()));
+        }
+        let ledger = Ledger::new(context, session, is_new);
+        Ok(Arc::new(TableSink::new(
+            vec![Box::new(ledger)],
+            &*self.settings,
+            source,
+        )))
     }
 
-    fn check<'a>(&'a self, source: &'a SourceNames) -> BoxFuture<'a, DestinationCheck> {
-        Box::pin(async move {
-            let context = LedgerContext::new(self, source);
-            let mut session = match self.connect(ConnectionPurpose::Check).await {
-                Ok(connection) => LedgerSession::new(connection),
-                Err(fault) => return DestinationCheck::down(fault.detail()),
-            };
-            let mut check = DestinationCheck::default();
-            let inspected =
-                in_time(self.shown_table(), session.inspect(&context, &mut check)).await;
-            for finding in session.findings {
-                if !check.findings.contains(&finding) {
-                    check.findings.push(finding);
-                }
-            }
-            match inspected {
-                Ok(()) => session.connection.close().await,
-                Err(fault) => {
-                    check
-                        .findings
-                        .push(Finding::warning(Code::SinkTable, fault.detail(), ""))
-                }
-            }
-            check
-        })
-    }
-
-    fn cascades<'a>(&'a self, table: &'a str) -> BoxFuture<'a, Result<Vec<CascadingKey>, Fault>> {
-        Box::pin(async move {
-            let rows = query_catalog(self, &S::Connection::select_cascade_removals(table)).await?;
-            let keys = rows.into_iter().map(|row| {
-                let mut values = row.into_iter();
-                CascadingKey {
-                    child: values.next().flatten().unwrap_or_default(),
-                    removal: values.next().flatten(),
-                }
-            });
-            Ok(keys.collect())
-        })
-    }
-
-    fn features<'a>(&'a self, table: &'a str) -> BoxFuture<'a, Result<TableFeatures, Fault>> {
-        Box::pin(async move {
-            let rows = query_catalog(self, &S::Connection::select_features(table)).await?;
-            Ok(TableFeatures::from_rows(rows))
-        })
-    }
-
-    fn open<'a>(
-        &'a self,
-        source: &'a Arc<SourceNames>,
-    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
-        Box::pin(async move {
-            let down = |fault: Fault| OpenError::Down(fault.detail().to_owned());
-            let context = LedgerContext::new(self, source);
-            let mut session =
-                LedgerSession::new(self.connect(ConnectionPurpose::Write).await.map_err(down)?);
-            let prepared = in_time(self.shown_table(), async {
-                session.verify(&context).await?;
-                let is_new = session.create(&context.tables).await?;
-                session.verify_ledger(&context.tables).await?;
-                Ok((
-                    is_new,
-                    session.select(&context.tables.select_state()).await?,
-                ))
-            });
-            let (is_new, state) = prepared.await.map_err(down)?;
-            if let Err(refusal) = context.tables.read_state(&state) {
-                return Err(OpenError::Refused(refusal.text().into()));
-            }
-            let ledger = Ledger::new(context, session, is_new);
-            Ok(Arc::new(TableSink::new(vec![ledger], self.table(), source)) as _)
-        })
+    /// Runs a query on a connection of its own.
+    async fn query_catalog(&self, sql: &str) -> Result<TextRows, Fault> {
+        let connection = self.settings.open_ledger(ConnectionPurpose::Check).await?;
+        let mut session = LedgerSession::new(connection);
+        let rows = session.select(sql).await?;
+        session.connection.close().await;
+        Ok(rows)
     }
 }
 
-/// Runs a query on a connection of its own.
-async fn query_catalog<S: LedgerConnector>(settings: &S, sql: &str) -> Result<TextRows, Fault> {
-    let mut session = LedgerSession::<S>::new(settings.connect(ConnectionPurpose::Check).await?);
-    let rows = session.select(sql).await?;
-    session.connection.close().await;
-    Ok(rows)
-}
-
-impl<S: LedgerConnector> LedgerSession<S> {
+impl LedgerSession {
     /// Verifies the statements and the ledger's tables, and adds the results to `check`.
     async fn inspect(
         &mut self,
-        context: &LedgerContext<S>,
+        context: &LedgerContext,
         check: &mut DestinationCheck,
     ) -> Result<(), Fault> {
         let program = self.verify(context).await?;
@@ -172,13 +171,14 @@ impl<S: LedgerConnector> LedgerSession<S> {
 
     /// Notes the row-level security and the cascading deletes of the application's table. Both can
     /// change the effect of a message without an error.
-    async fn add_target_findings(&mut self, context: &LedgerContext<S>) -> Result<(), Fault> {
+    async fn add_target_findings(&mut self, context: &LedgerContext) -> Result<(), Fault> {
         let name = &context.settings.table().table;
         if self.has_row_security && context.tables.has_key() {
             self.findings.push(target::row_security_finding(name));
         }
         if context.layout.has_deletes && !context.settings.table().is_replica() {
-            let children = self.select(&S::Connection::select_cascades(name)).await?;
+            let sql = (context.dialect.select_cascades)(name);
+            let children = self.select(&sql).await?;
             for child in children.iter().flatten().flatten() {
                 self.findings.push(target::cascade_finding(name, child));
             }
@@ -244,7 +244,8 @@ impl<S: LedgerConnector> LedgerSession<S> {
         if self.exists(definition, tables).await? {
             return Ok(false);
         }
-        let sql = S::Plain::for_operator(definition.create.clone());
+        let syntax = self.connection.dialect().syntax;
+        let sql = syntax.for_operator_in_utc(&definition.create);
         Err(Fault::sink_down(format!(
             "{}; jetsink has tried: {sql}",
             fault.detail()

@@ -5,7 +5,7 @@
 //! The second has a single *state* row, which also serves as the ledger's lock. That row names the
 //! owning pipeline, and has `pruned_until`: the time up to which old entries may have been deleted.
 
-use super::connection::{LedgerConnector, TextRows};
+use super::connection::TextRows;
 use super::entries::{EntryId, stored_identity};
 use super::parse::Grammar;
 use super::statements::Statement;
@@ -14,8 +14,7 @@ use crate::diagnostics::{Code, Finding};
 use crate::message::envelope::{Identity, SourceNames};
 use crate::sinks::kit::table::layout::time_text;
 use crate::sinks::kit::table::{
-    Database, Dialect, ReadOnlyDatabase, RowVersion, TableLayout, TableSchema, list, literal,
-    quoted,
+    Dialect, RowVersion, SqlSettings, TableLayout, TableSchema, list, literal, quoted,
 };
 
 pub(super) const STATE_SUFFIX: &str = "_state";
@@ -70,20 +69,21 @@ impl LedgerTableDefinition {
 }
 
 impl LedgerTables {
-    pub(super) fn new<S: LedgerConnector>(settings: &S, source: &SourceNames) -> Self {
+    pub(super) fn new(settings: &dyn SqlSettings, grammar: Grammar, source: &SourceNames) -> Self {
+        let dialect = settings.dialect();
         let settings = settings.table();
         let name = settings.ledger().cloned().unwrap_or_default();
         let durable = settings.mapping.ledger.durable.as_ref();
         Self {
-            entries: <S as ReadOnlyDatabase>::table(&name),
-            state: <S as ReadOnlyDatabase>::table(&format!("{name}{STATE_SUFFIX}")),
+            entries: (dialect.syntax.table_name)(&name),
+            state: (dialect.syntax.table_name)(&format!("{name}{STATE_SUFFIX}")),
             name,
             layout: TableLayout::of_ledger(!settings.key.is_empty()),
             stream: source.stream.clone(),
             durable: durable.unwrap_or(&source.consumer).clone(),
-            grammar: S::GRAMMAR,
-            time: <S::Plain as Database>::time,
-            microseconds: S::microseconds,
+            grammar,
+            time: dialect.syntax.time_literal,
+            microseconds: dialect.microseconds,
         }
     }
 

@@ -17,7 +17,7 @@ use std::ops::Range;
 
 use tokio::time::Instant;
 
-use super::connection::{Execution, FailureCause, LedgerConnection as _, LedgerConnector};
+use super::connection::{Execution, FailureCause};
 use super::entries::{
     EntryId, LedgerDecision, LedgerIdentity, TransactionEntries, stored_identity,
 };
@@ -78,12 +78,12 @@ struct SavepointBatch<'a> {
     superseding: Vec<RowVersion>,
 }
 
-impl<S: LedgerConnector> LedgerSession<S> {
+impl LedgerSession {
     /// Applies as many messages as the limits allow, at least the first, in the open transaction.
     /// The caller commits. Entries up to the time `pruned_until` may have been deleted as old.
     pub(super) async fn apply(
         &mut self,
-        context: &LedgerContext<S>,
+        context: &LedgerContext,
         program: &StatementProgram,
         rows: &BatchRows,
         messages: &[PositionedMessage<'_>],
@@ -102,7 +102,7 @@ impl<S: LedgerConnector> LedgerSession<S> {
             entries.pruned_until = pruned_until;
         }
         let mut outcome = self
-            .run_savepoint_batches(program, rows, &mut converted, &mut entries)
+            .run_savepoint_batches(context, program, rows, &mut converted, &mut entries)
             .await?;
         outcome.written_entry = entries
             .added
@@ -120,7 +120,7 @@ impl<S: LedgerConnector> LedgerSession<S> {
     /// process's previous commit.
     pub(super) async fn read_entries(
         &mut self,
-        context: &LedgerContext<S>,
+        context: &LedgerContext,
         mut ids: Vec<EntryId>,
         pruned_until: Option<Timestamp>,
     ) -> Result<TransactionEntries, Fault> {
@@ -153,15 +153,16 @@ impl<S: LedgerConnector> LedgerSession<S> {
     /// reached its limit of time or savepoints.
     async fn run_savepoint_batches(
         &mut self,
+        context: &LedgerContext,
         program: &StatementProgram,
         rows: &BatchRows,
         converted: &mut [ConvertedMessage<'_>],
         entries: &mut TransactionEntries,
     ) -> Result<TransactionOutcome, Fault> {
-        let deadline = Instant::now() + S::MAX_TRANSACTION_DURATION;
+        let deadline = Instant::now() + context.dialect.max_transaction_duration;
         let mut outcome = TransactionOutcome::default();
         for _ in 0..MAX_SAVEPOINTS {
-            self.run_next_batch(program, converted, entries, &mut outcome)
+            self.run_next_batch(context, program, converted, entries, &mut outcome)
                 .await?;
             if outcome.handled == converted.len()
                 || outcome.has_yielded
@@ -178,6 +179,7 @@ impl<S: LedgerConnector> LedgerSession<S> {
     /// `outcome`. Halves the batch size after a failed or slow batch, and otherwise lets it grow.
     async fn run_next_batch(
         &mut self,
+        context: &LedgerContext,
         program: &StatementProgram,
         converted: &mut [ConvertedMessage<'_>],
         entries: &mut TransactionEntries,
@@ -225,7 +227,7 @@ impl<S: LedgerConnector> LedgerSession<S> {
                 next_fault = Some((fault, failure.cause));
             }
         };
-        let is_too_large = has_failed || began.elapsed() > S::MAX_TRANSACTION_DURATION;
+        let is_too_large = has_failed || began.elapsed() > context.dialect.max_transaction_duration;
         self.savepoint_batch_size = if is_too_large {
             self.savepoint_batch_size.div_ceil(2)
         } else {
@@ -264,8 +266,8 @@ impl TransactionOutcome {
 }
 
 impl<'a> ConvertedMessage<'a> {
-    fn new<S: LedgerConnector>(
-        context: &LedgerContext<S>,
+    fn new(
+        context: &LedgerContext,
         program: &StatementProgram,
         rows: &'a BatchRows,
         (position, record): PositionedMessage<'_>,
@@ -276,7 +278,7 @@ impl<'a> ConvertedMessage<'a> {
         let identity = match context.layout.rank_of(rows, row) {
             None => Some(LedgerIdentity::of_message(record)),
             Some((created, sequence)) => values.as_ref().ok().map(|values| LedgerIdentity::Key {
-                hash: program.key_hash(values, S::TIME_PRECISION),
+                hash: program.key_hash(values, context.settings.dialect().time_precision),
                 version: RowVersion {
                     created,
                     sequence,

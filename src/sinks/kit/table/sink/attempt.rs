@@ -67,12 +67,12 @@ impl<'a> StoreAttempt<'a> {
 
     /// Stores the call's messages. A message that the table has already counts as stored. Returns
     /// the versions of the stored rows that a message has not replaced.
-    pub(super) async fn store<D: Database>(
+    pub(super) async fn store(
         &mut self,
-        database: &D,
+        database: &dyn Database,
         rows: &Arc<BatchRows>,
     ) -> Result<Vec<RowVersion>, Fault> {
-        if !D::HAS_TRIGGERS {
+        if !database.has_triggers() {
             return database.store(rows, self.call).await;
         }
         let mut pending: Vec<_> = self.call.positions().collect();
@@ -124,9 +124,9 @@ impl<'a> StoreAttempt<'a> {
     }
 
     /// Removes the messages that the table has from `pending`. Returns the versions of their rows.
-    async fn remove_stored<D: Database>(
+    async fn remove_stored(
         &self,
-        database: &D,
+        database: &dyn Database,
         rows: &Arc<BatchRows>,
         pending: &mut Vec<usize>,
     ) -> Result<Vec<RowVersion>, Fault> {
@@ -152,9 +152,9 @@ impl<'a> StoreAttempt<'a> {
     }
 
     /// Inserts the messages at these positions, and holds their faults back in `left_out`.
-    async fn insert<D: Database>(
+    async fn insert(
         &mut self,
-        database: &D,
+        database: &dyn Database,
         rows: &Arc<BatchRows>,
         positions: &[usize],
     ) -> Result<Vec<RowVersion>, Fault> {
@@ -193,9 +193,9 @@ impl<'a> StoreAttempt<'a> {
 
     /// Returns the message that has made an insert fail, if that message is known and the table has
     /// it.
-    async fn stored_culprit<D: Database>(
+    async fn stored_culprit(
         &self,
-        database: &D,
+        database: &dyn Database,
         rows: &Arc<BatchRows>,
         inserted: &[usize],
         fault: &Fault,
@@ -220,9 +220,9 @@ impl<'a> StoreAttempt<'a> {
     /// Looks up the messages in `left_out`, and reports the faults only of those that the table
     /// lacks. `committed` has the positions that were sent to the insert. Returns the versions of
     /// the rows found.
-    async fn report_left_out<D: Database>(
+    async fn report_left_out(
         &mut self,
-        database: &D,
+        database: &dyn Database,
         rows: &Arc<BatchRows>,
         mut committed: Vec<usize>,
     ) -> Result<Vec<RowVersion>, Fault> {

@@ -15,7 +15,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::attempt::StoreAttempt;
 use super::keyed::{KeyedTable, lost_original_refusal};
-use super::{BoundStream, Database, OpenTable, TableSink};
+use super::{BoundStream, OpenTable, TableSink};
 use crate::delivery::{BoxFuture, WriteBatch};
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::envelope::Identity;
@@ -31,8 +31,8 @@ use crate::sinks::kit::table::version::Rank;
 const MAX_BATCH_BYTES: usize = 32 << 20;
 
 /// Writes one batch.
-pub(super) struct TableBatchWriter<'a, D> {
-    sink: &'a TableSink<D>,
+pub(super) struct TableBatchWriter<'a> {
+    sink: &'a TableSink,
     /// For each table, the record of lost and reused stream sequences, from which each message gets
     /// its rank.
     histories: &'a [TableHistory],
@@ -48,8 +48,8 @@ pub(super) struct TableBatchWriter<'a, D> {
 }
 
 /// The rows of one batch for one table.
-pub(super) struct TableRequest<'a, D> {
-    table: &'a OpenTable<D>,
+pub(super) struct TableRequest<'a> {
+    table: &'a OpenTable,
     history: &'a TableHistory,
     encoder: RowEncoder<'a>,
     rows: BatchRows,
@@ -61,11 +61,11 @@ pub(super) struct TableRequest<'a, D> {
     shared: Option<Arc<BatchRows>>,
 }
 
-impl<'a, D: Database> TableBatchWriter<'a, D> {
+impl<'a> TableBatchWriter<'a> {
     /// Prepares the write. With `key`, this can query the tables and the stream to rank the
     /// messages.
     pub(super) async fn new(
-        sink: &'a TableSink<D>,
+        sink: &'a TableSink,
         stream: &'a BoundStream,
         batch: &WriteBatch,
     ) -> Result<Self, Fault> {
@@ -81,9 +81,9 @@ impl<'a, D: Database> TableBatchWriter<'a, D> {
     }
 }
 
-impl<'sink, D: Database> Writer for TableBatchWriter<'sink, D> {
+impl<'sink> Writer for TableBatchWriter<'sink> {
     /// `None` for messages without a table, which [`partition`](Self::partition) refuses.
-    type Request = Option<TableRequest<'sink, D>>;
+    type Request = Option<TableRequest<'sink>>;
 
     fn grouping(&self) -> Grouping {
         match self.sink.router {
@@ -93,7 +93,7 @@ impl<'sink, D: Database> Writer for TableBatchWriter<'sink, D> {
     }
 
     fn concurrency(&self) -> usize {
-        D::CONCURRENCY
+        self.sink.profile.concurrency
     }
 
     fn partition(&self, record: &Record) -> Result<Arc<str>, Refusal> {
@@ -197,7 +197,7 @@ impl<'sink, D: Database> Writer for TableBatchWriter<'sink, D> {
                         .store(rows, &encoder.epochs, &self.restored, &mut attempt)
                         .await?;
                 }
-                None => drop(table.store(layout, rows, &mut attempt).await?),
+                None => drop(table.store(self.sink, rows, &mut attempt).await?),
             }
             attempt.finish();
             // Keep a stored row as a sample. After later failures, inserting the sample shows

@@ -18,6 +18,8 @@ use crate::base::clock::Timestamp;
 use crate::base::value::DataType;
 use crate::disposition::{Fault, Refusal};
 use crate::sinks::kit::driver::Call;
+use crate::sinks::kit::table::deletes::Replacement;
+use crate::sinks::kit::table::dialect::Dialect;
 use crate::sinks::kit::table::layout::{DELETED, TableLayout, time_text};
 use crate::sinks::kit::table::lookup::MAX_CONDITION_BYTES;
 use crate::sinks::kit::table::parents::ParentVersion;
@@ -29,10 +31,11 @@ use crate::sinks::kit::table::version::RowVersion;
 const PARENTS_PER_REQUEST: usize = 200;
 
 /// A table of items, and that of their parents.
-pub(super) struct ItemTables<'a, D> {
-    pub(super) items: &'a D,
+pub(super) struct ItemTables<'a> {
+    pub(super) dialect: &'a Dialect<'a>,
+    pub(super) items: &'a dyn Database,
     pub(super) item_layout: &'a TableLayout,
-    pub(super) parents: &'a D,
+    pub(super) parents: &'a dyn Database,
     pub(super) parent_layout: &'a TableLayout,
 }
 
@@ -50,7 +53,7 @@ struct MessageParent {
     deleted: String,
 }
 
-impl<D: Database> ItemTables<'_, D> {
+impl ItemTables<'_> {
     /// Runs the four steps. Returns the versions of the parent rows that a message has failed to
     /// replace.
     pub(super) async fn store(
@@ -136,7 +139,7 @@ impl<D: Database> ItemTables<'_, D> {
         let parts = key.map(|(column, literal)| {
             let name = quoted(&column.name);
             if column.options.data_type == Some(DataType::Text) {
-                D::has_text(&name, literal)
+                (self.dialect.syntax.has_text)(&name, literal)
             } else {
                 format!("{name} = {literal}")
             }
@@ -179,9 +182,9 @@ impl<D: Database> ItemTables<'_, D> {
         format!(
             "SELECT CASE {}ELSE -1 END, {} FROM {}{} WHERE {}",
             cases.collect::<String>(),
-            self.parent_layout.version_in_sql(D::microseconds),
+            self.parent_layout.version_in_sql(self.dialect.microseconds),
             self.parents.table(),
-            D::ONLY_NEWEST,
+            self.dialect.syntax.only_newest,
             conditions.join(" OR ")
         )
     }
@@ -191,14 +194,18 @@ impl<D: Database> ItemTables<'_, D> {
         let versions = self.newest_versions(parents).await?;
         let newest = versions.into_iter().map(|(items, version)| ParentVersion {
             items: items.to_owned(),
-            created: D::time(&time_text(version.created)),
+            created: (self.dialect.syntax.time_literal)(&time_text(version.created)),
             sequence: version.sequence,
         });
         let newest: Vec<_> = newest.collect();
         let deleted = parents.first().map_or("", |parent| parent.deleted.as_str());
         let table = self.items.table();
+        let delete_items = match self.dialect.replacement {
+            Replacement::Immediate => TableLayout::delete_items_by_update,
+            Replacement::OnMerge => TableLayout::delete_items_by_insert,
+        };
         for chunk in newest.chunks(PARENTS_PER_REQUEST) {
-            let sql = D::delete_items(self.item_layout, &table, chunk, deleted);
+            let sql = delete_items(self.item_layout, &table, chunk, deleted);
             self.items.change(sql).await?;
         }
         Ok(())

@@ -19,6 +19,7 @@ use super::{BoundStream, Database, OpenTable, TableSink};
 use crate::delivery::{SinkNotice, StreamHistory, StreamUnavailable, WriteBatch};
 use crate::disposition::{Fault, Refusal};
 use crate::message::envelope::Identity;
+use crate::sinks::kit::table::deletes::Replacement;
 use crate::sinks::kit::table::epochs::{Epoch, EpochQuery, Epochs};
 use crate::sinks::kit::table::history::{RankedMessage, TableHistory, WriteVerdict};
 use crate::sinks::kit::table::layout::original_of;
@@ -31,14 +32,14 @@ const SCAN_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_WRITE_ATTEMPTS: usize = 4;
 
 /// A table with `key`, its known epochs, and a reader of the stream.
-pub(super) struct KeyedTable<'a, D> {
-    pub(super) sink: &'a TableSink<D>,
-    pub(super) target: &'a OpenTable<D>,
+pub(super) struct KeyedTable<'a> {
+    pub(super) sink: &'a TableSink,
+    pub(super) target: &'a OpenTable,
     pub(super) history: &'a TableHistory,
     pub(super) stream: &'a dyn StreamHistory,
 }
 
-impl<D: Database> KeyedTable<'_, D> {
+impl KeyedTable<'_> {
     /// Stores the messages of the attempt, whose rows were encoded with `epochs`. If the history
     /// assigns other epochs, the rows are changed and written again.
     ///
@@ -67,13 +68,13 @@ impl<D: Database> KeyedTable<'_, D> {
                 let created: Vec<_> = positions.iter().copied().zip(created).collect();
                 rows = Arc::new(rows.with_stream_created(&self.sink.layout, &created));
             }
-            let conflicting_versions = self.target.store(&self.sink.layout, &rows, attempt).await?;
+            let conflicting_versions = self.target.store(self.sink, &rows, attempt).await?;
             (positions, messages) = positions
                 .into_iter()
                 .zip(messages)
                 .filter(|(position, _)| !call.has_failed(*position))
                 .unzip();
-            let has_skipped_rows = D::SKIPS_OLDER_ROWS
+            let has_skipped_rows = self.sink.dialect.replacement == Replacement::Immediate
                 && !conflicting_versions.is_empty()
                 && positions.len() == call.positions().len();
             let review = self.history.review(
@@ -108,7 +109,7 @@ impl<D: Database> KeyedTable<'_, D> {
     }
 }
 
-impl<D: Database> TableSink<D> {
+impl TableSink {
     /// Returns the reader with which to check the stream for lost messages. `None` if the sink has
     /// no `key`, or has no reader yet.
     pub(super) fn followed_stream(&self) -> Option<Arc<dyn StreamHistory>> {
@@ -169,7 +170,7 @@ impl<D: Database> TableSink<D> {
     /// late, only the rows have the right time, so the scan must succeed.
     async fn read_history(
         &self,
-        target: &OpenTable<D>,
+        target: &OpenTable,
         stream: &BoundStream,
     ) -> Result<TableHistory, Fault> {
         let database = target.version_table();
@@ -204,11 +205,11 @@ impl<D: Database> TableSink<D> {
     }
 
     /// Reads the range of sequences for each value of `stream_created` in the table.
-    pub(super) async fn scan(&self, database: &D) -> Result<Vec<Epoch>, Fault> {
+    pub(super) async fn scan(&self, database: &dyn Database) -> Result<Vec<Epoch>, Fault> {
         let query = EpochQuery::new(
             self.layout.of_versions(),
             &self.source.stream,
-            D::microseconds,
+            self.dialect.microseconds,
         );
         let rows = database
             .select_positions(query.sql(&database.table()))
@@ -218,7 +219,7 @@ impl<D: Database> TableSink<D> {
 
     /// Scans with a timeout, since a very large table must not stop the pipeline. Without the scan,
     /// epochs are learned from the rows that messages fail to replace.
-    async fn scan_if_possible(&self, database: &D) -> Result<Vec<Epoch>, Fault> {
+    async fn scan_if_possible(&self, database: &dyn Database) -> Result<Vec<Epoch>, Fault> {
         let scan = async {
             match self.scan(database).await {
                 // An idle connection can be dead.
@@ -242,12 +243,7 @@ impl<D: Database> TableSink<D> {
 
     /// Tells the operator of rows from an earlier key-value bucket of this name. Deleting a bucket
     /// sends no delete for its keys.
-    async fn note_earlier_bucket(
-        &self,
-        target: &OpenTable<D>,
-        in_table: &[Epoch],
-        epochs: &Epochs,
-    ) {
+    async fn note_earlier_bucket(&self, target: &OpenTable, in_table: &[Epoch], epochs: &Epochs) {
         let created = epochs.created_before_steps(0);
         let is_earlier = |epoch: &Epoch| epoch.newest().created < created;
         if !self.layout.is_of_bucket || !in_table.iter().any(is_earlier) {
@@ -266,13 +262,18 @@ impl<D: Database> TableSink<D> {
             );
             return self.notices.add(SinkNotice::NeedsAttention { detail });
         }
-        let condition = self
-            .layout
-            .earlier_streams_condition(stream, created, D::time);
+        let condition = self.layout.earlier_streams_condition(
+            stream,
+            created,
+            self.dialect.syntax.time_literal,
+        );
         let tables = std::iter::once(&target.database).chain(&target.parents);
         let statements =
             tables.map(|table| format!("DELETE FROM {} WHERE {condition};", table.table()));
-        let sql = D::for_operator(statements.collect::<Vec<_>>().join(" "));
+        let sql = self
+            .dialect
+            .syntax
+            .for_operator_in_utc(&statements.collect::<Vec<_>>().join(" "));
         // Otherwise the statement would also delete live keys that the durable has left out.
         let history = self.stream_history.lock().clone();
         let remedy = if history.is_some_and(|history| history.reads_every_key()) {

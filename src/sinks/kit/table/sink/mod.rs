@@ -28,14 +28,14 @@ use tokio::time::timeout;
 use self::attempt::{EarlierAttempts, StoreAttempt};
 use self::batch::TableBatchWriter;
 use self::items::ItemTables;
+use super::dialect::Dialect;
 use super::history::TableHistory;
 use super::layout::{MessageRanges, TableLayout};
 use super::lookup::StoredMessage;
-use super::parents::{Literals, ParentVersion};
+use super::parents::Literals;
 use super::routing::TableRouter;
 use super::rows::BatchRows;
-use super::settings::TableSettings;
-use super::sql::literal;
+use super::sql_settings::{SqlSettings, SqlSinkProfile};
 use super::version::RowVersion;
 use crate::base::clock::Timestamp;
 use crate::delivery::{
@@ -64,23 +64,11 @@ pub(in crate::sinks) enum TestRow {
 
 /// A connection to one table of a database.
 pub(in crate::sinks) trait Database: Send + Sync {
-    /// The name of the sink.
-    const NAME: &'static str;
-
-    /// How many transactions or inserts can run at once.
-    const CONCURRENCY: usize = 1;
-
-    /// Whether the database skips a row that is no newer than the stored row, so that
-    /// [`store`](Self::store) returns versions only after such a skip.
-    const SKIPS_OLDER_ROWS: bool = true;
-
-    /// Whether a trigger can run for a row that the table has already. Such a database implements
-    /// [`look_up`](Self::look_up).
-    const HAS_TRIGGERS: bool = false;
-
-    /// The SQL after the table name in a query that must see only the newest row of each key, such
-    /// as ClickHouse's `FINAL`.
-    const ONLY_NEWEST: &'static str = "";
+    /// Returns whether a trigger can run for a row that the table has already. Such a database
+    /// implements [`look_up`](Self::look_up).
+    fn has_triggers(&self) -> bool {
+        false
+    }
 
     /// Stores the messages at the positions of the call: all rows of a message or none. A row that
     /// is there already stays as it is. A database that fails after it has committed some of the
@@ -116,24 +104,11 @@ pub(in crate::sinks) trait Database: Send + Sync {
         false
     }
 
-    /// Rewrites a statement so that an operator can paste it into the database's own client.
-    fn for_operator(sql: String) -> String {
-        sql
-    }
-
     /// Inserts this row with all triggers and constraints, and rolls back. Returns `None` if the
     /// database cannot do that now, or a trigger has skipped the row.
     fn test_row<'a>(&'a self, _row: &'a Arc<BatchRows>) -> BoxFuture<'a, Option<TestRow>> {
         Box::pin(std::future::ready(None))
     }
-
-    /// Returns the SQL literal for an RFC 3339 time.
-    fn time(text: &str) -> String {
-        literal(text)
-    }
-
-    /// Wraps the SQL expression `time` so that it gives an integer of microseconds since 1970.
-    fn microseconds(time: &str) -> String;
 
     /// Runs a query that has only stream positions and no content of messages, so the server may
     /// log it.
@@ -150,22 +125,6 @@ pub(in crate::sinks) trait Database: Send + Sync {
     /// Returns the values of these rows as SQL literals, spelled as [`store`](Self::store) would
     /// store them. Only texts, integers, UUIDs and booleans need to be exact.
     fn literals<'a>(&'a self, rows: &'a Arc<BatchRows>) -> BoxFuture<'a, Result<Literals, Fault>>;
-
-    /// Returns the SQL condition that a column has exactly this text.
-    fn has_text(column: &str, literal: &str) -> String {
-        format!("{column} = {literal}")
-    }
-
-    /// Returns the SQL that marks the older items of these parents as deleted. `deleted` is the
-    /// literal for true in that column.
-    fn delete_items(
-        layout: &TableLayout,
-        table: &str,
-        parents: &[ParentVersion],
-        deleted: &str,
-    ) -> String {
-        layout.delete_items_by_update(table, parents, deleted)
-    }
 
     /// Learns the earliest time at which the stream is known to have existed.
     fn note_stream(&self, _began: Timestamp) {}
@@ -188,8 +147,10 @@ pub(in crate::sinks) trait Database: Send + Sync {
 }
 
 /// Writes each message into the rows of a table.
-pub(in crate::sinks) struct TableSink<D> {
-    tables: Vec<OpenTable<D>>,
+pub(in crate::sinks) struct TableSink {
+    profile: SqlSinkProfile,
+    dialect: Dialect<'static>,
+    tables: Vec<OpenTable>,
     /// Picks the table of a message. `None` if there is one table.
     router: Option<TableRouter>,
     layout: TableLayout,
@@ -202,38 +163,39 @@ pub(in crate::sinks) struct TableSink<D> {
 }
 
 /// One table of the sink, with its connection and the state of its writes.
-struct OpenTable<D> {
-    database: D,
+struct OpenTable {
+    database: Box<dyn Database>,
     /// With `parent_key`: the table of parents.
-    parents: Option<D>,
+    parents: Option<Box<dyn Database>>,
     destination: Destination,
     /// A copy of a stored row, with which to test whether the table still accepts rows.
     accepted_row: Mutex<Option<Arc<BatchRows>>>,
     earlier_attempts: Mutex<EarlierAttempts>,
 }
 
-impl<D: Database> OpenTable<D> {
+impl OpenTable {
     /// Returns the table that has the version of each stored message, until a newer one replaces
     /// it.
-    fn version_table(&self) -> &D {
-        self.parents.as_ref().unwrap_or(&self.database)
+    fn version_table(&self) -> &dyn Database {
+        self.parents.as_deref().unwrap_or(&*self.database)
     }
 
     /// Stores the rows, with `parent_key` in both tables. Returns the same as [`Database::store`].
     async fn store(
         &self,
-        layout: &TableLayout,
+        sink: &TableSink,
         rows: &Arc<BatchRows>,
         attempt: &mut StoreAttempt<'_>,
     ) -> Result<Vec<RowVersion>, Fault> {
         let (Some(parents), Some(parent_layout), Some(parent_rows)) =
-            (&self.parents, &layout.parents, &rows.parents)
+            (self.parents.as_deref(), &sink.layout.parents, &rows.parents)
         else {
-            return attempt.store(&self.database, rows).await;
+            return attempt.store(&*self.database, rows).await;
         };
         let tables = ItemTables {
-            items: &self.database,
-            item_layout: layout,
+            items: &*self.database,
+            item_layout: &sink.layout,
+            dialect: &sink.dialect,
             parents,
             parent_layout,
         };
@@ -253,14 +215,15 @@ struct BoundStream {
     histories: OnceCell<Vec<TableHistory>>,
 }
 
-impl<D: Database> TableSink<D> {
+impl TableSink {
     /// Creates the sink. `databases` has a connection for each of [`TableSettings::each_table`],
     /// followed with `parent_key` by a connection for each table of parents.
     pub(in crate::sinks) fn new(
-        mut databases: Vec<D>,
-        settings: &TableSettings,
+        mut databases: Vec<Box<dyn Database>>,
+        sink: &dyn SqlSettings,
         source: &Arc<SourceNames>,
     ) -> Self {
+        let settings = sink.table();
         let layout = TableLayout::new(&settings.for_stream(&source.stream));
         let router = TableRouter::new(settings);
         let first_parents = settings.table_names().len().min(databases.len());
@@ -275,7 +238,7 @@ impl<D: Database> TableSink<D> {
                 notices.add(SinkNotice::NewDestination { name });
             }
         }
-        let target = |(database, name): (D, &String)| OpenTable {
+        let target = |(database, name): (_, &String)| OpenTable {
             database,
             parents: parents.next(),
             destination: router
@@ -291,6 +254,8 @@ impl<D: Database> TableSink<D> {
                 .zip(settings.table_names())
                 .map(target)
                 .collect(),
+            profile: sink.profile(),
+            dialect: sink.dialect(),
             router,
             layout,
             payload_mode: settings.payload_mode,
@@ -335,9 +300,9 @@ impl<D: Database> TableSink<D> {
     }
 }
 
-impl<D: Database> Sink for TableSink<D> {
+impl Sink for TableSink {
     fn name(&self) -> &'static str {
-        D::NAME
+        self.profile.name
     }
 
     fn limits(&self) -> SinkLimits {
@@ -451,7 +416,7 @@ impl<D: Database> Sink for TableSink<D> {
                     stored_at: stored_at.clone(),
                 };
                 let layout = self.layout.of_versions();
-                let condition = layout.condition(&scope, D::time);
+                let condition = layout.condition(&scope, self.dialect.syntax.time_literal);
                 let database = table.version_table();
                 let sql = layout.count_messages(&database.table(), &condition);
                 let rows = database.select_positions(sql).await.ok()?;
@@ -517,7 +482,7 @@ impl<D: Database> Sink for TableSink<D> {
                 .tables
                 .iter()
                 .flat_map(|table| std::iter::once(&table.database).chain(&table.parents))
-                .map(D::close)
+                .map(|database| database.close())
                 .collect();
             let closed = timeout(deadline, join_all(closing)).await.map(drop);
             closed.map_err(|_| Fault::transient("the database did not respond in time"))
@@ -525,7 +490,7 @@ impl<D: Database> Sink for TableSink<D> {
     }
 }
 
-impl<D> fmt::Debug for TableSink<D> {
+impl fmt::Debug for TableSink {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter
             .debug_struct("TableSink")

@@ -11,8 +11,8 @@ use std::collections::{BTreeSet, HashMap};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
 
+use super::TableSink;
 use super::keyed::{KeyedTable, unavailable};
-use super::{Database, TableSink};
 use crate::base::clock::Timestamp;
 use crate::delivery::WriteBatch;
 use crate::disposition::Fault;
@@ -33,7 +33,7 @@ struct RestoredMessage {
     original: Identity,
 }
 
-impl<D: Database> TableSink<D> {
+impl TableSink {
     /// Returns the rank of each message of the batch that ranks as a message of an earlier stream.
     pub(super) async fn restored_ranks(
         &self,
@@ -75,7 +75,7 @@ impl<D: Database> TableSink<D> {
     }
 }
 
-impl<D: Database> KeyedTable<'_, D> {
+impl KeyedTable<'_> {
     /// Returns the restored messages of the batch that go to this table. `index` is the table's
     /// position among the sink's tables.
     async fn restored_among(
@@ -151,7 +151,7 @@ impl<D: Database> KeyedTable<'_, D> {
             &database.table(),
             &self.sink.source.stream,
             epochs.created_before_steps(0),
-            D::time,
+            self.sink.dialect.syntax.time_literal,
         );
         let mut sequences = BTreeSet::new();
         for direction in ["ASC", "DESC"] {
