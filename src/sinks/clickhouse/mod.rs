@@ -4,11 +4,11 @@
 //! ClickHouse has no unique index. So before an insert, jetsink asks which of the rows the table
 //! has already (`dedup.rs`, adr/0025).
 
+mod audit;
 mod dedup;
 mod dialect;
 mod error;
 mod inspection;
-mod read_back;
 mod rivals;
 mod row;
 mod schema;

@@ -7,15 +7,17 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Clickhouse;
+use super::audit::ClickhouseAudit;
 use super::dialect::DIALECT;
 use super::inspection::Inspection;
 use super::session::Server;
 use crate::base::value::{Checks, ConfigDuration, Password, Url};
 use crate::delivery::{BacklogStrategy, BoxFuture};
 use crate::disposition::Fault;
+use crate::sinks::kit::table::ledger::ConnectionPurpose;
 use crate::sinks::kit::table::{
-    Connecting, Database, Dialect, SqlSettings, SqlSinkProfile, TableLayout, TableSettings,
-    Updater, lifecycle,
+    AuditConnection, Connecting, Database, Dialect, SqlSettings, SqlSinkProfile, TableSettings,
+    lifecycle,
 };
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
@@ -169,15 +171,10 @@ impl SqlSettings for ClickhouseSettings {
         Box::pin(async { Ok(Box::new(Clickhouse::open(self.clone()).await?) as _) })
     }
 
-    fn open_updater<'a>(
-        &'a self,
-        _layout: &'a TableLayout,
-    ) -> BoxFuture<'a, Result<Box<dyn Updater>, ReadBackError>> {
-        Box::pin(async move {
-            Err(ReadBackError::Refused(
-                "ClickHouse cannot update single rows; read the stream into a new table with a new durable"
-                    .into(),
-            ))
-        })
+    fn open_audit(
+        &self,
+        purpose: ConnectionPurpose,
+    ) -> Connecting<'_, dyn AuditConnection, ReadBackError> {
+        Box::pin(async move { Ok(Box::new(ClickhouseAudit::new(self, purpose)?) as _) })
     }
 }

@@ -4,17 +4,16 @@
 //! A batch is one transaction of multi-row `INSERT … ON DUPLICATE KEY UPDATE` statements. `INSERT
 //! IGNORE` and `LOAD DATA LOCAL` are no alternatives: both turn errors into changed values.
 
+mod audit;
 mod catalog;
 mod connect;
 mod connection_limits;
 mod counter;
 mod dialect;
 mod error;
-mod fill;
 mod insert;
 mod ledger;
 mod literal;
-mod read_back;
 mod requirements;
 mod schema;
 mod server;

@@ -4,8 +4,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Mysql;
+use super::audit::MysqlAudit;
 use super::dialect::Flavor;
-use super::fill::MysqlUpdater;
 use super::ledger::MysqlLedger;
 use super::requirements::Inspection;
 use super::server::Server;
@@ -17,8 +17,8 @@ use crate::disposition::Fault;
 use crate::sinks::connection_limits::ServerLimits;
 use crate::sinks::kit::table::ledger::{ConnectionPurpose, LedgerConnection};
 use crate::sinks::kit::table::{
-    Connecting, Database, Dialect, SqlSettings, SqlSinkProfile, TableLayout, TableSettings,
-    Updater, lifecycle,
+    AuditConnection, Connecting, Database, Dialect, SqlSettings, SqlSinkProfile, TableSettings,
+    lifecycle,
 };
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
@@ -145,11 +145,11 @@ impl SqlSettings for MysqlSettings {
         Box::pin(async { Ok(Box::new(MysqlLedger::connect(self).await?) as _) })
     }
 
-    fn open_updater<'a>(
-        &'a self,
-        layout: &'a TableLayout,
-    ) -> BoxFuture<'a, Result<Box<dyn Updater>, ReadBackError>> {
-        Box::pin(async move { Ok(Box::new(MysqlUpdater::open(self, layout).await?) as _) })
+    fn open_audit(
+        &self,
+        purpose: ConnectionPurpose,
+    ) -> Connecting<'_, dyn AuditConnection, ReadBackError> {
+        Box::pin(async move { Ok(Box::new(MysqlAudit::connect(self, purpose).await?) as _) })
     }
 
     fn limited_url(&self) -> Option<Url> {

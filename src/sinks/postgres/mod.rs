@@ -6,12 +6,12 @@
 //! batch with several bad rows is screened there (`screen.rs`), or else inserted in parts
 //! (`parts.rs`).
 
+mod audit;
 mod connect;
 mod connection_limits;
 mod copy_text;
 mod dialect;
 mod error;
-mod fill;
 mod ignored_variables;
 mod inspection;
 mod ledger;
@@ -19,7 +19,6 @@ mod options;
 mod parts;
 mod password;
 mod query;
-mod read_back;
 mod schema;
 mod screen;
 mod server;

@@ -4,9 +4,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Postgres;
+use super::audit::PostgresAudit;
 use super::connect::connect;
 use super::dialect::DIALECT;
-use super::fill::PostgresUpdater;
 use super::inspection::Inspection;
 use super::ledger::PostgresLedger;
 use super::server::Server;
@@ -17,8 +17,8 @@ use crate::disposition::Fault;
 use crate::sinks::connection_limits::ServerLimits;
 use crate::sinks::kit::table::ledger::{ConnectionPurpose, LedgerConnection};
 use crate::sinks::kit::table::{
-    Connecting, Database, Dialect, SqlSettings, SqlSinkProfile, TableLayout, TableSettings,
-    Updater, lifecycle,
+    AuditConnection, Connecting, Database, Dialect, SqlSettings, SqlSinkProfile, TableSettings,
+    lifecycle,
 };
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
@@ -140,11 +140,11 @@ impl SqlSettings for PostgresSettings {
         Box::pin(async { Ok(Box::new(PostgresLedger::connect(self).await?) as _) })
     }
 
-    fn open_updater<'a>(
-        &'a self,
-        layout: &'a TableLayout,
-    ) -> BoxFuture<'a, Result<Box<dyn Updater>, ReadBackError>> {
-        Box::pin(async move { Ok(Box::new(PostgresUpdater::open(self, layout).await?) as _) })
+    fn open_audit(
+        &self,
+        _purpose: ConnectionPurpose,
+    ) -> Connecting<'_, dyn AuditConnection, ReadBackError> {
+        Box::pin(async move { Ok(Box::new(PostgresAudit::connect(self).await?) as _) })
     }
 
     fn limited_url(&self) -> Option<Url> {

@@ -14,6 +14,7 @@ use super::error::{cannot_use, fault_of, is_code, is_conflict};
 use super::insert::{Insert, execute, sql_literal};
 use super::types::{flexible_type, strict_type};
 use crate::disposition::Fault;
+use crate::sinks::kit::table::ledger::ConnectionPurpose;
 use crate::sinks::kit::table::{
     BatchRows, IntegerRows, Literals, NormalForm, RowVersion, StoredMessage, TableColumn,
     TableSchema, TableSettings, TestRow,
@@ -270,6 +271,13 @@ pub(super) fn file_id(path: &Path) -> Option<FileId> {
     std::fs::metadata(path)
         .ok()
         .map(|file| (file.dev(), file.ino()))
+}
+
+pub(super) const fn open_flags(purpose: ConnectionPurpose) -> OpenFlags {
+    match purpose {
+        ConnectionPurpose::Check => OpenFlags::SQLITE_OPEN_READ_ONLY,
+        ConnectionPurpose::Write => OpenFlags::SQLITE_OPEN_READ_WRITE,
+    }
 }
 
 /// Opens the file so that a commit is on the disk when it returns.

@@ -6,12 +6,12 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rusqlite::config::DbConfig;
 use rusqlite::types::ValueRef;
-use rusqlite::{Connection, Error, InterruptHandle, OpenFlags, ffi};
+use rusqlite::{Connection, Error, InterruptHandle, ffi};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::SqliteSettings;
-use super::connection::{FileId, check_is_in_place, connect, file_id, read_table};
+use super::connection::{FileId, check_is_in_place, connect, file_id, open_flags, read_table};
 use super::dialect::DIALECT;
 use super::error::{cannot_use, fault_of, is_code, is_conflict};
 use super::gaps::{LastTransaction, rest_of_gap};
@@ -52,10 +52,6 @@ impl SqliteLedger {
         settings: SqliteSettings,
         purpose: ConnectionPurpose,
     ) -> Result<Self, Fault> {
-        let flags = match purpose {
-            ConnectionPurpose::Check => OpenFlags::SQLITE_OPEN_READ_ONLY,
-            ConnectionPurpose::Write => OpenFlags::SQLITE_OPEN_READ_WRITE,
-        };
         let opening = spawn_blocking(move || {
             if settings.path.try_exists().is_ok_and(|exists| !exists) {
                 let path = settings.path.display();
@@ -63,8 +59,8 @@ impl SqliteLedger {
                     "{path} does not exist, and with ledger jetsink does not create it"
                 )));
             }
-            let connection =
-                connect(&settings, flags).map_err(|error| cannot_use(&settings, &error))?;
+            let connection = connect(&settings, open_flags(purpose))
+                .map_err(|error| cannot_use(&settings, &error))?;
             if settings.table.is_replica() {
                 disable_triggers_and_foreign_keys(&connection).map_err(own_fault)?;
             }

@@ -1,15 +1,14 @@
 //! The sqlite sink: writes each message into a row of a table, in one database file
 //! (docs/guides/databases.md#sqlite).
 
+mod audit;
 mod connection;
 mod dialect;
 mod error;
-mod fill;
 mod gaps;
 mod insert;
 mod inspection;
 mod ledger;
-mod read_back;
 mod settings;
 mod shorthand;
 mod types;

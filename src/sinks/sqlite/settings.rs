@@ -6,8 +6,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Sqlite;
+use super::audit::SqliteAudit;
 use super::dialect::DIALECT;
-use super::fill::SqliteUpdater;
 use super::ledger::SqliteLedger;
 use crate::base::value::{Checks, is_not_set};
 use crate::delivery::{BacklogStrategy, BoxFuture};
@@ -15,8 +15,8 @@ use crate::diagnostics::Finding;
 use crate::disposition::Fault;
 use crate::sinks::kit::table::ledger::{ConnectionPurpose, LedgerConnection};
 use crate::sinks::kit::table::{
-    Connecting, Database, Dialect, SqlSettings, SqlSinkProfile, TableLayout, TableSchema,
-    TableSettings, Updater, quoted,
+    AuditConnection, Connecting, Database, Dialect, SqlSettings, SqlSinkProfile, TableLayout,
+    TableSchema, TableSettings, quoted,
 };
 use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError};
 
@@ -112,10 +112,10 @@ impl SqlSettings for SqliteSettings {
         )
     }
 
-    fn open_updater<'a>(
-        &'a self,
-        _layout: &'a TableLayout,
-    ) -> BoxFuture<'a, Result<Box<dyn Updater>, ReadBackError>> {
-        Box::pin(async move { Ok(Box::new(SqliteUpdater::open(self)?) as _) })
+    fn open_audit(
+        &self,
+        purpose: ConnectionPurpose,
+    ) -> Connecting<'_, dyn AuditConnection, ReadBackError> {
+        Box::pin(async move { Ok(Box::new(SqliteAudit::open(self, purpose)?) as _) })
     }
 }

@@ -42,7 +42,7 @@ impl TableCatalog for SqlCatalog {
                 ..TableSettings::default()
             };
             let described = async { Ok(self.0.describe(&settings).await) };
-            let (table, _) = in_time(self.0.shown_table(), described).await??;
+            let table = in_time(self.0.shown_table(), described).await??;
             Ok(table.map(|table| summarize(name, table)))
         })
     }

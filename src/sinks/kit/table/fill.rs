@@ -9,10 +9,12 @@
 
 use std::sync::Arc;
 
+use super::audit::AuditConnection;
 use super::convert::{ColumnValue, RowConverter};
 use super::encoder::RowEncoder;
 use super::epochs::{Epoch, EpochQuery, Epochs, MAX_STEPS, StepBack};
 use super::layout::{ColumnSource, STREAM_CREATED, TableLayout, original_of};
+use super::ledger::ConnectionPurpose;
 use super::read_back::{IntegerRow, next_in_time};
 use super::rows::BatchRows;
 use super::settings::TableSettings;
@@ -27,12 +29,6 @@ use crate::sinks::{ColumnFill, Filled, ReadBackError, ReadScope};
 
 /// A transaction locks its rows against the daemon, so it has no more statements than this.
 const UPDATES_PER_TRANSACTION: usize = 200;
-
-/// A connection that runs updates in one table.
-pub(in crate::sinks) trait Updater: Send {
-    /// Runs all updates or none. Returns how many rows have changed.
-    fn run<'a>(&'a mut self, updates: &'a [Update]) -> BoxFuture<'a, Result<u64, Fault>>;
-}
 
 /// Sets one column of one row, if it is NULL.
 pub(in crate::sinks) struct Update {
@@ -82,7 +78,7 @@ struct TableToFill {
     epoch_filter: Option<EpochFilter>,
     /// With `key`: the SQL condition, with its `AND`, for the rows of earlier streams.
     earlier_streams_condition: Option<String>,
-    updater: Box<dyn Updater>,
+    connection: Box<dyn AuditConnection>,
 }
 
 /// Extracts and converts the values for some columns of a table.
@@ -183,9 +179,9 @@ impl TableToFill {
         let settings = database.table();
         let name = &settings.table;
         check_column(settings, column)?;
-        let updater =
-            next_in_time(name, database.open_updater(&TableLayout::new(settings))).await??;
-        let (table, text) = next_in_time(name, database.describe(settings)).await??;
+        let connection =
+            next_in_time(name, database.open_audit(ConnectionPurpose::Write)).await??;
+        let table = next_in_time(name, database.describe(settings)).await??;
         let absent = || ReadBackError::Unavailable(format!("table {name} does not exist"));
         let table = table.ok_or_else(absent)?;
         let layout = TableLayout::new(settings).for_table(Some(&table));
@@ -212,12 +208,12 @@ impl TableToFill {
                 .columns
                 .retain(|candidate| names.contains(&&*candidate.name));
             ColumnSubset {
-                converter: RowConverter::new(&layout, &table, text),
+                converter: RowConverter::new(&layout, &table, database.dialect().text),
                 layout,
             }
         };
         Ok(Self {
-            updater,
+            connection,
             with_column: subset(&[identity.as_slice(), &[column]].concat()),
             identity: subset(&identity),
             settings: settings.clone(),
@@ -296,12 +292,12 @@ impl TableToFill {
     /// value that the database refuses, and cannot deadlock with the daemon.
     async fn run(&mut self, updates: &[Update], filled: &mut Filled) -> Result<(), ReadBackError> {
         let table = &self.settings.table;
-        if let Ok(rows) = next_in_time(table, self.updater.run(updates)).await? {
+        if let Ok(rows) = next_in_time(table, self.connection.update(updates)).await? {
             filled.rows += rows;
             return Ok(());
         }
         for update in updates {
-            match next_in_time(table, self.updater.run(std::slice::from_ref(update))).await? {
+            match next_in_time(table, self.connection.update(std::slice::from_ref(update))).await? {
                 Ok(rows) => filled.rows += rows,
                 Err(fault @ (Fault::Refused(_) | Fault::MissingReference { .. })) => {
                     let cause = fault.detail().to_owned();

@@ -2,6 +2,7 @@
 //!
 //! | modules | job |
 //! |---|---|
+//! | `sql_settings`, `dialect` | describe a database: how to connect, and how it spells SQL |
 //! | `settings`, `layout` | derive the columns to write from the configuration |
 //! | `lifecycle`, `existing`, `requirements` | compare those columns with the table, or create it |
 //! | `sink` | writes each batch through the `Database` trait, which each SQL sink implements |
@@ -10,7 +11,7 @@
 //! | `version`, `epochs`, `history` | with the setting `key`, decide which message is newer |
 //! | `lookup` | finds the messages that a table has already |
 //! | `ledger` | writes into an application's tables, which have no columns of jetsink |
-//! | `read_back`, `fill` | serve `jetsink audit` |
+//! | `audit`, `read_back`, `fill` | serve `jetsink audit` |
 //! | `catalog` | describes tables to `jetsink columns` and `jetsink init` |
 
 #![cfg_attr(
@@ -24,6 +25,7 @@
 )]
 
 mod additions;
+mod audit;
 mod catalog;
 mod column_type;
 mod convert;
@@ -67,6 +69,7 @@ pub use mapping::RowMapping;
 pub use options::ColumnOptions;
 pub use settings::TableSettings;
 
+pub(in crate::sinks) use audit::{AuditConnection, RowVisitor};
 pub(in crate::sinks) use column_type::{ColumnType, DurationKind, Elements, IntegerRange};
 pub(in crate::sinks) use convert::time::{TimeLimits, TimeReader};
 pub(in crate::sinks) use convert::{
@@ -77,13 +80,13 @@ pub(in crate::sinks) use declared::{DeclaredColumn, ValueBuffer, ValueReader};
 pub(in crate::sinks) use deletes::Replacement;
 pub(in crate::sinks) use dialect::{Dialect, LedgerDialect, Syntax};
 pub(in crate::sinks) use existing::{TableColumn, TableSchema};
-pub(in crate::sinks) use fill::{Update, Updater};
+pub(in crate::sinks) use fill::Update;
 pub(in crate::sinks) use insert_limit::InsertLimit;
 pub(in crate::sinks) use layout::{ITEM_INDEX, TableLayout};
 pub(in crate::sinks) use lookup::{Lookup, LookupQueries, StoredMessage};
 pub(in crate::sinks) use normal_form::{KeySyntax, NormalForm, PADDED_NUMBER};
 pub(in crate::sinks) use parents::Literals;
-pub(in crate::sinks) use read_back::{IntegerRow, ReadOnlyDatabase, TableReader, next_in_time};
+pub(in crate::sinks) use read_back::{IntegerRow, TableReader, next_in_time};
 pub(in crate::sinks) use requirements::{TableProblem, nullable_warning};
 pub(in crate::sinks) use row_key::TimePrecision;
 pub(in crate::sinks) use rows::{BatchRows, MessageValue};

@@ -9,10 +9,8 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::convert::TextRules;
 use super::dialect::Dialect;
 use super::epochs::{Epoch, EpochQuery, MAX_STEPS, StepBack};
-use super::existing::TableSchema;
 use super::layout::{ColumnSource, TableLayout};
 use super::row_key::KeyMaker;
 use super::settings::TableSettings;
@@ -32,25 +30,6 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 /// A row of the query: sequence, timestamp in microseconds, number of items, number of rows.
 /// `None` is NULL, or a value that is not an integer.
 pub(in crate::sinks) type IntegerRow = [Option<i64>; 4];
-
-/// Runs queries without changing the database.
-pub(in crate::sinks) trait ReadOnlyDatabase: Send + Sync {
-    /// Reads the schema of the table that these settings name, which is `None` if the table does
-    /// not exist. Also returns the database's rules for text.
-    fn describe<'a>(
-        &'a self,
-        settings: &'a TableSettings,
-    ) -> BoxFuture<'a, Result<(Option<TableSchema>, TextRules), ReadBackError>>;
-
-    /// Calls `visit` for each row as it arrives. All rows come from one snapshot of the table, so
-    /// a row that the daemon replaces meanwhile appears exactly once.
-    fn select<'a>(
-        &'a self,
-        table: &'a str,
-        sql: String,
-        visit: &'a mut (dyn FnMut(IntegerRow) + Send),
-    ) -> BoxFuture<'a, Result<(), ReadBackError>>;
-}
 
 /// Reads the tables of a sink.
 pub(in crate::sinks) struct TableReader {
@@ -174,10 +153,15 @@ impl ReadBack for TableReader {
             self.key_makers.clear();
             for settings in self.settings.each_table(&self.stream) {
                 let name = &settings.table;
-                let (table, text) = next_in_time(name, self.database.describe(&settings)).await??;
+                let table = next_in_time(name, self.database.describe(&settings)).await??;
                 let absent = || ReadBackError::Unavailable(format!("table {name} does not exist"));
                 let table = table.ok_or_else(absent)?;
-                let maker = KeyMaker::new(settings, table, text, self.dialect.time_precision);
+                let maker = KeyMaker::new(
+                    settings,
+                    table,
+                    self.dialect.text,
+                    self.dialect.time_precision,
+                );
                 self.key_makers.push(maker);
             }
             Ok(())

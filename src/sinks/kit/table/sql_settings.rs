@@ -12,10 +12,7 @@ use super::catalog::SqlCatalog;
 use super::fill::TableFill;
 use super::ledger::{ConnectionPurpose, LedgerConnection, LedgerSetup};
 use super::routing::check_tables;
-use super::{
-    Database, Dialect, ReadOnlyDatabase, TableLayout, TableReader, TableSettings, TableSink,
-    Updater,
-};
+use super::{AuditConnection, Database, Dialect, TableReader, TableSettings, TableSink};
 use crate::base::value::{Checks, Url};
 use crate::delivery::{BacklogStrategy, BoxFuture, Sink};
 use crate::disposition::{Fault, PartialOutages, Refusal};
@@ -44,7 +41,7 @@ pub(in crate::sinks) struct SqlSinkProfile {
 
 /// The settings of an SQL sink, which name its dialect and open its connections.
 pub(in crate::sinks) trait SqlSettings:
-    ReadOnlyDatabase + fmt::Debug + 'static
+    Send + Sync + fmt::Debug + 'static
 {
     fn profile(&self) -> SqlSinkProfile;
 
@@ -73,11 +70,10 @@ pub(in crate::sinks) trait SqlSettings:
     /// Connects to the database, and prepares the single table of these settings.
     fn open_table(&self) -> Connecting<'_, dyn Database>;
 
-    /// Connects for updates of these columns in the single table of these settings.
-    fn open_updater<'a>(
-        &'a self,
-        layout: &'a TableLayout,
-    ) -> BoxFuture<'a, Result<Box<dyn Updater>, ReadBackError>>;
+    fn open_audit(
+        &self,
+        purpose: ConnectionPurpose,
+    ) -> Connecting<'_, dyn AuditConnection, ReadBackError>;
 
     /// Connects for the setting `ledger`. Only a database with [`Dialect::ledger`] needs this.
     fn open_ledger(&self, _purpose: ConnectionPurpose) -> Connecting<'_, dyn LedgerConnection> {

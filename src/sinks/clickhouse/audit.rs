@@ -1,14 +1,16 @@
 //! Runs the query of `jetsink audit`, and parses the response while it arrives.
 
 use super::ClickhouseSettings;
-use super::dialect::DIALECT;
 use super::error::code_in_body;
 use super::schema::Schema;
 use super::session::Server;
 use crate::delivery::BoxFuture;
+use crate::disposition::Fault;
 use crate::sinks::ReadBackError;
+use crate::sinks::kit::table::ledger::ConnectionPurpose;
 use crate::sinks::kit::table::{
-    IntegerRow, ReadOnlyDatabase, TableLayout, TableSchema, TableSettings, TextRules, next_in_time,
+    AuditConnection, IntegerRow, RowVisitor, TableLayout, TableSchema, TableSettings, Update,
+    next_in_time,
 };
 use crate::sinks::kit::web;
 
@@ -19,29 +21,52 @@ const SETTINGS: &str = "SETTINGS final = 1, read_overflow_mode = 'throw', \
 /// No row of four integers is longer.
 const MAX_ROW_BYTES: usize = 100;
 
-impl ReadOnlyDatabase for ClickhouseSettings {
+const NO_UPDATES: &str =
+    "ClickHouse cannot update single rows; read the stream into a new table with a new durable";
+
+pub(super) struct ClickhouseAudit {
+    settings: ClickhouseSettings,
+    server: Server,
+}
+
+impl ClickhouseAudit {
+    pub(super) fn new(
+        settings: &ClickhouseSettings,
+        purpose: ConnectionPurpose,
+    ) -> Result<Self, ReadBackError> {
+        if purpose == ConnectionPurpose::Write {
+            return Err(ReadBackError::Refused(NO_UPDATES.into()));
+        }
+        Ok(Self {
+            settings: settings.clone(),
+            server: Server::new(settings, settings.client()?)?,
+        })
+    }
+}
+
+impl AuditConnection for ClickhouseAudit {
     fn describe<'a>(
-        &'a self,
+        &'a mut self,
         settings: &'a TableSettings,
-    ) -> BoxFuture<'a, Result<(Option<TableSchema>, TextRules), ReadBackError>> {
+    ) -> BoxFuture<'a, Result<Option<TableSchema>, ReadBackError>> {
         Box::pin(async move {
-            let server = Server::new(self, self.client()?)?;
-            let schema = Schema::read(&server, &settings.table, &TableLayout::new(settings)).await;
-            let schema = schema.map_err(|error| self.cannot_use(error.detail()))?;
-            Ok((schema.table, DIALECT.text))
+            let schema =
+                Schema::read(&self.server, &settings.table, &TableLayout::new(settings)).await;
+            let schema = schema.map_err(|error| self.settings.cannot_use(error.detail()))?;
+            Ok(schema.table)
         })
     }
 
     fn select<'a>(
-        &'a self,
+        &'a mut self,
         table: &'a str,
         sql: String,
-        visit: &'a mut (dyn FnMut(IntegerRow) + Send),
+        visit: RowVisitor<'a>,
     ) -> BoxFuture<'a, Result<(), ReadBackError>> {
         Box::pin(async move {
-            let failure = |detail: &str| ReadBackError::from(self.cannot_use(detail));
-            let server = Server::new(self, self.client()?)?;
-            let response = next_in_time(table, server.stream(format!("{sql} {SETTINGS}"))).await?;
+            let failure = |detail: &str| ReadBackError::from(self.settings.cannot_use(detail));
+            let response =
+                next_in_time(table, self.server.stream(format!("{sql} {SETTINGS}"))).await?;
             let mut response = response.map_err(|error| failure(error.detail()))?;
             let mut unparsed = Vec::new();
             while let Some(chunk) = next_in_time(table, response.chunk())
@@ -66,6 +91,10 @@ impl ReadOnlyDatabase for ClickhouseSettings {
                 code.unwrap_or_default()
             )))
         })
+    }
+
+    fn update<'a>(&'a mut self, _updates: &'a [Update]) -> BoxFuture<'a, Result<u64, Fault>> {
+        Box::pin(async { Err(Fault::sink_down(NO_UPDATES)) })
     }
 }
 

@@ -1,0 +1,117 @@
+//! Runs the queries and the updates of `jetsink audit`.
+
+use rusqlite::TransactionBehavior;
+use rusqlite::config::DbConfig;
+use tokio::task::block_in_place;
+
+use super::SqliteSettings;
+use super::connection::{connect, open_flags, read_table};
+use super::error::{cannot_use, fault_of};
+use super::insert::execute;
+use crate::delivery::BoxFuture;
+use crate::disposition::Fault;
+use crate::sinks::ReadBackError;
+use crate::sinks::kit::table::ledger::ConnectionPurpose;
+use crate::sinks::kit::table::{
+    AuditConnection, IntegerRow, RowVisitor, SqlSettings as _, TableSchema, TableSettings, Update,
+    quoted,
+};
+
+pub(super) struct SqliteAudit {
+    settings: SqliteSettings,
+    connection: rusqlite::Connection,
+}
+
+impl SqliteAudit {
+    /// A read-only connection blocks no writer.
+    pub(super) fn open(
+        settings: &SqliteSettings,
+        purpose: ConnectionPurpose,
+    ) -> Result<Self, Fault> {
+        if purpose == ConnectionPurpose::Check && settings.will_create_database() {
+            let path = settings.path.display();
+            return Err(Fault::sink_down(format!("{path} does not exist")));
+        }
+        let connection = block_in_place(|| connect(settings, open_flags(purpose)));
+        Ok(Self {
+            settings: settings.clone(),
+            connection: connection.map_err(|error| cannot_use(settings, &error))?,
+        })
+    }
+
+    fn transaction(&mut self, updates: &[Update]) -> rusqlite::Result<u64> {
+        let transaction = self
+            .connection
+            .transaction_with_behavior(TransactionBehavior::Immediate)?;
+        let table = quoted(&self.settings.table.table);
+        let mut changed = 0;
+        for update in updates {
+            let values: Vec<_> = update
+                .values
+                .iter()
+                .map(|(_, value)| value.clone())
+                .collect();
+            let sql = update.sql(&table, &vec!["?".to_owned(); values.len()]);
+            changed += execute(&mut *transaction.prepare_cached(&sql)?, &values)?;
+        }
+        transaction.commit()?;
+        Ok(changed.try_into().unwrap_or(u64::MAX))
+    }
+}
+
+impl AuditConnection for SqliteAudit {
+    fn describe<'a>(
+        &'a mut self,
+        settings: &'a TableSettings,
+    ) -> BoxFuture<'a, Result<Option<TableSchema>, ReadBackError>> {
+        Box::pin(async move {
+            let table = block_in_place(|| read_table(&self.connection, settings));
+            table.map_err(|error| cannot_use(&self.settings, &error).into())
+        })
+    }
+
+    fn select<'a>(
+        &'a mut self,
+        table: &'a str,
+        sql: String,
+        visit: RowVisitor<'a>,
+    ) -> BoxFuture<'a, Result<(), ReadBackError>> {
+        Box::pin(async move { block_in_place(|| select(self, table, &sql, visit)) })
+    }
+
+    fn update<'a>(&'a mut self, updates: &'a [Update]) -> BoxFuture<'a, Result<u64, Fault>> {
+        Box::pin(async move { block_in_place(|| self.transaction(updates)).map_err(fault_of) })
+    }
+}
+
+fn select(
+    audit: &SqliteAudit,
+    table: &str,
+    sql: &str,
+    visit: &mut dyn FnMut(IntegerRow),
+) -> Result<(), ReadBackError> {
+    let SqliteAudit {
+        settings,
+        connection,
+    } = audit;
+    let path = settings.path.display();
+    let failure = |error| ReadBackError::from(cannot_use(settings, &error));
+    // Otherwise SQLite takes the quoted name of a missing column for a string, and finds no rows.
+    connection
+        .set_db_config(DbConfig::SQLITE_DBCONFIG_DQS_DML, false)
+        .map_err(failure)?;
+    // The query has no values of messages, so SQLite's own text can be shown.
+    let mut statement = connection.prepare(sql).map_err(|error| {
+        let cause = if let rusqlite::Error::SqlInputError { msg, .. } = error {
+            msg
+        } else {
+            error.to_string()
+        };
+        ReadBackError::Unavailable(format!("cannot read table {table} of {path}: {cause}"))
+    })?;
+    let mut rows = statement.query([]).map_err(failure)?;
+    while let Some(row) = rows.next().map_err(failure)? {
+        visit(std::array::from_fn(|column| row.get(column).ok()));
+    }
+    Ok(())
+}
