@@ -27,8 +27,7 @@ mod types;
 use std::ops::Range;
 use std::sync::Arc;
 
-use parking_lot::Mutex as SyncMutex;
-use tokio::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::warn;
 
@@ -41,16 +40,14 @@ use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::locks::LockContention;
 use crate::sinks::kit::table::{
-    BatchRows, Database, InsertLimit, IntegerRows, Literals, RowVersion, StoredMessage,
-    TableLayout, TestRow, qualified,
+    BatchRows, Database, InsertLimit, IntegerRows, Literals, RowVersion, SessionSlot,
+    StoredMessage, TableLayout, TakenSession, TestRow, qualified,
 };
 
 /// One connection, and the settings to open another one.
 struct Mysql {
-    settings: MysqlSettings,
-    /// The open session. A request takes it out, so a cancelled request drops the session, whose
-    /// late responses would confuse the next request.
-    session: Mutex<Option<Session>>,
+    settings: Arc<MysqlSettings>,
+    slot: SessionSlot<Session>,
     locks: LockContention,
     insert_limit: InsertLimit,
     /// jetsink has just created the table.
@@ -60,38 +57,43 @@ struct Mysql {
 impl Mysql {
     /// Connects, and creates the table if jetsink knows its columns.
     async fn open(settings: MysqlSettings) -> Result<Self, Fault> {
-        let session = Session::connect(&settings, true).await?;
+        let settings = Arc::new(settings);
+        let session = Session::connect(Arc::clone(&settings), true).await?;
+        let is_new = session.has_created_table;
+        let shared = Arc::clone(&settings);
+        let slot = SessionSlot::new(
+            session,
+            Box::new(move || Box::pin(Session::connect(Arc::clone(&shared), false))),
+        );
         Ok(Self {
             settings,
-            is_new: session.has_created_table,
-            session: Mutex::new(Some(session)),
+            is_new,
+            slot,
             locks: LockContention::default(),
             insert_limit: InsertLimit::default(),
         })
     }
 
-    /// Begins a transaction in the open session, or else in a new one. An idle connection can be
-    /// dead, lead to a former primary, or know an earlier definition of the table.
-    async fn begin(
-        &self,
-        slot: &mut Option<Session>,
-        may_wait_for_locks: bool,
-    ) -> Result<Session, Failure> {
-        let waits_for_locks = may_wait_for_locks && !self.locks.are_contended();
-        if let Some(mut session) = slot.take() {
-            match session.begin(waits_for_locks).await {
-                Ok(()) => return Ok(session),
-                Err(Failure::ConnectionLost) => {
-                    warn!("the connection to MySQL was lost; jetsink connects again")
+    /// Begins a transaction in the idle session, or else in a new one.
+    async fn begin(&self, may_wait_for_locks: bool) -> Result<TakenSession<'_, Session>, Failure> {
+        let beginning = self.slot.run(
+            |taken| {
+                let waits_for_locks = may_wait_for_locks && !self.locks.are_contended();
+                Box::pin(taken.session.begin(waits_for_locks))
+            },
+            |failure| {
+                if matches!(failure, Failure::ConnectionLost) {
+                    warn!("the connection to MySQL was lost; jetsink connects again");
+                    return true;
                 }
-                Err(Failure::TableChanged | Failure::Fault(Fault::SinkDown { .. })) => {}
-                Err(failure) => return Err(failure),
-            }
-        }
-        let session = Session::connect(&self.settings, false).await;
-        let mut session = session.map_err(Failure::Fault)?;
-        session.begin(waits_for_locks).await?;
-        Ok(session)
+                matches!(
+                    failure,
+                    Failure::TableChanged | Failure::Fault(Fault::SinkDown { .. })
+                )
+            },
+        );
+        let (taken, begun) = beginning.await.map_err(Failure::Fault)?;
+        begun.map(|()| taken)
     }
 
     /// Stores the messages of the call, or its first messages, and defers the others.
@@ -132,12 +134,11 @@ impl Mysql {
         may_wait_for_locks: bool,
         leave_out: LeaveOut<'_>,
     ) -> Result<Inserted, Failure> {
-        let mut slot = self.session.lock().await;
-        let mut session = self.begin(&mut slot, may_wait_for_locks).await?;
-        match session.insert(rows, positions, leave_out).await {
+        let mut taken = self.begin(may_wait_for_locks).await?;
+        match taken.session.insert(rows, positions, leave_out).await {
             Ok(inserted) => {
-                session.end(ending).await?;
-                *slot = Some(session);
+                taken.session.end(ending).await?;
+                taken.put_back();
                 Ok(inserted)
             }
             // The next session reads the table again, so its error can name what is missing.
@@ -145,7 +146,8 @@ impl Mysql {
                 Err(failure)
             }
             Err(failure) => {
-                *slot = session.end(Ending::Rollback).await.ok().map(|()| session);
+                let undone = taken.session.end(Ending::Rollback).await;
+                taken.put_back_if(undone.is_ok());
                 Err(failure)
             }
         }
@@ -156,21 +158,19 @@ impl Mysql {
         rows: &BatchRows,
         positions: &[usize],
     ) -> Result<Vec<StoredMessage>, Failure> {
-        let mut slot = self.session.lock().await;
-        let mut session = self.begin(&mut slot, true).await?;
-        let stored = session.look_up(rows, positions).await?;
-        session.end(Ending::Rollback).await?;
-        *slot = Some(session);
+        let mut taken = self.begin(true).await?;
+        let stored = taken.session.look_up(rows, positions).await?;
+        taken.session.end(Ending::Rollback).await?;
+        taken.put_back();
         Ok(stored)
     }
 
-    /// The rows of a query. A value that is no integer counts as NULL.
-    async fn integers(&self, sql: String) -> Result<IntegerRows, Failure> {
-        let mut slot = self.session.lock().await;
-        let mut session = self.begin(&mut slot, true).await?;
-        let rows = session.integers(&sql).await?;
-        session.end(Ending::Rollback).await?;
-        *slot = Some(session);
+    /// Runs SQL in a transaction, and returns its rows. A value that is no integer counts as NULL.
+    async fn integers(&self, sql: String, ending: Ending) -> Result<IntegerRows, Failure> {
+        let mut taken = self.begin(true).await?;
+        let rows = taken.session.integers(&sql).await?;
+        taken.session.end(ending).await?;
+        taken.put_back();
         Ok(rows)
     }
 }
@@ -227,7 +227,7 @@ impl Database for Mysql {
 
     fn test_row<'a>(&'a self, row: &'a Arc<BatchRows>) -> BoxFuture<'a, Option<TestRow>> {
         Box::pin(async move {
-            let failed = SyncMutex::new(None);
+            let failed = Mutex::new(None);
             let leave_out = |_, verdict| *failed.lock() = Some(verdict);
             let written = self
                 .write(row, 0..1, Ending::Rollback, true, &leave_out)
@@ -246,29 +246,25 @@ impl Database for Mysql {
     }
 
     fn select_integers(&self, sql: String) -> BoxFuture<'_, Result<IntegerRows, Fault>> {
-        Box::pin(async move { self.integers(sql).await.map_err(Failure::into_fault) })
+        Box::pin(async move {
+            let rows = self.integers(sql, Ending::Rollback).await;
+            rows.map_err(Failure::into_fault)
+        })
     }
 
     fn change(&self, sql: String) -> BoxFuture<'_, Result<(), Fault>> {
-        let changed = async move {
-            let mut slot = self.session.lock().await;
-            let mut session = self.begin(&mut slot, true).await?;
-            session.integers(&sql).await?;
-            session.end(Ending::Commit).await?;
-            *slot = Some(session);
-            Ok(())
-        };
-        Box::pin(async { changed.await.map_err(Failure::into_fault) })
+        Box::pin(async move {
+            let changed = self.integers(sql, Ending::Commit).await;
+            changed.map(drop).map_err(Failure::into_fault)
+        })
     }
 
     fn literals<'a>(&'a self, rows: &'a Arc<BatchRows>) -> BoxFuture<'a, Result<Literals, Fault>> {
         Box::pin(async move {
-            let mut slot = self.session.lock().await;
-            let session = match slot.take() {
-                Some(session) => session,
-                None => Session::connect(&self.settings, false).await?,
-            };
-            Ok(slot.insert(session).literals(rows))
+            let taken = self.slot.take().await?;
+            let literals = taken.session.literals(rows);
+            taken.put_back();
+            Ok(literals)
         })
     }
 
@@ -284,9 +280,8 @@ impl Database for Mysql {
 
     fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let session = self.session.lock().await.take();
-            if let Some(session) = session {
-                session.close().await;
+            if let Some(taken) = self.slot.take_idle().await {
+                taken.session.close().await;
             }
         })
     }

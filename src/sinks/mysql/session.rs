@@ -2,6 +2,7 @@
 //! Messages that the server refuses are left out, and the transaction goes on.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use mysql_async::prelude::Queryable as _;
 
@@ -62,8 +63,11 @@ pub(super) struct Session {
 impl Session {
     /// Connects, and checks the table. `may_create`: a table that does not exist is created if
     /// jetsink knows its columns.
-    pub(super) async fn connect(settings: &MysqlSettings, may_create: bool) -> Result<Self, Fault> {
-        let mut inspection = Inspection::connect(settings).await?;
+    pub(super) async fn connect(
+        settings: Arc<MysqlSettings>,
+        may_create: bool,
+    ) -> Result<Self, Fault> {
+        let mut inspection = Inspection::connect(&settings).await?;
         let has_created_table = lifecycle::prepare(&mut inspection, may_create).await?;
         let Inspection {
             connection,

@@ -34,7 +34,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::warn;
@@ -48,8 +47,8 @@ use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::locks::LockContention;
 use crate::sinks::kit::table::{
-    BatchRows, Database, InsertLimit, IntegerRows, Literals, RowVersion, StoredMessage,
-    TableLayout, TestRow, lifecycle, qualified,
+    BatchRows, Database, InsertLimit, IntegerRows, Literals, RowVersion, SessionSlot,
+    StoredMessage, TableLayout, TestRow, lifecycle, qualified,
 };
 use crate::sinks::kit::url::UrlSettings as _;
 
@@ -61,10 +60,8 @@ const DROP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One connection, and the settings to open another one.
 struct Postgres {
-    settings: PostgresSettings,
-    /// The open session. A write takes it out, so a cancelled write drops the session, whose late
-    /// responses would confuse the next write.
-    session: Arc<Mutex<Option<Session>>>,
+    settings: Arc<PostgresSettings>,
+    slot: Arc<SessionSlot<Session>>,
     /// The task that drops the temporary table from time to time.
     _expiry: AbortOnDropHandle<()>,
     locks: LockContention,
@@ -76,14 +73,20 @@ struct Postgres {
 impl Postgres {
     /// Connects, and creates the table if jetsink knows its columns.
     async fn open(settings: PostgresSettings) -> Result<Self, Fault> {
-        let session = Session::connect(&settings, true).await?;
+        let settings = Arc::new(settings);
+        let session = Session::connect(Arc::clone(&settings), true).await?;
         let is_new = session.has_created_table;
-        let session = Arc::new(Mutex::new(Some(session)));
+        let shared = Arc::clone(&settings);
+        let slot = SessionSlot::new(
+            session,
+            Box::new(move || Box::pin(Session::connect(Arc::clone(&shared), false))),
+        );
+        let slot = Arc::new(slot);
         let database = Self {
             settings,
             is_new,
-            _expiry: AbortOnDropHandle::new(tokio::spawn(expire_stage(Arc::clone(&session)))),
-            session,
+            _expiry: AbortOnDropHandle::new(tokio::spawn(expire_stage(Arc::clone(&slot)))),
+            slot,
             locks: LockContention::default(),
             insert_limit: InsertLimit::default(),
         };
@@ -91,29 +94,15 @@ impl Postgres {
         Ok(database)
     }
 
-    /// Takes the open session, or connects. Also returns whether the session is new.
-    async fn take(&self, slot: &mut Option<Session>) -> Result<(Session, bool), Fault> {
-        match slot.take() {
-            Some(session) => Ok((session, false)),
-            None => Ok((Session::connect(&self.settings, false).await?, true)),
-        }
-    }
-
     /// Runs statements that can be repeated, in one transaction. Returns their rows.
     async fn run(&self, sql: &str) -> Result<IntegerRows, Fault> {
-        let mut slot = self.session.lock().await;
-        loop {
-            let (session, is_new) = self.take(&mut slot).await?;
-            match session.run(sql).await {
-                Ok(rows) => {
-                    *slot = Some(session);
-                    return Ok(rows);
-                }
-                // An idle connection may be dead.
-                Err(Failure::ConnectionLost) if !is_new => {}
-                Err(failure) => return Err(failure.into_fault()),
-            }
-        }
+        let is_stale = |failure: &_| matches!(failure, Failure::ConnectionLost);
+        let running = self
+            .slot
+            .run(|taken| Box::pin(taken.session.run(sql)), is_stale);
+        let (taken, rows) = running.await?;
+        taken.put_back_if(rows.is_ok());
+        rows.map_err(Failure::into_fault)
     }
 
     async fn stored_messages(
@@ -121,19 +110,16 @@ impl Postgres {
         rows: &BatchRows,
         positions: &[usize],
     ) -> Result<Vec<StoredMessage>, Failure> {
-        let mut slot = self.session.lock().await;
-        loop {
-            let (mut session, is_new) = self.take(&mut slot).await.map_err(Failure::Fault)?;
-            session.waits_for_locks = !self.locks.are_contended();
-            let stored = session.look_up(rows, positions).await;
-            if !stored.as_ref().is_err_and(Failure::ends_session) {
-                *slot = Some(session);
-            }
-            match stored {
-                Err(Failure::ConnectionLost | Failure::TableChanged) if !is_new => {}
-                stored => return stored,
-            }
-        }
+        let lookup = self.slot.run(
+            |taken| {
+                taken.session.waits_for_locks = !self.locks.are_contended();
+                Box::pin(taken.session.look_up(rows, positions))
+            },
+            |failure| matches!(failure, Failure::ConnectionLost | Failure::TableChanged),
+        );
+        let (taken, stored) = lookup.await.map_err(Failure::Fault)?;
+        taken.put_back_if(!stored.as_ref().is_err_and(Failure::ends_session));
+        stored
     }
 
     /// Stores the messages of the call, or its first messages, and defers the others.
@@ -193,24 +179,23 @@ impl Postgres {
         may_wait_for_locks: bool,
         progress: &mut Progress<'_>,
     ) -> Result<Vec<RowVersion>, Failure> {
-        let mut slot = self.session.lock().await;
+        let mut taken = self.slot.take().await.map_err(Failure::Fault)?;
         let mut name_collisions = 0;
-        loop {
-            let (mut session, is_new) = self.take(&mut slot).await.map_err(Failure::Fault)?;
+        let (written, is_usable) = loop {
+            let session = &mut taken.session;
             session.waits_for_locks = may_wait_for_locks && !self.locks.are_contended();
             let written = session
                 .write(rows, positions.clone(), method, progress)
                 .await;
-            if session.is_usable() && !written.as_ref().is_err_and(Failure::ends_session) {
-                *slot = Some(session);
-            }
+            let is_usable =
+                session.is_usable() && !written.as_ref().is_err_and(Failure::ends_session);
             match written {
-                written if progress.committed_until.is_some() => return written,
+                written if progress.committed_until.is_some() => break (written, is_usable),
                 // An idle connection may be dead. The next one works, or there is none.
-                Err(Failure::ConnectionLost) if !is_new => {
+                Err(Failure::ConnectionLost) if !taken.is_new => {
                     warn!("the connection to PostgreSQL was lost; jetsink connects again");
                 }
-                Err(Failure::TableChanged) if !is_new => {}
+                Err(Failure::TableChanged) if !taken.is_new => {}
                 Err(Failure::UnsuitableMethod) if method == InsertMethod::Direct => {
                     method = InsertMethod::Staged
                 }
@@ -218,23 +203,30 @@ impl Postgres {
                 Err(Failure::NameTaken) if name_collisions < MAX_NAME_COLLISIONS => {
                     name_collisions += 1
                 }
-                written => return written,
+                written => break (written, is_usable),
             }
-        }
+            let retaken = self.slot.retake(taken, is_usable).await;
+            taken = retaken.map_err(Failure::Fault)?;
+        };
+        taken.put_back_if(is_usable);
+        written
     }
 }
 
 /// Drops the temporary table from time to time, also while no messages arrive. Autovacuum cannot
 /// freeze such a table, so an old one would bring the database near a wraparound of transaction
 /// ids.
-async fn expire_stage(slot: Arc<Mutex<Option<Session>>>) {
+async fn expire_stage(slot: Arc<SessionSlot<Session>>) {
     loop {
         sleep(STAGE_LIFETIME).await;
-        let mut slot = slot.lock().await;
-        if let Some(mut session) = slot.take_if(|session| session.has_staged)
-            && let Ok(Ok(())) = timeout(DROP_TIMEOUT, session.drop_stage()).await
-        {
-            *slot = Some(session);
+        if let Some(mut taken) = slot.take_idle().await {
+            let session = &mut taken.session;
+            let has_no_stage = !session.has_staged
+                || matches!(
+                    timeout(DROP_TIMEOUT, session.drop_stage()).await,
+                    Ok(Ok(()))
+                );
+            taken.put_back_if(has_no_stage);
         }
     }
 }
@@ -311,11 +303,10 @@ impl Database for Postgres {
 
     fn select_positions(&self, sql: String) -> BoxFuture<'_, Result<IntegerRows, Fault>> {
         Box::pin(async move {
-            let mut slot = self.session.lock().await;
-            let (session, _) = self.take(&mut slot).await?;
-            let rows = session.select(&sql).await.map_err(Failure::into_fault)?;
-            *slot = Some(session);
-            Ok(rows)
+            let taken = self.slot.take().await?;
+            let rows = taken.session.select(&sql).await;
+            taken.put_back_if(rows.is_ok());
+            rows.map_err(Failure::into_fault)
         })
     }
 
@@ -329,9 +320,10 @@ impl Database for Postgres {
 
     fn literals<'a>(&'a self, rows: &'a Arc<BatchRows>) -> BoxFuture<'a, Result<Literals, Fault>> {
         Box::pin(async move {
-            let mut slot = self.session.lock().await;
-            let (session, _) = self.take(&mut slot).await?;
-            Ok(slot.insert(session).literals(rows))
+            let taken = self.slot.take().await?;
+            let literals = taken.session.literals(rows);
+            taken.put_back();
+            Ok(literals)
         })
     }
 
@@ -347,6 +339,6 @@ impl Database for Postgres {
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {
-        Box::pin(async move { drop(self.session.lock().await.take()) })
+        Box::pin(async move { drop(self.slot.take_idle().await) })
     }
 }

@@ -9,6 +9,7 @@
 //! | `encoder`, `rows` | extract the values of the columns from the messages |
 //! | `convert` | converts those values to the types of the database |
 //! | `version`, `epochs`, `history` | with the setting `key`, decide which message is newer |
+//! | `session_slot` | keeps a connection between writes, and connects again |
 //! | `lookup` | finds the messages that a table has already |
 //! | `ledger` | writes into an application's tables, which have no columns of jetsink |
 //! | `audit`, `read_back`, `fill` | serve `jetsink audit` |
@@ -56,6 +57,7 @@ mod routing;
 mod row_key;
 mod rows;
 mod search;
+mod session_slot;
 mod settings;
 mod sink;
 mod sql;
@@ -91,6 +93,7 @@ pub(in crate::sinks) use requirements::{TableProblem, nullable_warning};
 pub(in crate::sinks) use row_key::TimePrecision;
 pub(in crate::sinks) use rows::{BatchRows, MessageValue};
 pub(in crate::sinks) use search::RefusalSearch;
+pub(in crate::sinks) use session_slot::{SessionSlot, TakenSession};
 pub(in crate::sinks) use sink::{Database, IntegerRows, TableSink, TestRow};
 pub(in crate::sinks) use sql::{list, literal, qualified, quoted};
 pub(in crate::sinks) use sql_settings::{Connecting, SqlSettings, SqlSinkProfile};

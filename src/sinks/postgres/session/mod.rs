@@ -9,6 +9,7 @@ mod steps;
 
 use std::ops::Range;
 use std::pin::pin;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::SinkExt as _;
@@ -115,11 +116,11 @@ impl Session {
     /// Connects, and checks the table. `may_create`: a table that does not exist is created if
     /// jetsink knows its columns.
     pub(super) async fn connect(
-        settings: &PostgresSettings,
+        settings: Arc<PostgresSettings>,
         may_create: bool,
     ) -> Result<Self, Fault> {
-        let (client, connection) = connect(settings).await?;
-        let mut inspection = Inspection::new(settings, &client);
+        let (client, connection) = connect(&settings).await?;
+        let mut inspection = Inspection::new(&settings, &client);
         let has_created_table = lifecycle::prepare(&mut inspection, may_create).await?;
         let layout = inspection.layout();
         let schema = inspection.schema;

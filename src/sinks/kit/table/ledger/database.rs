@@ -24,7 +24,8 @@ use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::locks::LockContention;
 use crate::sinks::kit::table::{
-    BatchRows, Database, IntegerRows, Literals, RefusalSearch, RowVersion, TestRow,
+    BatchRows, Database, IntegerRows, Literals, RefusalSearch, RowVersion, SessionSlot,
+    TakenSession, TestRow,
 };
 
 /// After this time a call leaves its other messages to the next call, so that slow statements never
@@ -45,10 +46,9 @@ enum TransactionFailure {
 
 /// The application's tables and their ledger, presented to the table sink as a single table.
 pub(super) struct Ledger {
-    pub(super) context: LedgerContext,
-    /// The open session. Each use takes it out, so a cancelled or failed use drops the session and
-    /// with it the transaction.
-    pub(super) session: Mutex<Option<LedgerSession>>,
+    pub(super) context: Arc<LedgerContext>,
+    /// A cancelled or failed use drops the session, and with it the transaction.
+    slot: SessionSlot<LedgerSession>,
     pruning: Mutex<Pruning>,
     locks: LockContention,
     waiting: parking_lot::Mutex<WaitingMessages>,
@@ -61,64 +61,44 @@ pub(super) struct Ledger {
 impl Ledger {
     pub(super) fn new(context: LedgerContext, session: LedgerSession, is_new: bool) -> Self {
         let max_retry_delay = context.settings.table().mapping.ledger.max_retry_delay;
+        let context = Arc::new(context);
+        let shared = Arc::clone(&context);
         Self {
             waiting: WaitingMessages::new(max_retry_delay, context.tables.has_key()).into(),
             context,
             contended_until: None.into(),
-            session: Mutex::new(Some(session)),
+            slot: SessionSlot::new(
+                session,
+                Box::new(move || Box::pin(reconnect(Arc::clone(&shared)))),
+            ),
             pruning: Mutex::default(),
             locks: LockContention::default(),
             is_new,
         }
     }
 
-    fn connect(&self) -> BoxFuture<'_, Result<LedgerSession, Fault>> {
-        Box::pin(async {
-            let mut session = LedgerSession::new(
-                self.context
-                    .settings
-                    .open_ledger(ConnectionPurpose::Write)
-                    .await?,
-            );
-            session.verify(&self.context).await?;
-            session.verify_ledger(&self.context.tables).await?;
-            Ok(session)
-        })
-    }
-
-    /// Takes the session out of `slot`, begins a transaction and locks the ledger. Reconnects once
-    /// if that fails, since an idle connection can be dead. Returns the session, and the time up to
-    /// which old entries have been pruned.
+    /// Begins a transaction and locks the ledger. Returns the session, and the time up to which old
+    /// entries have been pruned.
     pub(super) async fn lock(
         &self,
-        slot: &mut Option<LedgerSession>,
-    ) -> Result<(LedgerSession, Option<Timestamp>), Fault> {
-        let waits_for_locks = !self.locks.are_contended();
-        if let Some(mut session) = slot.take() {
-            match session.lock(&self.context.tables, waits_for_locks).await {
-                Ok(pruned_until) => return Ok((session, pruned_until)),
-                Err(fault) if fault.is_throttling() => return Err(fault),
-                Err(_) => {}
-            }
-        }
-        let mut session = self.connect().await?;
-        let pruned_until = session.lock(&self.context.tables, waits_for_locks).await?;
-        Ok((session, pruned_until))
+    ) -> Result<(TakenSession<'_, LedgerSession>, Option<Timestamp>), Fault> {
+        let tables = &self.context.tables;
+        let locking = self.slot.run(
+            |taken| Box::pin(taken.session.lock(tables, !self.locks.are_contended())),
+            |fault| !fault.is_throttling(),
+        );
+        let (taken, pruned_until) = locking.await?;
+        Ok((taken, pruned_until?))
     }
 
-    /// Runs a query in the open session, or else in a new one.
+    /// Runs a query in the idle session, or else in a new one.
     pub(super) async fn select(&self, sql: &str) -> Result<TextRows, Fault> {
-        let mut slot = self.session.lock().await;
-        if let Some(mut session) = slot.take()
-            && let Ok(rows) = session.select(sql).await
-        {
-            *slot = Some(session);
-            return Ok(rows);
-        }
-        let mut session = self.connect().await?;
-        let rows = session.select(sql).await?;
-        *slot = Some(session);
-        Ok(rows)
+        let query = self
+            .slot
+            .run(|taken| Box::pin(taken.session.select(sql)), |_| true);
+        let (taken, rows) = query.await?;
+        taken.put_back_if(rows.is_ok());
+        rows
     }
 
     /// Applies at least the first of these messages in one transaction. Also records lock
@@ -129,14 +109,11 @@ impl Ledger {
         messages: &[PositionedMessage<'_>],
         call: &Call<'_>,
     ) -> Result<TransactionOutcome, TransactionFailure> {
-        let mut slot = self.session.lock().await;
-        let (mut session, pruned_until) = self
-            .lock(&mut slot)
-            .await
-            .map_err(TransactionFailure::Database)?;
+        let (mut taken, pruned_until) = self.lock().await.map_err(TransactionFailure::Database)?;
+        let session = &mut taken.session;
         let began = Instant::now();
         let result = self
-            .apply_and_commit(&mut session, rows, messages, pruned_until, call)
+            .apply_and_commit(session, rows, messages, pruned_until, call)
             .await;
         let message_fault = match &result {
             Ok(outcome) => outcome.last_fault(),
@@ -160,7 +137,7 @@ impl Ledger {
             Err(TransactionFailure::Database(Fault::SinkDown { .. })) => false,
             Err(_) => session.connection.roll_back().await.is_ok(),
         };
-        *slot = is_reusable.then_some(session);
+        taken.put_back_if(is_reusable);
         result
     }
 
@@ -336,8 +313,8 @@ impl Ledger {
     /// Tests whether the tables still accept messages: runs the statements of a message that was
     /// applied before, and rolls back. Returns `None` if the failure proves nothing.
     async fn rehearse(&self, row: &BatchRows) -> Result<Option<TestRow>, Fault> {
-        let mut slot = self.session.lock().await;
-        let (mut session, _) = self.lock(&mut slot).await?;
+        let (mut taken, _) = self.lock().await?;
+        let session = &mut taken.session;
         let program = session.prepare(&self.context).await?;
         let mut result = Some(TestRow::Refused);
         if let Ok(values) = program.convert(row, 0) {
@@ -368,7 +345,7 @@ impl Ledger {
             };
         }
         session.connection.roll_back().await?;
-        *slot = Some(session);
+        taken.put_back();
         Ok(result)
     }
 }
@@ -438,8 +415,8 @@ impl Database for Ledger {
             let pruned_until = tables
                 .read_state(&state)
                 .map_err(|refusal| Fault::sink_down(refusal.text()))?;
-            let mut slot = self.session.lock().await;
-            if let Some(mut session) = slot.take() {
+            if let Some(mut taken) = self.slot.take_idle().await {
+                let session = &mut taken.session;
                 session.verify(&self.context).await?;
                 // An idle pipeline has no transaction that would notice a lost commit.
                 session.connection.begin().await?;
@@ -447,7 +424,7 @@ impl Database for Ledger {
                     .read_entries(&self.context, Vec::new(), pruned_until)
                     .await?;
                 session.connection.roll_back().await?;
-                *slot = Some(session);
+                taken.put_back();
             }
             Ok(())
         })
@@ -455,12 +432,19 @@ impl Database for Ledger {
 
     fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let session = self.session.lock().await.take();
-            if let Some(session) = session {
-                session.connection.close().await;
+            if let Some(taken) = self.slot.take_idle().await {
+                taken.session.connection.close().await;
             }
         })
     }
+}
+
+async fn reconnect(context: Arc<LedgerContext>) -> Result<LedgerSession, Fault> {
+    let connecting = context.settings.open_ledger(ConnectionPurpose::Write);
+    let mut session = LedgerSession::new(connecting.await?);
+    session.verify(&context).await?;
+    session.verify_ledger(&context.tables).await?;
+    Ok(session)
 }
 
 const fn blames_message(fault: &Fault) -> bool {

@@ -110,13 +110,13 @@ impl PruningPass<'_> {
             .await
             .map_err(|error| Fault::transient(error.detail))?;
         if !removed.is_empty() {
-            let mut slot = ledger.session.lock().await;
-            let (mut session, _) = ledger.lock(&mut slot).await?;
+            let (mut taken, _) = ledger.lock().await?;
+            let session = &mut taken.session;
             for sql in tables.prune(&removed) {
                 session.connection.query(&sql).await?;
             }
             session.connection.commit().await?;
-            *slot = Some(session);
+            taken.put_back();
         }
         Ok(!old.is_empty())
     }
