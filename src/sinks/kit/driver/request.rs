@@ -4,16 +4,30 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::{Grouping, Writer};
-use crate::delivery::{WriteBatch, WriteReport};
+use super::{Call, Grouping, Writer};
+use crate::delivery::{BoxFuture, WriteBatch, WriteReport};
+use crate::disposition::Fault;
 use crate::message::record::Record;
 
 /// After this many bytes the encoder lets other tasks run.
 const BYTES_PER_YIELD: usize = 256 << 10;
 
+/// A writer with one of its requests. It hides their types, so that the code that sends requests is
+/// compiled once for all sinks.
+pub(super) trait StorableRequest: Send {
+    fn store<'a>(&'a mut self, call: &'a Call<'a>) -> BoxFuture<'a, Result<(), Fault>>;
+}
+
+impl<W: Writer> StorableRequest for (&W, W::Request) {
+    fn store<'a>(&'a mut self, call: &'a Call<'a>) -> BoxFuture<'a, Result<(), Fault>> {
+        let (writer, request) = self;
+        writer.store(request, call)
+    }
+}
+
 /// Encoded messages, and where they come from.
-pub(super) struct EncodedRequest<'a, Encoded> {
-    pub(super) encoded: Encoded,
+pub(super) struct EncodedRequest<'a> {
+    pub(super) encoded: Box<dyn StorableRequest + 'a>,
     /// The messages, in the order in which they were encoded.
     pub(super) messages: Vec<&'a Record>,
     /// The index in the batch of each of these messages.
@@ -29,20 +43,20 @@ struct RequestMessages<'a> {
 
 /// Encodes the batch. Messages that cannot be encoded are refused in the report.
 pub(super) async fn encode<'a, W: Writer>(
-    writer: &W,
+    writer: &'a W,
     batch: &'a WriteBatch,
     report: &mut WriteReport,
-) -> Vec<EncodedRequest<'a, W::Request>> {
+) -> Vec<EncodedRequest<'a>> {
     let mut requests = Vec::new();
     let mut bytes_since_yield = 0;
     for group in groups(writer, batch, report) {
-        let mut request = EncodedRequest {
-            encoded: writer.begin(&group.messages),
+        let mut encoded = writer.begin(&group.messages);
+        let mut request = RequestMessages {
             messages: Vec::with_capacity(group.messages.len()),
             indexes: Vec::with_capacity(group.messages.len()),
         };
         for (index, record) in group.indexes.into_iter().zip(group.messages) {
-            match writer.encode(&mut request.encoded, record) {
+            match writer.encode(&mut encoded, record) {
                 Ok(destination) => {
                     report.set_destination(index, destination);
                     request.messages.push(record);
@@ -57,7 +71,11 @@ pub(super) async fn encode<'a, W: Writer>(
             }
         }
         if !request.messages.is_empty() {
-            requests.push(request);
+            requests.push(EncodedRequest {
+                encoded: Box::new((writer, encoded)),
+                messages: request.messages,
+                indexes: request.indexes,
+            });
         }
     }
     requests

@@ -8,7 +8,6 @@
 //! When the write halts or its time slice ends, the unsent messages are deferred to the next write.
 
 use std::ops::Range;
-use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
@@ -19,7 +18,7 @@ use super::background::{
     BATCH_RESPONSE_TIMEOUT, SINGLE_RESPONSE_TIMEOUT, continue_in_background, timed_out,
 };
 use super::call::{Call, CallResults};
-use super::request::EncodedRequest;
+use super::request::{EncodedRequest, StorableRequest};
 use super::summary::CallSummary;
 use super::unstored::UnstoredByDestination;
 use super::{Grouping, Writer};
@@ -38,8 +37,10 @@ const MIN_PERMIT_TIMEOUT: Duration = Duration::from_millis(5);
 
 /// Sends the requests of one batch. It is created once the earlier batches allow this batch to
 /// begin.
-pub(super) struct RequestSender<'a, W> {
-    writer: &'a W,
+pub(super) struct RequestSender<'a> {
+    grouping: Grouping,
+    concurrency: usize,
+    is_pipeline_ordered: bool,
     batch: &'a WriteBatch,
     pacing: &'a Pacing,
     started_at: Instant,
@@ -69,14 +70,16 @@ enum CallOutcome {
     InFlight,
 }
 
-impl<'a, W: Writer> RequestSender<'a, W> {
-    pub(super) fn new(writer: &'a W, batch: &'a WriteBatch, report: WriteReport) -> Self {
+impl<'a> RequestSender<'a> {
+    pub(super) fn new(writer: &impl Writer, batch: &'a WriteBatch, report: WriteReport) -> Self {
         let pacing = batch.pacing();
         let started_at = Instant::now();
         let unstored = (pacing.isolation.keeps_destination_order && batch.keeps_order())
             .then(|| UnstoredByDestination::after_encoding(writer, batch, &report));
         Self {
-            writer,
+            grouping: writer.grouping(),
+            concurrency: writer.concurrency(),
+            is_pipeline_ordered: writer.is_pipeline_ordered(),
             batch,
             pacing,
             started_at,
@@ -91,11 +94,11 @@ impl<'a, W: Writer> RequestSender<'a, W> {
     }
 
     /// Sends the requests, concurrently unless the batch must stay in order.
-    pub(super) async fn send(self, requests: Vec<EncodedRequest<'_, W::Request>>) -> WriteReport {
+    pub(super) async fn send(self, requests: Vec<EncodedRequest<'_>>) -> WriteReport {
         let concurrency = if self.batch.keeps_order() {
             1
         } else {
-            self.writer.concurrency().max(1)
+            self.concurrency.max(1)
         };
         let sends: Vec<_> = requests
             .into_iter()
@@ -110,7 +113,7 @@ impl<'a, W: Writer> RequestSender<'a, W> {
 
     /// Sends a request, unless it would overtake an unstored message of its destination. With
     /// `delivery.strict`, the later requests then wait too.
-    async fn send_in_order(&self, mut request: EncodedRequest<'_, W::Request>) {
+    async fn send_in_order(&self, mut request: EncodedRequest<'_>) {
         if self.would_overtake(&request.indexes) {
             if self.batch.stops_at_first_failure() {
                 self.halt();
@@ -131,9 +134,9 @@ impl<'a, W: Writer> RequestSender<'a, W> {
     }
 
     /// Makes calls until each message of the request has a result or is deferred.
-    async fn send_request(&self, request: &mut EncodedRequest<'_, W::Request>) {
-        let is_pipeline = self.writer.grouping() == Grouping::Pipeline;
-        let is_ordered = is_pipeline && self.writer.is_pipeline_ordered();
+    async fn send_request(&self, request: &mut EncodedRequest<'_>) {
+        let is_pipeline = self.grouping == Grouping::Pipeline;
+        let is_ordered = is_pipeline && self.is_pipeline_ordered;
         // A stack of the ranges that remain. An entry with a fault is a message that aborted a
         // call. Its fault is recorded after the messages before it have been sent again.
         let mut pending: Vec<(Range<usize>, Option<Fault>)> =
@@ -170,7 +173,10 @@ impl<'a, W: Writer> RequestSender<'a, W> {
             let positions = positions.start..end;
             let indexes = request.indexes.get(positions.clone()).unwrap_or_default();
             let call = Call::new(positions.clone(), &request.messages);
-            match self.call(&mut request.encoded, call, indexes, permit).await {
+            match self
+                .call(&mut *request.encoded, call, indexes, permit)
+                .await
+            {
                 // One message aborted the call, so those before and after it are sent again.
                 CallOutcome::Response(
                     CallResults {
@@ -219,7 +225,7 @@ impl<'a, W: Writer> RequestSender<'a, W> {
         indexes: &[usize],
     ) -> Option<Permit> {
         let pacer = &self.pacing.pacer;
-        let acquired = pacer.acquire(route, request_count, self.writer.concurrency());
+        let acquired = pacer.acquire(route, request_count, self.concurrency);
         match self.before_slice_ends(acquired).await {
             Some(Ok(permit)) => Some(permit),
             Some(Err(defer_reason)) => {
@@ -237,7 +243,6 @@ impl<'a, W: Writer> RequestSender<'a, W> {
     /// limits by it.
     fn route(&self, indexes: &[usize]) -> CallRoute {
         let isolation = &self.pacing.isolation;
-        let grouping = self.writer.grouping();
         let destination = match indexes.first() {
             Some(index) if self.has_limits_per_destination() => {
                 self.state.lock().report.destination(*index)
@@ -252,7 +257,7 @@ impl<'a, W: Writer> RequestSender<'a, W> {
         CallRoute {
             destination,
             retry_class: retry_classes.min().copied().unwrap_or(RetryClass::New),
-            shares_slots: grouping == Grouping::Message,
+            shares_slots: self.grouping == Grouping::Message,
             latest_start: isolation.may_hold_back.then(latest_start),
         }
     }
@@ -274,7 +279,7 @@ impl<'a, W: Writer> RequestSender<'a, W> {
     /// Makes one call and waits for its response. A slow request can be left in flight instead.
     async fn call(
         &self,
-        request: &mut W::Request,
+        request: &mut dyn StorableRequest,
         call: Call<'_>,
         indexes: &[usize],
         permit: Permit,
@@ -332,9 +337,13 @@ impl<'a, W: Writer> RequestSender<'a, W> {
 
     /// Calls the sink. The deadline begins again whenever a message gets its result. Returns `None`
     /// if the deadline has passed.
-    async fn store(&self, request: &mut W::Request, call: &Call<'_>) -> Option<Result<(), Fault>> {
+    async fn store(
+        &self,
+        request: &mut dyn StorableRequest,
+        call: &Call<'_>,
+    ) -> Option<Result<(), Fault>> {
         let request_timeout = self.pacing.request_timeout;
-        let mut stored = pin!(self.writer.store(request, call));
+        let mut stored = request.store(call);
         let mut reported = 0;
         let mut deadline = Instant::now() + request_timeout;
         loop {
@@ -387,10 +396,7 @@ impl<'a, W: Writer> RequestSender<'a, W> {
     /// separately.
     fn has_limits_per_destination(&self) -> bool {
         self.pacing.isolation.may_hold_back
-            && matches!(
-                self.writer.grouping(),
-                Grouping::Message | Grouping::Partition
-            )
+            && matches!(self.grouping, Grouping::Message | Grouping::Partition)
     }
 
     /// Ends the write if the sink seems to be down, and at the first failure with
