@@ -53,13 +53,20 @@ impl Backoff {
     /// The delay before try number `failures + 1`, `failures` ≥ 1. Never below half of `initial` and never above `max`.
     #[must_use]
     pub fn delay(&self, failures: u32, rng: &mut Rng) -> Duration {
+        let jitter = self.jitter.clamp(0.0, 0.5);
+        Duration::from_secs_f64(self.nominal_seconds(failures) * (1.0 - jitter * rng.fraction()))
+    }
+
+    pub(crate) fn delay_without_jitter(&self, failures: u32) -> Duration {
+        Duration::from_secs_f64(self.nominal_seconds(failures))
+    }
+
+    fn nominal_seconds(&self, failures: u32) -> f64 {
         let exponent = i32::try_from(failures.saturating_sub(1)).unwrap_or(i32::MAX);
-        let nominal = (self.initial.as_secs_f64() * self.multiplier.max(1.0).powi(exponent)).clamp(
+        (self.initial.as_secs_f64() * self.multiplier.max(1.0).powi(exponent)).clamp(
             self.initial.as_secs_f64(),
             self.max.max(self.initial).as_secs_f64(),
-        );
-        let jitter = self.jitter.clamp(0.0, 0.5);
-        Duration::from_secs_f64(nominal * (1.0 - jitter * rng.fraction()))
+        )
     }
 }
 

@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use super::partition::{End, POLL_INTERVAL, Partition, holder_of};
+use crate::base::backoff::Backoff;
 use crate::base::value::duration;
 use crate::daemon::exit::Exit;
 use crate::diagnostics::NotReady;
@@ -16,14 +17,13 @@ use crate::telemetry::{Holder, Role};
 
 /// A sink can pass its probes and still fail every write. The home would then take the partition
 /// from a working guest again and again, so it backs off. Each pause doubles.
-const INITIAL_BACKOFF: Duration = Duration::from_secs(30);
-const MAX_BACKOFF: Duration = Duration::from_secs(8 * 60);
+const BACKOFF: Backoff = Backoff::between(Duration::from_secs(30), Duration::from_secs(8 * 60));
 /// After a run of this length the backoff starts over.
 const BACKOFF_RESET_TIME: Duration = Duration::from_secs(30 * 60);
 
 /// Runs the partition until the daemon stops or its pipeline fails.
 pub(super) async fn supervise(partition: &Partition<'_>) -> Exit {
-    let mut backoff = INITIAL_BACKOFF;
+    let mut failures: u32 = 0;
     loop {
         let began = Instant::now();
         match partition.run_until(until_displaced(partition)).await {
@@ -31,11 +31,11 @@ pub(super) async fn supervise(partition: &Partition<'_>) -> Exit {
             End::Left => {}
         }
         if began.elapsed() >= BACKOFF_RESET_TIME {
-            backoff = INITIAL_BACKOFF;
+            failures = 0;
         }
-        let pause = back_off(partition, backoff);
+        failures = failures.saturating_add(1);
+        let pause = back_off(partition, BACKOFF.delay_without_jitter(failures));
         partition.common.stop.run_until_cancelled(pause).await;
-        backoff = (backoff * 2).min(MAX_BACKOFF);
     }
 }
 

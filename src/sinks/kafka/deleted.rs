@@ -13,10 +13,10 @@ use super::clients::{Clients, Role, off_runtime};
 use super::context::Reports;
 use super::error::{KafkaSinkError, is_missing_topic};
 use super::producer::SharedProducer;
+use crate::base::backoff::Backoff;
 
-/// The wait for delivery reports before the first lookup. It doubles up to the longest.
-const FIRST_DELAY: Duration = Duration::from_secs(1);
-const MAX_DELAY: Duration = Duration::from_secs(8);
+/// The wait for delivery reports before each lookup.
+const LOOKUP_BACKOFF: Backoff = Backoff::between(Duration::from_secs(1), Duration::from_secs(8));
 
 /// Looks up the topics of records that get no report.
 pub(super) struct DeletedTopics {
@@ -39,10 +39,10 @@ impl DeletedTopics {
         reports: &Reports,
         topic_of: impl Fn(usize) -> Option<&'a Arc<str>> + Send + Sync,
     ) -> Infallible {
-        let mut delay = FIRST_DELAY;
+        let mut lookups: u32 = 0;
         loop {
-            sleep(delay).await;
-            delay = (delay * 2).min(MAX_DELAY);
+            lookups = lookups.saturating_add(1);
+            sleep(LOOKUP_BACKOFF.delay_without_jitter(lookups)).await;
             let positions = reports.outstanding().into_iter();
             let topics = positions.filter_map(&topic_of).cloned().collect();
             // The wait for the reports notices brokers that do not respond.

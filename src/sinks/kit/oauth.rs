@@ -18,6 +18,7 @@ use tokio::time::{Instant, timeout};
 
 use super::tls::TlsFiles;
 use super::web;
+use crate::base::backoff::Backoff;
 use crate::base::error::chain;
 use crate::base::secret::SecretError;
 use crate::base::value::secret::secret_setting;
@@ -32,8 +33,7 @@ const RENEWAL_MARGIN: Duration = Duration::from_secs(60);
 const CACHED_FAILURE_LIFETIME: Duration = Duration::from_millis(100);
 /// If a new token is refused too, the next renewal waits this long. The time doubles with each
 /// token.
-const MIN_RENEWAL_PAUSE: Duration = Duration::from_secs(5);
-const MAX_RENEWAL_PAUSE: Duration = Duration::from_secs(300);
+const RENEWAL_BACKOFF: Backoff = Backoff::between(Duration::from_secs(5), Duration::from_secs(300));
 const FORM_ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'.')
@@ -139,8 +139,8 @@ struct CachedToken {
     /// The end of the pause after a futile renewal. Until then, a refusal does not replace this
     /// token.
     kept_until: Option<Instant>,
-    /// The length of that pause, should this token turn out to be futile.
-    renewal_pause: Duration,
+    /// The step of [`RENEWAL_BACKOFF`] for that pause, should this token turn out to be futile.
+    backoff_step: u32,
 }
 
 impl CachedToken {
@@ -248,15 +248,15 @@ impl AccessTokenCache {
                 Some(Instant::now() + CACHED_FAILURE_LIFETIME),
             ),
         };
-        let renewal_pause = match current.as_ref().filter(|last| last.kept_until.is_some()) {
-            Some(last) => (last.renewal_pause * 2).min(MAX_RENEWAL_PAUSE),
-            None => MIN_RENEWAL_PAUSE,
+        let backoff_step = match current.as_ref().filter(|last| last.kept_until.is_some()) {
+            Some(last) => last.backoff_step.saturating_add(1),
+            None => 1,
         };
         let cached = CachedToken {
             token,
             valid_until,
             kept_until: None,
-            renewal_pause,
+            backoff_step,
         };
         current.insert(cached).token.clone()
     }
@@ -265,7 +265,7 @@ impl AccessTokenCache {
     /// and it is kept for a while, since issuers ration tokens.
     pub(in crate::sinks) async fn note_futile_renewal(&self) {
         if let Some(cached) = self.current.lock().await.as_mut() {
-            let until = Instant::now() + cached.renewal_pause;
+            let until = Instant::now() + RENEWAL_BACKOFF.delay_without_jitter(cached.backoff_step);
             cached.kept_until.get_or_insert(until);
         }
     }
