@@ -154,6 +154,9 @@ mod tests {
             "SELECT :no + length('a/b?') /* / */",
         ] {
             let parsed = Grammar::Sqlite.parse(sql, &["no", "yes"]).unwrap();
+            let written = [":no", ":yes"].map(|name| sql.matches(name).count());
+            assert_eq!(parsed.columns.len(), written[0] + written[1], "{sql}");
+            assert_eq!(parsed.in_divisions.len(), written[1], "{sql}");
             for (index, column) in parsed.columns.iter().enumerate() {
                 assert_eq!(
                     parsed.in_divisions.contains(&index),
