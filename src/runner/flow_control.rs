@@ -1,4 +1,5 @@
-//! Decides how much the event loop may pull, and reports why the pipeline is paused or not ready.
+//! Fits the pulls of the event loop to the memory, and reports why the pipeline is paused or not
+//! ready.
 //!
 //! Each message in a batch takes one *permit*, and pulls ask for the free permits at most. If
 //! failing messages have taken all permits, single messages are pulled into the *reserve*, the
@@ -11,9 +12,10 @@ use tracing::{debug, info};
 
 use super::dead_letters::DeadLetters;
 use super::intake::Intake;
+use super::modes::{ActiveModes, BreakerMode};
 use super::monitor::Monitor;
 use super::output::Output;
-use super::retry::{Breaker, TRIAL_SIZE, WitnessDemand};
+use super::retry::{Breaker, WitnessDemand};
 use super::settlement::Settler;
 use super::unacked::UnackedMessages;
 use crate::delivery::Budget;
@@ -43,6 +45,7 @@ pub(super) struct FlowControl {
 
 /// The parts of the loop whose state decides about pulling.
 pub(super) struct FlowInputs<'a> {
+    pub(super) modes: &'a ActiveModes,
     pub(super) intake: &'a Intake,
     pub(super) output: &'a Output,
     pub(super) breaker: &'a Breaker,
@@ -98,8 +101,8 @@ impl FlowControl {
         self.health.progress();
     }
 
-    /// Updates readiness, and returns how much can be pulled.
-    pub(super) fn update(&mut self, view: &FlowInputs<'_>) -> Budget {
+    /// Updates readiness, and returns how much can be pulled, up to `max_pull` messages.
+    pub(super) fn update(&mut self, view: &FlowInputs<'_>, max_pull: usize) -> Budget {
         let not_ready = self.not_ready_reasons(view);
         self.health.replace(&self.not_ready, &not_ready);
         self.not_ready = not_ready;
@@ -108,36 +111,19 @@ impl FlowControl {
             return Budget::default();
         }
         let free = view.unacked.free();
-        if let Some(wanted) = view.intake.catch_up().wanted(self.updated_at) {
-            return self.budget_for_catch_up(wanted, free);
-        }
-        let room = room(view, free.messages);
-        if self.uses_reserve(view, free) {
-            return Budget {
-                messages: room.min(1),
-                bytes: self.batch_bytes,
-            };
-        }
-        let wanted = view.output.wanted();
+        // The older messages that a catch-up waits for can always use the reserve.
+        let (room, uses_reserve) = match view.modes.catch_up {
+            Some(_) => (usize::MAX, self.is_full(free)),
+            None => (room(view, free.messages), self.uses_reserve(view, free)),
+        };
+        let reserve = Budget {
+            messages: 1,
+            bytes: self.batch_bytes,
+        };
+        let memory = if uses_reserve { reserve } else { free };
         Budget {
-            messages: free.messages.min(room).min(wanted),
-            ..free
-        }
-    }
-
-    /// The budget while jetsink waits for older messages to be redelivered. They can use the
-    /// reserve, but only one at a time.
-    fn budget_for_catch_up(&self, wanted: usize, free: Budget) -> Budget {
-        if self.is_full(free) {
-            Budget {
-                messages: wanted.min(1),
-                bytes: self.batch_bytes,
-            }
-        } else {
-            Budget {
-                messages: wanted.min(free.messages),
-                ..free
-            }
+            messages: memory.messages.min(room).min(max_pull),
+            ..memory
         }
     }
 
@@ -186,18 +172,18 @@ impl FlowControl {
     /// Returns the first cause that stops the pulls, in the order of [`Pause`], if there is any.
     fn find_pause(&self, view: &FlowInputs<'_>) -> Option<Pause> {
         let FlowInputs {
+            modes,
             intake,
             output,
-            breaker,
             dead_letters,
             ..
         } = view;
-        let waits_for_trial = breaker.is_waiting_for_trial(output.status().is_writing);
+        let waits_for_trial = modes.breaker == BreakerMode::Waiting;
         let is_lane_full = output.subject_over_share(intake.permits()).is_some();
         let free = view.unacked.free();
         let is_memory_full = free.messages == 0 && !self.uses_reserve(view, free);
         let causes = [
-            (output.wanted() == 0, Pause::ProbingSink),
+            (modes.waits_for_sink(), Pause::ProbingSink),
             (self.is_stopping(), Pause::Stopping),
             (view.settler.has_unconfirmed(), Pause::AcksUnconfirmed),
             (dead_letters.is_parking_full(), Pause::ParkingFull),
@@ -251,12 +237,12 @@ impl FlowControl {
 }
 
 /// Returns how many more messages can come, if `free` permits are left. Messages that are suspected
-/// of crashing the process, or the trial of an open breaker, allow only a few.
+/// of crashing the process allow only a few.
 fn room(view: &FlowInputs<'_>, free: usize) -> usize {
     let cap = view.intake.cap();
     if view.breaker.is_open() {
         // Messages that the breaker withholds hold permits too. Only those of the trial count.
-        return cap.min(TRIAL_SIZE);
+        return cap;
     }
     let is_capped = cap < view.intake.permits();
     // Messages that have survived a write, or that use the extra memory for failed messages, do not

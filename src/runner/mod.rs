@@ -31,7 +31,8 @@
 //! | around the parts | what it does |
 //! |---|---|
 //! | `event_loop/`, `parts.rs`, `context.rs` | the loop, with its bindings, its upkeep, the handover and the graceful stop; the wiring of the parts; what they share |
-//! | `flow_control.rs` | how much may be pulled, and why the runner is not ready |
+//! | `modes.rs` | what the runner may do during a hold, a catch-up and the other modes |
+//! | `flow_control.rs` | how large a pull the memory allows, and why the runner is not ready |
 //! | `monitor.rs`, `standstill.rs` | read the state of the durable, and notice when nothing moves |
 //! | `unacked.rs`, `waiting.rs` | every message in memory: how much there is, whose lease to extend, which deliveries are copies, why it waits |
 //! | `binding.rs`, `limits.rs` | the durable as it is bound now, and the limits that it allows |
@@ -55,6 +56,7 @@ mod flow_control;
 mod freeze;
 mod intake;
 mod limits;
+mod modes;
 mod monitor;
 mod outcome;
 mod output;

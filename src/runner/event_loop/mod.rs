@@ -1,18 +1,8 @@
 //! The loop: waits for the next event of any part, passes it on, and starts what is due.
 //!
 //! Each pass starts the rounds that can start (a *round* checks, writes and settles one batch),
-//! computes how much to pull, and handles one event. These states change that flow:
-//!
-//! - In a *hold* the sink is down, and nothing is written until a probe passes.
-//! - In a *catch-up* older messages are unsettled elsewhere, for example after a crash. To keep the
-//!   order, the intake holds new messages back until the older ones are redelivered.
-//! - On *probation*, after repeated crashes, pulls and writes alternate. The pipelines of a process
-//!   take *turns* at this, so that another crash affects few messages.
-//! - After a *freeze*, in which the process stood still for longer than the ack wait, outdated
-//!   messages are dropped.
-//! - A *backfill* stores only a range of the stream, and then stops.
-//! - In a *handover*, messages that have been stuck here for an ack wait go back to the server, so
-//!   that another daemon can store them.
+//! computes how much to pull, and handles one event. `modes.rs` says how outages, crashes and
+//! backfills restrict that flow.
 
 mod backfill_check;
 mod bind;
@@ -39,6 +29,7 @@ use super::dead_letters::{DeadLetters, PublishQueue};
 use super::flow_control::{FlowControl, FlowInputs};
 use super::freeze::FreezeRecovery;
 use super::intake::{Intake, IntakeEvent, PullConditions};
+use super::modes::{ActiveModes, AllowedWork, BackfillDemand};
 use super::monitor::Monitor;
 use super::outcome::{Ended, RunError};
 use super::output::{Output, OutputEvent, RoundLimits};
@@ -190,22 +181,21 @@ impl Runner {
             self.output.put_back(readmitted);
         }
         self.recover_from_freeze();
-        if self.settler.freeze().is_recovering() || self.output.status().hold.is_some() {
-            return;
-        }
-        self.output.dead_letter_configured_sequences();
-        if self
-            .breaker
-            .is_waiting_for_trial(self.output.status().is_writing)
-        {
-            return;
-        }
         let now = Instant::now();
-        // Ask again about each message for which the sink did not say whether it is stored.
-        self.intake.retry_sink_lookups(&mut self.output, now);
-        let limits = self.round_limits();
-        self.output.update_failed_records(limits, now);
-        self.output.start_rounds(limits, now);
+        let modes = self.modes();
+        let work = modes.limits().work;
+        if work >= AllowedWork::ListedDeadLetters {
+            self.output.dead_letter_configured_sequences();
+        }
+        if work >= AllowedWork::Verdicts {
+            // Ask again about each message for which the sink did not say whether it is stored.
+            self.intake.retry_sink_lookups(&mut self.output, now);
+            self.output
+                .update_failed_records(modes.is_end_of_backfill(), now);
+            self.output.end_finished_recall();
+            // These steps can have ended a mode, so the limits are derived again.
+            self.output.start_rounds(self.round_limits(), now);
+        }
     }
 
     /// After a freeze, drops the messages in memory once all have left the socket and the sink.
@@ -230,23 +220,26 @@ impl Runner {
         }
     }
 
-    fn round_limits(&self) -> RoundLimits {
-        // A batch that is not full lingers: it waits for more messages. The last batch of a
-        // backfill gets no more, and on probation a batch has already lingered in the intake.
-        let is_backfill_pulled = self.backfill_limit() == 0 && !self.intake.has_open_pulls();
-        let skips_linger = is_backfill_pulled || self.intake.is_on_probation();
-        RoundLimits {
-            is_breaker_open: self.breaker.is_open(),
-            is_end_of_backfill: is_backfill_pulled,
-            may_linger: !skips_linger,
-            intake_cap: self.intake.cap(),
+    fn modes(&self) -> ActiveModes {
+        let now = Instant::now();
+        ActiveModes {
+            freeze: self.settler.freeze().is_recovering(),
+            probation: self.intake.is_on_probation(),
+            breaker: self.breaker.mode(self.output.status().is_writing),
+            catch_up: self.intake.catch_up().wanted(now),
+            backfill: self.backfill.as_ref().map(|backfill| BackfillDemand {
+                wanted: backfill.wanted(),
+                has_open_pulls: self.intake.has_open_pulls(),
+            }),
+            ..self.output.modes(now)
         }
     }
 
-    /// Returns how many more messages a backfill may pull, or `usize::MAX` without a backfill.
-    fn backfill_limit(&self) -> usize {
-        let backfill = self.backfill.as_deref();
-        backfill.map_or(usize::MAX, Backfill::wanted)
+    fn round_limits(&self) -> RoundLimits {
+        RoundLimits {
+            of_modes: self.modes().limits(),
+            intake_cap: self.intake.cap(),
+        }
     }
 
     /// Returns whether records may be waiting behind a rejected message whose dead letter is
@@ -290,8 +283,9 @@ impl Runner {
         let normal_budget = self.update_flow();
         let budget = self.advance_probation(normal_budget);
         let is_quiet = self.context.activity.is_quiet();
-        let wake = self.next_wake();
-        let lingers_until = self.output.lingers_until(self.round_limits());
+        let limits = self.round_limits();
+        let wake = self.next_wake(limits);
+        let lingers_until = self.output.lingers_until(limits);
         // A pinned durable delivers to one daemon only, which should be a daemon that can write.
         self.intake
             .stay_pinned(self.output.status().can_write() || self.output.waits_after_refusals());
@@ -333,17 +327,16 @@ impl Runner {
 
     /// Updates readiness, and returns how much can be pulled.
     fn update_flow(&mut self) -> Budget {
-        // The waiting room is the memory for failed messages. While every write fails, trials need
-        // new messages to choose from, and a catch-up must hold all that an earlier process had.
-        let needs_whole_room =
-            self.output.status().is_trials_only || self.intake.catch_up().is_waiting();
-        let untried = if needs_whole_room {
+        let modes = self.modes();
+        let limits = modes.limits();
+        let untried = if limits.may_fill_waiting_room {
             usize::MAX
         } else {
             self.output.followers_in_waiting_room()
         };
         self.context.unacked.allow_untried_in_waiting_room(untried);
-        let budget = self.flow_control.update(&FlowInputs {
+        let inputs = FlowInputs {
+            modes: &modes,
             intake: &self.intake,
             output: &self.output,
             breaker: &self.breaker,
@@ -351,14 +344,8 @@ impl Runner {
             settler: &self.settler,
             monitor: &self.monitor,
             unacked: &self.context.unacked,
-        });
-        if self.settler.freeze().is_recovering() {
-            return Budget::default();
-        }
-        Budget {
-            messages: budget.messages.min(self.backfill_limit()),
-            ..budget
-        }
+        };
+        self.flow_control.update(&inputs, limits.max_pull)
     }
 
     /// On probation, lets pulls and writes alternate. Returns how much can be pulled now.
@@ -367,16 +354,10 @@ impl Runner {
             self.probation_turn.leave();
             return budget;
         }
-        // A trial needs its few messages at once.
-        let is_urgent = self.breaker.is_open() || self.output.status().is_trials_only;
+        let is_urgent = !self.modes().limits().may_linger_in_intake;
         let workload = self.intake.workload(budget, is_urgent, &self.output);
         match self.probation_turn.next_step(workload, Instant::now()) {
-            // A catch-up limits its own pulls by the delivery counts.
-            ProbationStep::Pull if self.intake.catch_up().is_waiting() => budget,
-            ProbationStep::Pull => Budget {
-                messages: 1,
-                ..budget
-            },
+            ProbationStep::Pull => budget,
             ProbationStep::Write => {
                 self.intake.release_probation_batch(&mut self.output);
                 self.context.wake_loop.notify_one();
@@ -387,11 +368,11 @@ impl Runner {
     }
 
     /// Returns the earliest time at which a timer of any part is due.
-    fn next_wake(&self) -> Instant {
+    fn next_wake(&self, limits: RoundLimits) -> Instant {
         let now = Instant::now();
-        let output_wake =
-            self.output
-                .next_wake(self.round_limits(), self.breaker.next_trial(), now);
+        let output_wake = self
+            .output
+            .next_wake(limits, self.breaker.next_trial(), now);
         let monitor_wake = self.monitor.next_wake().filter(|wake| *wake > now);
         let backfill_wake = match &self.backfill {
             Some(backfill) if self.context.binding.get().is_some() => {

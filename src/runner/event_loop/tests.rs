@@ -3,7 +3,7 @@
 use super::*;
 use crate::delivery::Guarantee;
 use crate::diagnostics::NotReady;
-use crate::runner::retry::TRIAL_SIZE;
+use crate::runner::modes::TRIAL_SIZE;
 use crate::runner::settings::Order;
 use crate::stages::{Gate, GateSettings};
 use crate::telemetry::Pause;

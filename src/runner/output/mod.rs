@@ -26,9 +26,10 @@ pub(super) use self::round::RoundExecutor;
 use self::round::{RoundOutcome, RoundPurpose};
 use self::running::{OutputTask, RunningRounds};
 use super::context::RunnerContext;
+use super::modes::{AllowedWork, ModeLimits};
 use super::outcome::RunError;
 use super::queues::{Queues, ReadyBatch};
-use super::retry::{Hold, HoldChange, RetryScheduler, RoundResult, TRIAL_SIZE, WaitReport};
+use super::retry::{Hold, HoldChange, RetryScheduler, RoundResult, WaitReport};
 use super::settlement::Redelivery;
 use super::unacked::MemoryLoad;
 use super::work::Work;
@@ -96,14 +97,9 @@ pub(super) enum OutputEvent {
 /// The limits that the other parts of the runner put on new rounds.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RoundLimits {
-    /// Whether too many messages were rejected, so that only one small round may run at a time.
-    pub(super) is_breaker_open: bool,
-    /// Whether a batch that is not full may wait for more messages although the sink is idle.
-    pub(super) may_linger: bool,
+    pub(super) of_modes: ModeLimits,
     /// The intake pulls nothing while so many messages are in memory.
     pub(super) intake_cap: usize,
-    /// All messages of a backfill have arrived.
-    pub(super) is_end_of_backfill: bool,
 }
 
 impl Output {
@@ -188,26 +184,31 @@ impl Output {
 
     // Starting rounds
 
-    /// Starts every round that can start now.
-    pub(super) fn start_rounds(&mut self, limits: RoundLimits, now: Instant) {
-        // An interruption recalls all unsent records to keep the order of their keys. No round
-        // starts until they are back in the queues.
+    /// Ends the recall that keeps the order of keys, once all unsent records are back in the queues.
+    pub(super) fn end_finished_recall(&self) {
         if let Some(key_order) = &self.queues.key_order
             && key_order.is_interrupted()
+            && !self.running.is_writing()
+            && !self.running.is_giving_back()
         {
-            if self.running.is_writing() || self.status().is_giving_back {
-                return;
-            }
             key_order.resume();
         }
+    }
+
+    /// Starts every round that can start now.
+    pub(super) fn start_rounds(&mut self, limits: RoundLimits, now: Instant) {
+        let ModeLimits {
+            work, max_rounds, ..
+        } = limits.of_modes;
+        if work < AllowedWork::Retries {
+            return;
+        }
+        let max_rounds = max_rounds.min(self.context.settings.max_in_flight_batches);
         self.queues.release_followers(now);
-        let max_rounds = if limits.is_breaker_open {
-            1
-        } else {
-            self.context.settings.max_in_flight_batches
-        };
         self.start_retries(max_rounds, limits, now);
-        self.start_batches(max_rounds, limits, now);
+        if work == AllowedWork::Batches {
+            self.start_batches(max_rounds, limits, now);
+        }
         self.start_suspect(limits);
         self.start_trial(max_rounds, limits, now);
     }
@@ -231,12 +232,8 @@ impl Output {
 
     /// Starts the batches that are ready in the lanes.
     fn start_batches(&mut self, max_rounds: usize, limits: RoundLimits, now: Instant) {
-        let max_records = if limits.is_breaker_open {
-            TRIAL_SIZE
-        } else {
-            usize::MAX
-        };
-        while self.running.free(max_rounds) > 0 && !self.scheduler.health().is_trials_only {
+        let max_records = limits.of_modes.max_batch_size;
+        while self.running.free(max_rounds) > 0 {
             let linger = self.linger(limits);
             let Some(batch) = self.queues.lanes.next_batch(now, linger, max_records) else {
                 break;
@@ -280,7 +277,7 @@ impl Output {
     /// Returns how long a partial batch waits for more messages, or `None` if no more can come.
     fn linger(&self, limits: RoundLimits) -> Option<Duration> {
         let in_flight = self.context.unacked.permits_in_use();
-        let can_pull_more = limits.may_linger && in_flight < limits.intake_cap;
+        let can_pull_more = limits.of_modes.may_linger && in_flight < limits.intake_cap;
         let may_come =
             self.phase == OutputPhase::Running && (self.running.is_writing() || can_pull_more);
         may_come.then_some(self.context.settings.linger)

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::Output;
 use crate::disposition::RetryCause;
+use crate::runner::modes::ActiveModes;
 use crate::runner::retry::{HoldReason, describe_parent_wait};
 
 /// Advice for readiness. Messages with unclear errors can fill the memory, and then no good message
@@ -89,17 +90,18 @@ impl Output {
         self.rounds.refusals.has_given_up()
     }
 
-    /// Returns how many more messages the output can use: none during a hold or a running trial, or
-    /// just before it gives its messages to other daemons.
-    pub(in crate::runner) fn wanted(&self) -> usize {
-        let hands_over = self.nothing_succeeds() && self.handover.is_imminent(Instant::now());
-        if self.hold.is_active() || hands_over {
-            return 0;
-        }
-        match self.scheduler.wanted_for_trial(&self.queues) {
-            Some(_) if self.running.is_writing() => 0,
-            Some(wanted) => wanted,
-            None => usize::MAX,
+    /// Returns the modes that the output itself enters and leaves.
+    pub(in crate::runner) fn modes(&self, now: Instant) -> ActiveModes {
+        let key_order = self.queues.key_order.as_ref();
+        ActiveModes {
+            hold: self.hold.is_active(),
+            handover: self.nothing_succeeds() && self.handover.is_imminent(now),
+            key_recall: key_order.is_some_and(|order| order.is_interrupted()),
+            trials: match self.scheduler.wanted_for_trial(&self.queues) {
+                Some(_) if self.running.is_writing() => Some(0),
+                wanted => wanted,
+            },
+            ..ActiveModes::default()
         }
     }
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::{FinishedTask, Output, OutputPhase, RoundLimits};
+use super::{FinishedTask, Output, OutputPhase};
 use crate::disposition::RetryCause;
 use crate::runner::retry::{
     Exhaustion, LimitReached, PauseEnd, WaitingRecords, WitnessDemand, first_deadline,
@@ -25,7 +25,11 @@ const OTHER_MESSAGES_DIVISOR: usize = 16;
 
 impl Output {
     /// Gives up on the records whose wait has ended, and releases those whose destination works.
-    pub(in crate::runner) fn update_failed_records(&mut self, limits: RoundLimits, now: Instant) {
+    pub(in crate::runner) fn update_failed_records(
+        &mut self,
+        is_end_of_backfill: bool,
+        now: Instant,
+    ) {
         self.evict_followers();
         if !self.queues.has_failed() {
             return;
@@ -33,7 +37,7 @@ impl Output {
         let may_give_up = self.phase == OutputPhase::Running && !self.scheduler.health().seems_down;
         let is_room_needed = may_give_up && self.is_filled_by_waiting();
         let is_backfill_blocked = may_give_up
-            && limits.is_end_of_backfill
+            && is_end_of_backfill
             && !self.status().has_batches
             && self.running.late_requests() == 0;
         let still_waits = self.rounds.refusals.still_waits(now);

@@ -20,10 +20,8 @@ use crate::base::backoff::Backoff;
 use crate::runner::context::RunnerContext;
 use crate::runner::dead_letters::Parking;
 use crate::runner::delays::Delays;
+use crate::runner::modes::{BreakerMode, TRIAL_SIZE};
 
-/// The number of new messages that a trial checks, and of withheld dead letters that are published
-/// at once to make room.
-pub(in crate::runner) const TRIAL_SIZE: usize = 16;
 /// Delays between trials. A person needs minutes to repair a producer, and then jetsink must resume
 /// soon.
 const BACKOFF: Backoff = Backoff {
@@ -82,10 +80,15 @@ impl Breaker {
         self.rejections.next_trial()
     }
 
-    /// Returns whether the open breaker blocks all pulls and checks. It does so between trials, and
-    /// while the output `is_writing` the messages of a trial.
-    pub(in crate::runner) const fn is_waiting_for_trial(&self, is_writing: bool) -> bool {
-        self.is_open() && (self.next_trial().is_some() || is_writing)
+    /// Returns the breaker's mode, which depends on whether the output `is_writing`.
+    pub(in crate::runner) const fn mode(&self, is_writing: bool) -> BreakerMode {
+        if !self.is_open() {
+            BreakerMode::Closed
+        } else if self.next_trial().is_some() || is_writing {
+            BreakerMode::Waiting
+        } else {
+            BreakerMode::Trial
+        }
     }
 
     /// Stops the flow if too many messages have just been rejected. Returns whether it has.

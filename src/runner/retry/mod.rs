@@ -27,7 +27,7 @@ mod verdicts;
 mod wait_report;
 mod write_stats;
 
-pub(super) use self::breaker::{Breaker, TRIAL_SIZE, TrialResult};
+pub(super) use self::breaker::{Breaker, TrialResult};
 pub(super) use self::failure_attribution::{AssessedWrite, FailureAssessment, FailureAttribution};
 pub(super) use self::give_up::{WaitingRecords, WitnessDemand, first_deadline, lacks_witness};
 pub(super) use self::hold::{Hold, HoldChange, HoldReason};
