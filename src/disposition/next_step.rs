@@ -173,6 +173,14 @@ impl RetryHistory {
         };
         Some(last.waiting_since.max(clock_start) + limit?)
     }
+
+    /// Whether the record lacks its parent row, and has had no try since its grace period ended.
+    pub(crate) fn is_in_grace_period(&self, rules: &RetryRules) -> bool {
+        self.parent_wait.is_some()
+            && self
+                .last
+                .is_some_and(|last| last.at < last.waiting_since + rules.max_delay)
+    }
 }
 
 /// Whether chance cannot explain the record's failures of this kind.

@@ -199,7 +199,9 @@ impl WaitingRecords<'_> {
     /// Takes the records that are at fault for unclear errors, if no other record waits.
     pub(in crate::runner) fn take_if_all_are_at_fault(&mut self) -> Vec<PendingRetry> {
         let is_at_fault = |retry: &PendingRetry| {
-            retry.history.is_at_fault && retry.history.cause() == Some(RetryCause::Unclear)
+            retry.history.is_at_fault
+                && retry.history.cause() == Some(RetryCause::Unclear)
+                && !retry.history.is_in_grace_period(&self.rules)
         };
         if self.queues.failed().all(is_at_fault) {
             self.queues.take_failed_if(is_at_fault)

@@ -9,6 +9,7 @@ mod format;
 mod jobs;
 mod locks;
 mod lost_commits;
+mod missing_parents;
 mod replica;
 mod restores;
 mod rules;
