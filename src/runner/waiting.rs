@@ -29,6 +29,8 @@ pub(super) struct RetryWait {
     has_failed_alone: bool,
     /// Whether the message waits because its destination, such as a table or URL, stores nothing.
     is_for_destination: bool,
+    /// Whether `delivery.retry.limit` would count the message's failures.
+    counts_attempts: bool,
     is_logged: bool,
 }
 
@@ -56,6 +58,7 @@ pub(super) struct WaitLogEntry {
     pub(super) error: Arc<str>,
     /// The message itself can be the cause, and not only its batch or its destination.
     pub(super) may_be_bad: bool,
+    pub(super) counts_attempts: bool,
 }
 
 impl RetryWait {
@@ -68,6 +71,9 @@ impl RetryWait {
             failures: history.failures,
             has_failed_alone: history.has_failed_alone(),
             is_for_destination: false,
+            counts_attempts: history.cause() == Some(RetryCause::Unclear)
+                && history.parent_wait.is_none()
+                && !history.was_refused,
             is_logged: false,
         }
     }
@@ -160,6 +166,7 @@ impl RetryWaits {
                     sequence: identity.sequence,
                     error: Arc::clone(&wait.error),
                     may_be_bad: wait.has_failed_alone && !wait.is_for_destination,
+                    counts_attempts: wait.counts_attempts,
                 });
             }
         }

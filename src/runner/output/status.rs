@@ -158,7 +158,9 @@ impl Output {
         let is_sink_down = self.hold.sink_down().is_some();
         let pacer = self.rounds.writer.pacer();
         let pause = self.pause_end();
-        self.wait_report.refresh(pacer, is_sink_down, pause);
+        let exemption = || self.rounds.attribution.rules().limits.exemption;
+        self.wait_report
+            .refresh(pacer, is_sink_down, pause, exemption);
     }
 
     /// Updates what readiness says about slow writes.

@@ -55,6 +55,7 @@ impl WaitReport {
         pacer: &Pacer,
         is_sink_down: bool,
         pause: Option<PauseEnd>,
+        exemption: impl Fn() -> Option<Exemption>,
     ) {
         let metrics = &self.context.metrics;
         let unacked = &self.context.unacked;
@@ -88,7 +89,9 @@ impl WaitReport {
         // While the sink cannot be reached, every message waits for that one reason.
         self.text = (!parts.is_empty() && !is_sink_down).then(|| parts.join("; ").into());
         self.refreshed = now;
-        summary.unlogged.iter().for_each(log);
+        for message in &summary.unlogged {
+            log(message, exemption());
+        }
     }
 
     /// Returns the text about a pause of the flow, which stays the same until its end changes.
@@ -132,15 +135,25 @@ pub(super) const fn describe_no_limit(exemption: Option<Exemption>) -> &'static 
     }
 }
 
-fn log(message: &WaitLogEntry) {
+/// Returns the advice for the limit that would end a wait, or nothing if no limit applies.
+const fn advise_limit(counts_attempts: bool, exemption: Option<Exemption>) -> &'static str {
+    match (counts_attempts, exemption) {
+        (true, None | Some(Exemption::Strict)) => ", or set delivery.retry.limit",
+        (false, None) => ", or limit its wait with delivery.give_up_after",
+        (_, Some(_)) => "",
+    }
+}
+
+fn log(message: &WaitLogEntry, exemption: Option<Exemption>) {
     let stream_sequence = message.sequence;
     let error = &*message.error;
     if message.may_be_bad {
+        let limit = advise_limit(message.counts_attempts, exemption);
         warn!(
             stream_sequence,
             error,
             "the message waits: the sink has not stored it, and nothing shows yet that the message is to blame. To give up on it, \
-             list it in delivery.dead_letter_sequences and send SIGHUP, or set delivery.retry.limit"
+             list it in delivery.dead_letter_sequences and send SIGHUP{limit}"
         );
     } else {
         warn!(
