@@ -171,6 +171,18 @@ test_nightly() {
     return "$status"
 }
 
+# Checks that each optional part compiles without the others, as in a small build.
+check_features() {
+    local features feature status=0
+    features=$(cargo metadata --locked --no-deps --format-version 1 |
+        jq --raw-output '.packages[0].features | .default + .["_full-tests"] - ["default"] | .[]') || return
+    for feature in $features; do
+        printf '\nChecking the feature %s\n' "$feature"
+        CARGO_INCREMENTAL=0 cargo check --locked --no-default-features --features "$feature" || status=1
+    done
+    return "$status"
+}
+
 ensure_built() {
     [ -n "$is_built" ] || timed build build || exit 1
     is_built=yes
@@ -185,7 +197,8 @@ for word in "$@"; do
         --built) is_built=yes ;;
         full) stages+=(tools manifests release build doctests timing jvm ordinary) ;;
         tests) stages+=(build doctests timing jvm ordinary) ;;
-        tools | manifests | release | build | doctests | timing | jvm | ordinary | nightly) stages+=("$word") ;;
+        tools | manifests | release | build | doctests | timing | jvm | ordinary | features) stages+=("$word") ;;
+        nightly) stages+=(nightly features) ;;
         *)
             choose_sink "$word" || { printf 'no such stage or sink: %s\n' "$word" >&2; exit 2; }
             stages+=("$word")
@@ -204,6 +217,7 @@ for name in "${stages[@]}"; do
         timing) ensure_built && stage timing test_timing ;;
         jvm) ensure_built && stage jvm test_jvm ;;
         ordinary) ensure_built && stage ordinary test_ordinary ;;
+        features) stage features check_features ;;
         nightly) ensure_built && stage nightly test_nightly ;;
         *) choose_sink "$name" && stage "$name" test_sink ;;
     esac
