@@ -1,10 +1,11 @@
 //! Runs the query of `jetsink audit`, and parses the response while it arrives.
 
+use async_trait::async_trait;
+
 use super::ClickhouseSettings;
 use super::error::code_in_body;
 use super::schema::Schema;
 use super::session::Server;
-use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::ReadBackError;
 use crate::sinks::kit::table::ledger::ConnectionPurpose;
@@ -44,57 +45,52 @@ impl ClickhouseAudit {
     }
 }
 
+#[async_trait]
 impl AuditConnection for ClickhouseAudit {
-    fn describe<'a>(
-        &'a mut self,
-        settings: &'a TableSettings,
-    ) -> BoxFuture<'a, Result<Option<TableSchema>, ReadBackError>> {
-        Box::pin(async move {
-            let schema =
-                Schema::read(&self.server, &settings.table, &TableLayout::new(settings)).await;
-            let schema = schema.map_err(|error| self.settings.cannot_use(error.detail()))?;
-            Ok(schema.table)
-        })
+    async fn describe(
+        &mut self,
+        settings: &TableSettings,
+    ) -> Result<Option<TableSchema>, ReadBackError> {
+        let schema = Schema::read(&self.server, &settings.table, &TableLayout::new(settings)).await;
+        let schema = schema.map_err(|error| self.settings.cannot_use(error.detail()))?;
+        Ok(schema.table)
     }
 
-    fn select<'a>(
-        &'a mut self,
-        table: &'a str,
+    async fn select(
+        &mut self,
+        table: &str,
         sql: String,
-        visit: RowVisitor<'a>,
-    ) -> BoxFuture<'a, Result<(), ReadBackError>> {
-        Box::pin(async move {
-            let failure = |detail: &str| ReadBackError::from(self.settings.cannot_use(detail));
-            let response =
-                next_in_time(table, self.server.stream(format!("{sql} {SETTINGS}"))).await?;
-            let mut response = response.map_err(|error| failure(error.detail()))?;
-            let mut unparsed = Vec::new();
-            while let Some(chunk) = next_in_time(table, response.chunk())
-                .await?
-                .map_err(|error| failure(web::no_response(error).detail()))?
-            {
-                unparsed.extend_from_slice(&chunk);
-                let parsed = parse_rows(&unparsed, visit);
-                unparsed.drain(..parsed);
-                if unparsed.len() > MAX_ROW_BYTES {
-                    break;
-                }
+        visit: RowVisitor<'_>,
+    ) -> Result<(), ReadBackError> {
+        let failure = |detail: &str| ReadBackError::from(self.settings.cannot_use(detail));
+        let response = next_in_time(table, self.server.stream(format!("{sql} {SETTINGS}"))).await?;
+        let mut response = response.map_err(|error| failure(error.detail()))?;
+        let mut unparsed = Vec::new();
+        while let Some(chunk) = next_in_time(table, response.chunk())
+            .await?
+            .map_err(|error| failure(web::no_response(error).detail()))?
+        {
+            unparsed.extend_from_slice(&chunk);
+            let parsed = parse_rows(&unparsed, visit);
+            unparsed.drain(..parsed);
+            if unparsed.len() > MAX_ROW_BYTES {
+                break;
             }
-            if unparsed.is_empty() {
-                return Ok(());
-            }
-            // The server can fail after it has sent its status and some rows.
-            let code = code_in_body(&String::from_utf8_lossy(&unparsed));
-            let code = code.map(|code| format!(" (code {code})"));
-            Err(failure(&format!(
-                "the query of table {table} ended with an error{}",
-                code.unwrap_or_default()
-            )))
-        })
+        }
+        if unparsed.is_empty() {
+            return Ok(());
+        }
+        // The server can fail after it has sent its status and some rows.
+        let code = code_in_body(&String::from_utf8_lossy(&unparsed));
+        let code = code.map(|code| format!(" (code {code})"));
+        Err(failure(&format!(
+            "the query of table {table} ended with an error{}",
+            code.unwrap_or_default()
+        )))
     }
 
-    fn update<'a>(&'a mut self, _updates: &'a [Update]) -> BoxFuture<'a, Result<u64, Fault>> {
-        Box::pin(async { Err(Fault::sink_down(NO_UPDATES)) })
+    async fn update(&mut self, _updates: &[Update]) -> Result<u64, Fault> {
+        Err(Fault::sink_down(NO_UPDATES))
     }
 }
 

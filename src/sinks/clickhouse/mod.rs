@@ -20,6 +20,7 @@ mod views;
 
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
@@ -29,7 +30,6 @@ use tracing::error;
 use self::dedup::DedupWindow;
 use self::error::Failure;
 use self::session::Session;
-use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::{
@@ -189,13 +189,14 @@ impl Clickhouse {
     }
 }
 
+#[async_trait]
 impl Database for Clickhouse {
-    fn store<'a>(
-        &'a self,
-        rows: &'a Arc<BatchRows>,
-        call: &'a Call<'a>,
-    ) -> BoxFuture<'a, Result<Vec<RowVersion>, Fault>> {
-        Box::pin(self.insert(rows, call))
+    async fn store(
+        &self,
+        rows: &Arc<BatchRows>,
+        call: &Call<'_>,
+    ) -> Result<Vec<RowVersion>, Fault> {
+        self.insert(rows, call).await
     }
 
     fn table(&self) -> String {
@@ -206,47 +207,39 @@ impl Database for Clickhouse {
         self.is_new
     }
 
-    fn select_positions(&self, sql: String) -> BoxFuture<'_, Result<IntegerRows, Fault>> {
-        Box::pin(async move {
-            let session = self.session().await?;
-            let response = session
-                .query(sql)
-                .await
-                .map_err(|failure| self.fault(failure))?;
-            Ok(integers(&response).collect())
-        })
+    async fn select_positions(&self, sql: String) -> Result<IntegerRows, Fault> {
+        let session = self.session().await?;
+        let response = session
+            .query(sql)
+            .await
+            .map_err(|failure| self.fault(failure))?;
+        Ok(integers(&response).collect())
     }
 
-    fn select_integers(&self, sql: String) -> BoxFuture<'_, Result<IntegerRows, Fault>> {
-        Box::pin(async move {
-            let response = self.session().await?.run(sql).await;
-            let response = response.map_err(|failure| self.fault_after_insert(failure))?;
-            Ok(integers(&response).collect())
-        })
+    async fn select_integers(&self, sql: String) -> Result<IntegerRows, Fault> {
+        let response = self.session().await?.run(sql).await;
+        let response = response.map_err(|failure| self.fault_after_insert(failure))?;
+        Ok(integers(&response).collect())
     }
 
-    fn change(&self, sql: String) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(async move {
-            let response = self.session().await?.run(sql).await;
-            response
-                .map(drop)
-                .map_err(|failure| self.fault_after_insert(failure))
-        })
+    async fn change(&self, sql: String) -> Result<(), Fault> {
+        let response = self.session().await?.run(sql).await;
+        response
+            .map(drop)
+            .map_err(|failure| self.fault_after_insert(failure))
     }
 
-    fn literals<'a>(&'a self, rows: &'a Arc<BatchRows>) -> BoxFuture<'a, Result<Literals, Fault>> {
-        Box::pin(async move { Ok(self.session().await?.literals(rows)) })
+    async fn literals(&self, rows: &Arc<BatchRows>) -> Result<Literals, Fault> {
+        Ok(self.session().await?.literals(rows))
     }
 
-    fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(async move {
-            *self.session.lock() = None;
-            self.session().await.map(drop)
-        })
+    async fn probe(&self) -> Result<(), Fault> {
+        *self.session.lock() = None;
+        self.session().await.map(drop)
     }
 
-    fn close(&self) -> BoxFuture<'_, ()> {
-        Box::pin(self.dedup.inserts_ended())
+    async fn close(&self) {
+        self.dedup.inserts_ended().await
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -12,12 +13,11 @@ use super::dialect::DIALECT;
 use super::inspection::Inspection;
 use super::session::Server;
 use crate::base::value::{Checks, ConfigDuration, Password, Url};
-use crate::delivery::{BacklogStrategy, BoxFuture};
+use crate::delivery::BacklogStrategy;
 use crate::disposition::Fault;
 use crate::sinks::kit::table::ledger::ConnectionPurpose;
 use crate::sinks::kit::table::{
-    AuditConnection, Connecting, Database, Dialect, SqlSettings, SqlSinkProfile, TableSettings,
-    lifecycle,
+    AuditConnection, Database, Dialect, SqlSettings, SqlSinkProfile, TableSettings, lifecycle,
 };
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
@@ -97,6 +97,7 @@ impl UrlSettings for ClickhouseSettings {
     }
 }
 
+#[async_trait]
 impl SqlSettings for ClickhouseSettings {
     fn profile(&self) -> SqlSinkProfile {
         SqlSinkProfile {
@@ -157,24 +158,19 @@ impl SqlSettings for ClickhouseSettings {
         format!("{database}{table} of {}", self.shown_url())
     }
 
-    fn check_table<'a>(
-        &'a self,
-        stream: &'a str,
-    ) -> BoxFuture<'a, Result<DestinationCheck, Fault>> {
-        Box::pin(async move {
-            let server = Server::new(self, self.client()?)?;
-            lifecycle::inspect(&mut Inspection::new(self, &server), stream).await
-        })
+    async fn check_table(&self, stream: &str) -> Result<DestinationCheck, Fault> {
+        let server = Server::new(self, self.client()?)?;
+        lifecycle::inspect(&mut Inspection::new(self, &server), stream).await
     }
 
-    fn open_table(&self) -> Connecting<'_, dyn Database> {
-        Box::pin(async { Ok(Box::new(Clickhouse::open(self.clone()).await?) as _) })
+    async fn open_table(&self) -> Result<Box<dyn Database>, Fault> {
+        Ok(Box::new(Clickhouse::open(self.clone()).await?))
     }
 
-    fn open_audit(
+    async fn open_audit(
         &self,
         purpose: ConnectionPurpose,
-    ) -> Connecting<'_, dyn AuditConnection, ReadBackError> {
-        Box::pin(async move { Ok(Box::new(ClickhouseAudit::new(self, purpose)?) as _) })
+    ) -> Result<Box<dyn AuditConnection>, ReadBackError> {
+        Ok(Box::new(ClickhouseAudit::new(self, purpose)?))
     }
 }

@@ -1,5 +1,6 @@
 //! Runs the queries and the updates of `jetsink audit`.
 
+use async_trait::async_trait;
 use mysql_async::Error;
 use mysql_async::prelude::Queryable as _;
 
@@ -8,7 +9,6 @@ use super::connect::{Connection, cell, texts};
 use super::error::{Classifier, NO_SUCH_TABLE, Verdict, cannot_use, code_of, is_denied};
 use super::literal::Spelling;
 use super::schema::Schema;
-use crate::delivery::BoxFuture;
 use crate::disposition::{Fault, Refusal};
 use crate::sinks::ReadBackError;
 use crate::sinks::kit::table::ledger::ConnectionPurpose;
@@ -100,64 +100,59 @@ impl MysqlAudit {
     }
 }
 
+#[async_trait]
 impl AuditConnection for MysqlAudit {
-    fn describe<'a>(
-        &'a mut self,
-        settings: &'a TableSettings,
-    ) -> BoxFuture<'a, Result<Option<TableSchema>, ReadBackError>> {
-        Box::pin(async move {
-            let schema = Schema::read(&mut self.connection, &qualified(&settings.table)).await;
-            let schema =
-                schema.map_err(|error| query_error(&self.settings, &settings.table, &error))?;
-            Ok(schema.map(|schema| schema.table))
-        })
+    async fn describe(
+        &mut self,
+        settings: &TableSettings,
+    ) -> Result<Option<TableSchema>, ReadBackError> {
+        let schema = Schema::read(&mut self.connection, &qualified(&settings.table)).await;
+        let schema =
+            schema.map_err(|error| query_error(&self.settings, &settings.table, &error))?;
+        Ok(schema.map(|schema| schema.table))
     }
 
-    fn select<'a>(
-        &'a mut self,
-        table: &'a str,
+    async fn select(
+        &mut self,
+        table: &str,
         sql: String,
-        visit: RowVisitor<'a>,
-    ) -> BoxFuture<'a, Result<(), ReadBackError>> {
-        Box::pin(async move {
-            let failure = |error: Error| query_error(&self.settings, table, &error);
-            next_in_time(table, self.connection.query(SNAPSHOT))
-                .await?
-                .map_err(failure)?;
-            let response = next_in_time(table, self.connection.client.query_iter(sql)).await?;
-            let mut response = response.map_err(failure)?;
-            while let Some(row) = next_in_time(table, response.next())
-                .await?
-                .map_err(failure)?
-            {
-                let row = texts(&row);
-                visit(std::array::from_fn(|column| {
-                    cell(&row, column).parse().ok()
-                }));
-            }
-            Ok(())
-        })
+        visit: RowVisitor<'_>,
+    ) -> Result<(), ReadBackError> {
+        let failure = |error: Error| query_error(&self.settings, table, &error);
+        next_in_time(table, self.connection.query(SNAPSHOT))
+            .await?
+            .map_err(failure)?;
+        let response = next_in_time(table, self.connection.client.query_iter(sql)).await?;
+        let mut response = response.map_err(failure)?;
+        while let Some(row) = next_in_time(table, response.next())
+            .await?
+            .map_err(failure)?
+        {
+            let row = texts(&row);
+            visit(std::array::from_fn(|column| {
+                cell(&row, column).parse().ok()
+            }));
+        }
+        Ok(())
     }
 
-    fn update<'a>(&'a mut self, updates: &'a [Update]) -> BoxFuture<'a, Result<u64, Fault>> {
-        Box::pin(async move {
-            let statements = updates.iter().map(|update| self.statement(update));
-            let statements = statements.collect::<Result<_, _>>()?;
-            let error = match self.transaction(statements).await {
-                Ok(changed) => return Ok(changed),
-                Err(error) => error,
-            };
-            let undone = self
-                .connection
-                .query("ROLLBACK AND NO CHAIN NO RELEASE")
-                .await;
-            let error = undone.err().unwrap_or(error);
-            Err(self.classifier.verdict(&error).into_fault())
-        })
+    async fn update(&mut self, updates: &[Update]) -> Result<u64, Fault> {
+        let statements = updates.iter().map(|update| self.statement(update));
+        let statements = statements.collect::<Result<_, _>>()?;
+        let error = match self.transaction(statements).await {
+            Ok(changed) => return Ok(changed),
+            Err(error) => error,
+        };
+        let undone = self
+            .connection
+            .query("ROLLBACK AND NO CHAIN NO RELEASE")
+            .await;
+        let error = undone.err().unwrap_or(error);
+        Err(self.classifier.verdict(&error).into_fault())
     }
 
-    fn close(self: Box<Self>) -> BoxFuture<'static, ()> {
-        Box::pin(self.connection.close())
+    async fn close(self: Box<Self>) {
+        self.connection.close().await
     }
 }
 

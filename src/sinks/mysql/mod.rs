@@ -27,6 +27,7 @@ mod types;
 use std::ops::Range;
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::warn;
@@ -35,7 +36,6 @@ pub use settings::MysqlSettings;
 
 use self::error::{Failure, Verdict};
 use self::session::{Ending, Inserted, LeaveOut, Session};
-use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::locks::LockContention;
@@ -175,42 +175,39 @@ impl Mysql {
     }
 }
 
+#[async_trait]
 impl Database for Mysql {
     fn has_triggers(&self) -> bool {
         true
     }
 
-    fn store<'a>(
-        &'a self,
-        rows: &'a Arc<BatchRows>,
-        call: &'a Call<'a>,
-    ) -> BoxFuture<'a, Result<Vec<RowVersion>, Fault>> {
-        Box::pin(async move {
-            let began = Instant::now();
-            let written = self.store_or_defer(rows, call).await;
-            if let Err(Failure::Message(position, _)) = &written {
-                call.aborted_by(*position);
-            }
-            let inserted = written
-                .map_err(Failure::into_fault)
-                .inspect_err(|fault| self.locks.note_failure(call, fault, began))?;
-            Ok(inserted.conflicting_versions)
-        })
+    async fn store(
+        &self,
+        rows: &Arc<BatchRows>,
+        call: &Call<'_>,
+    ) -> Result<Vec<RowVersion>, Fault> {
+        let began = Instant::now();
+        let written = self.store_or_defer(rows, call).await;
+        if let Err(Failure::Message(position, _)) = &written {
+            call.aborted_by(*position);
+        }
+        let inserted = written
+            .map_err(Failure::into_fault)
+            .inspect_err(|fault| self.locks.note_failure(call, fault, began))?;
+        Ok(inserted.conflicting_versions)
     }
 
-    fn look_up<'a>(
-        &'a self,
-        rows: &'a Arc<BatchRows>,
-        positions: &'a [usize],
-        call: &'a Call<'a>,
-    ) -> BoxFuture<'a, Result<Vec<StoredMessage>, Fault>> {
-        Box::pin(async move {
-            let began = Instant::now();
-            let stored = self.stored_messages(rows, positions).await;
-            stored
-                .map_err(Failure::into_fault)
-                .inspect_err(|fault| self.locks.note_failure(call, fault, began))
-        })
+    async fn look_up(
+        &self,
+        rows: &Arc<BatchRows>,
+        positions: &[usize],
+        call: &Call<'_>,
+    ) -> Result<Vec<StoredMessage>, Fault> {
+        let began = Instant::now();
+        let stored = self.stored_messages(rows, positions).await;
+        stored
+            .map_err(Failure::into_fault)
+            .inspect_err(|fault| self.locks.note_failure(call, fault, began))
     }
 
     fn table(&self) -> String {
@@ -225,64 +222,52 @@ impl Database for Mysql {
         self.is_new
     }
 
-    fn test_row<'a>(&'a self, row: &'a Arc<BatchRows>) -> BoxFuture<'a, Option<TestRow>> {
-        Box::pin(async move {
-            let failed = Mutex::new(None);
-            let leave_out = |_, verdict| *failed.lock() = Some(verdict);
-            let written = self
-                .write(row, 0..1, Ending::Rollback, true, &leave_out)
-                .await;
-            let written = match failed.into_inner() {
-                Some(Verdict::Conflict(_)) => return Some(TestRow::Duplicate),
-                Some(verdict) => Err(verdict.into_fault()),
-                None => written.map_err(Failure::into_fault),
-            };
-            match written {
-                Ok(inserted) => inserted.has_changed.then_some(TestRow::Accepted),
-                Err(Fault::Refused(_)) => Some(TestRow::Refused),
-                Err(fault) => fault.is_unclear().then_some(TestRow::Refused),
-            }
-        })
+    async fn test_row(&self, row: &Arc<BatchRows>) -> Option<TestRow> {
+        let failed = Mutex::new(None);
+        let leave_out = |_, verdict| *failed.lock() = Some(verdict);
+        let written = self
+            .write(row, 0..1, Ending::Rollback, true, &leave_out)
+            .await;
+        let written = match failed.into_inner() {
+            Some(Verdict::Conflict(_)) => return Some(TestRow::Duplicate),
+            Some(verdict) => Err(verdict.into_fault()),
+            None => written.map_err(Failure::into_fault),
+        };
+        match written {
+            Ok(inserted) => inserted.has_changed.then_some(TestRow::Accepted),
+            Err(Fault::Refused(_)) => Some(TestRow::Refused),
+            Err(fault) => fault.is_unclear().then_some(TestRow::Refused),
+        }
     }
 
-    fn select_integers(&self, sql: String) -> BoxFuture<'_, Result<IntegerRows, Fault>> {
-        Box::pin(async move {
-            let rows = self.integers(sql, Ending::Rollback).await;
-            rows.map_err(Failure::into_fault)
-        })
+    async fn select_integers(&self, sql: String) -> Result<IntegerRows, Fault> {
+        let rows = self.integers(sql, Ending::Rollback).await;
+        rows.map_err(Failure::into_fault)
     }
 
-    fn change(&self, sql: String) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(async move {
-            let changed = self.integers(sql, Ending::Commit).await;
-            changed.map(drop).map_err(Failure::into_fault)
-        })
+    async fn change(&self, sql: String) -> Result<(), Fault> {
+        let changed = self.integers(sql, Ending::Commit).await;
+        changed.map(drop).map_err(Failure::into_fault)
     }
 
-    fn literals<'a>(&'a self, rows: &'a Arc<BatchRows>) -> BoxFuture<'a, Result<Literals, Fault>> {
-        Box::pin(async move {
-            let taken = self.slot.take().await?;
-            let literals = taken.session.literals(rows);
-            taken.put_back();
-            Ok(literals)
-        })
+    async fn literals(&self, rows: &Arc<BatchRows>) -> Result<Literals, Fault> {
+        let taken = self.slot.take().await?;
+        let literals = taken.session.literals(rows);
+        taken.put_back();
+        Ok(literals)
     }
 
-    fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(async move {
-            let no_rows = BatchRows::new(&TableLayout::new(&self.settings.table));
-            let written = self
-                .write(&no_rows, 0..0, Ending::Rollback, true, &|_, _| {})
-                .await;
-            written.map(drop).map_err(Failure::into_fault)
-        })
+    async fn probe(&self) -> Result<(), Fault> {
+        let no_rows = BatchRows::new(&TableLayout::new(&self.settings.table));
+        let written = self
+            .write(&no_rows, 0..0, Ending::Rollback, true, &|_, _| {})
+            .await;
+        written.map(drop).map_err(Failure::into_fault)
     }
 
-    fn close(&self) -> BoxFuture<'_, ()> {
-        Box::pin(async move {
-            if let Some(taken) = self.slot.take_idle().await {
-                taken.session.close().await;
-            }
-        })
+    async fn close(&self) {
+        if let Some(taken) = self.slot.take_idle().await {
+            taken.session.close().await;
+        }
     }
 }

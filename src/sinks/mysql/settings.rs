@@ -1,5 +1,6 @@
 //! Settings of the mysql sink.
 
+use async_trait::async_trait;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -12,13 +13,12 @@ use super::server::Server;
 use super::time_zone;
 use crate::base::value::{Checks, Password, Url};
 use crate::base::variable;
-use crate::delivery::{BacklogStrategy, BoxFuture};
+use crate::delivery::BacklogStrategy;
 use crate::disposition::Fault;
 use crate::sinks::connection_limits::ServerLimits;
 use crate::sinks::kit::table::ledger::{ConnectionPurpose, LedgerConnection};
 use crate::sinks::kit::table::{
-    AuditConnection, Connecting, Database, Dialect, SqlSettings, SqlSinkProfile, TableSettings,
-    lifecycle,
+    AuditConnection, Database, Dialect, SqlSettings, SqlSinkProfile, TableSettings, lifecycle,
 };
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
@@ -78,6 +78,7 @@ impl UrlSettings for MysqlSettings {
     }
 }
 
+#[async_trait]
 impl SqlSettings for MysqlSettings {
     fn profile(&self) -> SqlSinkProfile {
         SqlSinkProfile {
@@ -125,39 +126,37 @@ impl SqlSettings for MysqlSettings {
         format!("{} of {}", self.table.shown_name(), self.shown_url())
     }
 
-    fn check_table<'a>(
-        &'a self,
-        stream: &'a str,
-    ) -> BoxFuture<'a, Result<DestinationCheck, Fault>> {
-        Box::pin(async move {
-            let mut inspection = Inspection::connect(self).await?;
-            let check = lifecycle::inspect(&mut inspection, stream).await?;
-            inspection.connection.close().await;
-            Ok(check)
-        })
+    async fn check_table(&self, stream: &str) -> Result<DestinationCheck, Fault> {
+        let mut inspection = Inspection::connect(self).await?;
+        let check = lifecycle::inspect(&mut inspection, stream).await?;
+        inspection.connection.close().await;
+        Ok(check)
     }
 
-    fn open_table(&self) -> Connecting<'_, dyn Database> {
-        Box::pin(async { Ok(Box::new(Mysql::open(self.clone()).await?) as _) })
+    async fn open_table(&self) -> Result<Box<dyn Database>, Fault> {
+        Ok(Box::new(Mysql::open(self.clone()).await?))
     }
 
-    fn open_ledger(&self, _purpose: ConnectionPurpose) -> Connecting<'_, dyn LedgerConnection> {
-        Box::pin(async { Ok(Box::new(MysqlLedger::connect(self).await?) as _) })
+    async fn open_ledger(
+        &self,
+        _purpose: ConnectionPurpose,
+    ) -> Result<Box<dyn LedgerConnection>, Fault> {
+        Ok(Box::new(MysqlLedger::connect(self).await?))
     }
 
-    fn open_audit(
+    async fn open_audit(
         &self,
         purpose: ConnectionPurpose,
-    ) -> Connecting<'_, dyn AuditConnection, ReadBackError> {
-        Box::pin(async move { Ok(Box::new(MysqlAudit::connect(self, purpose).await?) as _) })
+    ) -> Result<Box<dyn AuditConnection>, ReadBackError> {
+        Ok(Box::new(MysqlAudit::connect(self, purpose).await?))
     }
 
     fn limited_url(&self) -> Option<Url> {
         self.current_url().ok()
     }
 
-    fn connection_limits(&self) -> BoxFuture<'_, Result<ServerLimits, Fault>> {
+    async fn connection_limits(&self) -> Result<ServerLimits, Fault> {
         let limits = super::connection_limits::read(self);
-        Box::pin(lifecycle::in_time(self.shown_url(), limits))
+        lifecycle::in_time(self.shown_url(), limits).await
     }
 }

@@ -2,6 +2,7 @@
 
 use std::pin::pin;
 
+use async_trait::async_trait;
 use futures_util::TryStreamExt as _;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Error, SimpleQueryMessage};
@@ -14,7 +15,6 @@ use super::error::{Classifier, cannot_use};
 use super::query::query;
 use super::schema::Schema;
 use super::session::InsertMethod;
-use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::ReadBackError;
 use crate::sinks::kit::table::{
@@ -51,64 +51,58 @@ impl PostgresAudit {
     }
 }
 
+#[async_trait]
 impl AuditConnection for PostgresAudit {
-    fn describe<'a>(
-        &'a mut self,
-        settings: &'a TableSettings,
-    ) -> BoxFuture<'a, Result<Option<TableSchema>, ReadBackError>> {
-        Box::pin(async move {
-            let schema =
-                Schema::read(&self.client, &settings.table, &TableLayout::new(settings)).await;
-            let schema =
-                schema.map_err(|error| query_error(&self.settings, &settings.table, &error))?;
-            Ok(schema.table)
-        })
+    async fn describe(
+        &mut self,
+        settings: &TableSettings,
+    ) -> Result<Option<TableSchema>, ReadBackError> {
+        let schema = Schema::read(&self.client, &settings.table, &TableLayout::new(settings)).await;
+        let schema =
+            schema.map_err(|error| query_error(&self.settings, &settings.table, &error))?;
+        Ok(schema.table)
     }
 
-    fn select<'a>(
-        &'a mut self,
-        table: &'a str,
+    async fn select(
+        &mut self,
+        table: &str,
         sql: String,
-        visit: RowVisitor<'a>,
-    ) -> BoxFuture<'a, Result<(), ReadBackError>> {
-        Box::pin(async move {
-            let failure = |error: Error| query_error(&self.settings, table, &error);
-            let response = next_in_time(table, self.client.simple_query_raw(&sql)).await?;
-            let mut response = pin!(response.map_err(failure)?);
-            while let Some(message) = next_in_time(table, response.try_next())
-                .await?
-                .map_err(failure)?
-            {
-                if let SimpleQueryMessage::Row(row) = message {
-                    visit(std::array::from_fn(|column| {
-                        row.try_get(column).ok()??.parse().ok()
-                    }));
-                }
+        visit: RowVisitor<'_>,
+    ) -> Result<(), ReadBackError> {
+        let failure = |error: Error| query_error(&self.settings, table, &error);
+        let response = next_in_time(table, self.client.simple_query_raw(&sql)).await?;
+        let mut response = pin!(response.map_err(failure)?);
+        while let Some(message) = next_in_time(table, response.try_next())
+            .await?
+            .map_err(failure)?
+        {
+            if let SimpleQueryMessage::Row(row) = message {
+                visit(std::array::from_fn(|column| {
+                    row.try_get(column).ok()??.parse().ok()
+                }));
             }
-            Ok(())
-        })
+        }
+        Ok(())
     }
 
-    fn update<'a>(&'a mut self, updates: &'a [Update]) -> BoxFuture<'a, Result<u64, Fault>> {
-        Box::pin(async move {
-            // The statements of one query are one transaction.
-            let mut statements = vec![LOCK_TIMEOUT.to_owned()];
-            for update in updates {
-                let literals: Vec<_> = update
-                    .values
-                    .iter()
-                    .map(|(_, value)| sql_literal(value))
-                    .collect();
-                statements.push(update.sql(&self.table, &literals));
-            }
-            let responses = query(&self.client, &statements.join("; ")).await;
-            let responses = responses.map_err(|error| {
-                self.classifier
-                    .failure(&error, InsertMethod::Staged)
-                    .into_fault()
-            })?;
-            Ok(responses.row_counts().sum())
-        })
+    async fn update(&mut self, updates: &[Update]) -> Result<u64, Fault> {
+        // The statements of one query are one transaction.
+        let mut statements = vec![LOCK_TIMEOUT.to_owned()];
+        for update in updates {
+            let literals: Vec<_> = update
+                .values
+                .iter()
+                .map(|(_, value)| sql_literal(value))
+                .collect();
+            statements.push(update.sql(&self.table, &literals));
+        }
+        let responses = query(&self.client, &statements.join("; ")).await;
+        let responses = responses.map_err(|error| {
+            self.classifier
+                .failure(&error, InsertMethod::Staged)
+                .into_fault()
+        })?;
+        Ok(responses.row_counts().sum())
     }
 }
 

@@ -34,6 +34,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use async_trait::async_trait;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::warn;
@@ -42,7 +43,6 @@ pub use settings::PostgresSettings;
 
 use self::error::Failure;
 use self::session::{InsertMethod, Progress, Session};
-use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::locks::LockContention;
@@ -231,41 +231,38 @@ async fn expire_stage(slot: Arc<SessionSlot<Session>>) {
     }
 }
 
+#[async_trait]
 impl Database for Postgres {
     fn has_triggers(&self) -> bool {
         true
     }
 
-    fn store<'a>(
-        &'a self,
-        rows: &'a Arc<BatchRows>,
-        call: &'a Call<'a>,
-    ) -> BoxFuture<'a, Result<Vec<RowVersion>, Fault>> {
-        Box::pin(async move {
-            let began = Instant::now();
-            let written = self.store_or_defer(rows, call).await;
-            if let Err(Failure::Row(row, _)) = &written {
-                call.aborted_by(rows.message_of(*row));
-            }
-            written
-                .map_err(Failure::into_fault)
-                .inspect_err(|fault| self.locks.note_failure(call, fault, began))
-        })
+    async fn store(
+        &self,
+        rows: &Arc<BatchRows>,
+        call: &Call<'_>,
+    ) -> Result<Vec<RowVersion>, Fault> {
+        let began = Instant::now();
+        let written = self.store_or_defer(rows, call).await;
+        if let Err(Failure::Row(row, _)) = &written {
+            call.aborted_by(rows.message_of(*row));
+        }
+        written
+            .map_err(Failure::into_fault)
+            .inspect_err(|fault| self.locks.note_failure(call, fault, began))
     }
 
-    fn look_up<'a>(
-        &'a self,
-        rows: &'a Arc<BatchRows>,
-        positions: &'a [usize],
-        call: &'a Call<'a>,
-    ) -> BoxFuture<'a, Result<Vec<StoredMessage>, Fault>> {
-        Box::pin(async move {
-            let began = Instant::now();
-            let stored = self.stored_messages(rows, positions).await;
-            stored
-                .map_err(Failure::into_fault)
-                .inspect_err(|fault| self.locks.note_failure(call, fault, began))
-        })
+    async fn look_up(
+        &self,
+        rows: &Arc<BatchRows>,
+        positions: &[usize],
+        call: &Call<'_>,
+    ) -> Result<Vec<StoredMessage>, Fault> {
+        let began = Instant::now();
+        let stored = self.stored_messages(rows, positions).await;
+        stored
+            .map_err(Failure::into_fault)
+            .inspect_err(|fault| self.locks.note_failure(call, fault, began))
     }
 
     fn table(&self) -> String {
@@ -280,65 +277,57 @@ impl Database for Postgres {
         self.is_new
     }
 
-    fn test_row<'a>(&'a self, row: &'a Arc<BatchRows>) -> BoxFuture<'a, Option<TestRow>> {
-        Box::pin(async move {
-            let is_left_out = AtomicBool::new(false);
-            let report = |_, _| is_left_out.store(true, Ordering::Relaxed);
-            let mut progress = Progress::new(&report);
-            match self
-                .write(row, 0..1, InsertMethod::Rehearsal, true, &mut progress)
-                .await
-            {
-                Ok(_) if is_left_out.load(Ordering::Relaxed) => Some(TestRow::Refused),
-                Ok(_) => Some(TestRow::Accepted),
-                Err(Failure::Duplicate) => Some(TestRow::Duplicate),
-                Err(failure) => {
-                    let fault = failure.into_fault();
-                    let is_refused = fault.is_unclear() || matches!(fault, Fault::Refused(_));
-                    is_refused.then_some(TestRow::Refused)
-                }
+    async fn test_row(&self, row: &Arc<BatchRows>) -> Option<TestRow> {
+        let is_left_out = AtomicBool::new(false);
+        let report = |_, _| is_left_out.store(true, Ordering::Relaxed);
+        let mut progress = Progress::new(&report);
+        match self
+            .write(row, 0..1, InsertMethod::Rehearsal, true, &mut progress)
+            .await
+        {
+            Ok(_) if is_left_out.load(Ordering::Relaxed) => Some(TestRow::Refused),
+            Ok(_) => Some(TestRow::Accepted),
+            Err(Failure::Duplicate) => Some(TestRow::Duplicate),
+            Err(failure) => {
+                let fault = failure.into_fault();
+                let is_refused = fault.is_unclear() || matches!(fault, Fault::Refused(_));
+                is_refused.then_some(TestRow::Refused)
             }
-        })
+        }
     }
 
-    fn select_positions(&self, sql: String) -> BoxFuture<'_, Result<IntegerRows, Fault>> {
-        Box::pin(async move {
-            let taken = self.slot.take().await?;
-            let rows = taken.session.select(&sql).await;
-            taken.put_back_if(rows.is_ok());
-            rows.map_err(Failure::into_fault)
-        })
+    async fn select_positions(&self, sql: String) -> Result<IntegerRows, Fault> {
+        let taken = self.slot.take().await?;
+        let rows = taken.session.select(&sql).await;
+        taken.put_back_if(rows.is_ok());
+        rows.map_err(Failure::into_fault)
     }
 
-    fn select_integers(&self, sql: String) -> BoxFuture<'_, Result<IntegerRows, Fault>> {
-        Box::pin(async move { self.run(&sql).await })
+    async fn select_integers(&self, sql: String) -> Result<IntegerRows, Fault> {
+        self.run(&sql).await
     }
 
-    fn change(&self, sql: String) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(async move { self.run(&sql).await.map(drop) })
+    async fn change(&self, sql: String) -> Result<(), Fault> {
+        self.run(&sql).await.map(drop)
     }
 
-    fn literals<'a>(&'a self, rows: &'a Arc<BatchRows>) -> BoxFuture<'a, Result<Literals, Fault>> {
-        Box::pin(async move {
-            let taken = self.slot.take().await?;
-            let literals = taken.session.literals(rows);
-            taken.put_back();
-            Ok(literals)
-        })
+    async fn literals(&self, rows: &Arc<BatchRows>) -> Result<Literals, Fault> {
+        let taken = self.slot.take().await?;
+        let literals = taken.session.literals(rows);
+        taken.put_back();
+        Ok(literals)
     }
 
-    fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(async move {
-            let no_rows = BatchRows::new(&TableLayout::new(&self.settings.table));
-            let mut progress = Progress::new(&|_, _| {});
-            let written = self
-                .write(&no_rows, 0..0, InsertMethod::Direct, true, &mut progress)
-                .await;
-            written.map(drop).map_err(Failure::into_fault)
-        })
+    async fn probe(&self) -> Result<(), Fault> {
+        let no_rows = BatchRows::new(&TableLayout::new(&self.settings.table));
+        let mut progress = Progress::new(&|_, _| {});
+        let written = self
+            .write(&no_rows, 0..0, InsertMethod::Direct, true, &mut progress)
+            .await;
+        written.map(drop).map_err(Failure::into_fault)
     }
 
-    fn close(&self) -> BoxFuture<'_, ()> {
-        Box::pin(async move { drop(self.slot.take_idle().await) })
+    async fn close(&self) {
+        drop(self.slot.take_idle().await)
     }
 }

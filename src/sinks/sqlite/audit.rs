@@ -1,5 +1,6 @@
 //! Runs the queries and the updates of `jetsink audit`.
 
+use async_trait::async_trait;
 use rusqlite::TransactionBehavior;
 use rusqlite::config::DbConfig;
 use tokio::task::block_in_place;
@@ -8,7 +9,6 @@ use super::SqliteSettings;
 use super::connection::{connect, open_flags, read_table};
 use super::error::{cannot_use, fault_of};
 use super::insert::execute;
-use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::ReadBackError;
 use crate::sinks::kit::table::ledger::ConnectionPurpose;
@@ -59,28 +59,27 @@ impl SqliteAudit {
     }
 }
 
+#[async_trait]
 impl AuditConnection for SqliteAudit {
-    fn describe<'a>(
-        &'a mut self,
-        settings: &'a TableSettings,
-    ) -> BoxFuture<'a, Result<Option<TableSchema>, ReadBackError>> {
-        Box::pin(async move {
-            let table = block_in_place(|| read_table(&self.connection, settings));
-            table.map_err(|error| cannot_use(&self.settings, &error).into())
-        })
+    async fn describe(
+        &mut self,
+        settings: &TableSettings,
+    ) -> Result<Option<TableSchema>, ReadBackError> {
+        let table = block_in_place(|| read_table(&self.connection, settings));
+        table.map_err(|error| cannot_use(&self.settings, &error).into())
     }
 
-    fn select<'a>(
-        &'a mut self,
-        table: &'a str,
+    async fn select(
+        &mut self,
+        table: &str,
         sql: String,
-        visit: RowVisitor<'a>,
-    ) -> BoxFuture<'a, Result<(), ReadBackError>> {
-        Box::pin(async move { block_in_place(|| select(self, table, &sql, visit)) })
+        visit: RowVisitor<'_>,
+    ) -> Result<(), ReadBackError> {
+        block_in_place(|| select(self, table, &sql, visit))
     }
 
-    fn update<'a>(&'a mut self, updates: &'a [Update]) -> BoxFuture<'a, Result<u64, Fault>> {
-        Box::pin(async move { block_in_place(|| self.transaction(updates)).map_err(fault_of) })
+    async fn update(&mut self, updates: &[Update]) -> Result<u64, Fault> {
+        block_in_place(|| self.transaction(updates)).map_err(fault_of)
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use parking_lot::Mutex;
 use rusqlite::config::DbConfig;
 use rusqlite::types::ValueRef;
@@ -18,7 +19,6 @@ use super::gaps::{LastTransaction, rest_of_gap};
 use super::insert::bind;
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::value::DataType;
-use crate::delivery::BoxFuture;
 use crate::disposition::{Fault, Refusal};
 use crate::sinks::kit::table::ledger::{
     ConnectionPurpose, Execution, FailureCause, LedgerConnection, SavepointFailure, Statement,
@@ -142,6 +142,7 @@ impl OpenFile {
     }
 }
 
+#[async_trait]
 impl LedgerConnection for SqliteLedger {
     fn dialect(&self) -> Dialect<'static> {
         // The application's own SQLite can be older than STRICT, and could then not open the file.
@@ -151,142 +152,116 @@ impl LedgerConnection for SqliteLedger {
         }
     }
 
-    fn query<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<TextRows, Fault>> {
-        Box::pin(async move {
-            let sql = sql.to_owned();
-            self.with_file(move |file| {
-                check_is_in_place(&file.settings.path, file.id)?;
-                file.query(&sql).map_err(own_fault)
-            })
+    async fn query(&mut self, sql: &str) -> Result<TextRows, Fault> {
+        let sql = sql.to_owned();
+        self.with_file(move |file| {
+            check_is_in_place(&file.settings.path, file.id)?;
+            file.query(&sql).map_err(own_fault)
+        })
+        .await
+    }
+
+    async fn begin(&mut self) -> Result<(), Fault> {
+        self.query("BEGIN").await?;
+        // Only a query makes the connection notice that another program has changed the schema.
+        self.query("SELECT 1 FROM sqlite_schema LIMIT 1")
             .await
-        })
+            .map(drop)
     }
 
-    fn begin(&mut self) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(async move {
-            self.query("BEGIN").await?;
-            // Only a query makes the connection notice that another program has changed the schema.
-            self.query("SELECT 1 FROM sqlite_schema LIMIT 1")
-                .await
-                .map(drop)
-        })
-    }
-
-    fn begin_locked<'a>(
-        &'a mut self,
-        select: &'a str,
+    async fn begin_locked(
+        &mut self,
+        select: &str,
         _waits_for_locks: bool,
-    ) -> BoxFuture<'a, Result<TextRows, Fault>> {
-        Box::pin(async move {
-            sleep(self.last_transaction.pause(SystemClock.now())).await;
-            let began = SystemClock.now();
-            self.query("BEGIN IMMEDIATE").await?;
-            // Another pipeline may have released the lock because a gap has begun.
-            let locked_at = SystemClock.now();
-            if locked_at > began.plus(NOTICEABLE_WAIT) {
-                let pause = rest_of_gap(locked_at);
-                if !pause.is_zero() {
-                    self.query("ROLLBACK").await?;
-                    sleep(pause).await;
-                    self.query("BEGIN IMMEDIATE").await?;
+    ) -> Result<TextRows, Fault> {
+        sleep(self.last_transaction.pause(SystemClock.now())).await;
+        let began = SystemClock.now();
+        self.query("BEGIN IMMEDIATE").await?;
+        // Another pipeline may have released the lock because a gap has begun.
+        let locked_at = SystemClock.now();
+        if locked_at > began.plus(NOTICEABLE_WAIT) {
+            let pause = rest_of_gap(locked_at);
+            if !pause.is_zero() {
+                self.query("ROLLBACK").await?;
+                sleep(pause).await;
+                self.query("BEGIN IMMEDIATE").await?;
+            }
+        }
+        self.last_transaction.began = SystemClock.now();
+        self.query(select).await
+    }
+
+    async fn describe(
+        &mut self,
+        name: &str,
+        _layout: &TableLayout,
+    ) -> Result<TableDescription, Fault> {
+        let settings = TableSettings {
+            table: name.to_owned(),
+            ..TableSettings::default()
+        };
+        let table =
+            self.with_file(move |file| read_table(&file.connection, &settings).map_err(own_fault));
+        Ok(TableDescription {
+            table: table.await?,
+            ..TableDescription::default()
+        })
+    }
+
+    async fn table_version(&mut self, _name: &str) -> Result<String, Fault> {
+        let rows = self.query("PRAGMA schema_version").await?;
+        Ok(rows.into_iter().flatten().flatten().collect())
+    }
+
+    async fn prepare(&mut self, statements: &[Statement]) -> Result<Vec<Vec<String>>, Fault> {
+        let statements = statements.to_vec();
+        self.with_file(move |file| {
+            // A cached statement would report a dropped table only when a message runs it.
+            for statement in &statements {
+                if let Err(error) = file.connection.prepare(&statement.text) {
+                    return Err(lasting_cause(error)
+                        .map_or_else(|fault| fault, |cause| statement.unusable(&cause)));
                 }
             }
-            self.last_transaction.began = SystemClock.now();
-            self.query(select).await
+            file.statements = statements;
+            Ok(Vec::new())
         })
+        .await
     }
 
-    fn describe<'a>(
-        &'a mut self,
-        name: &'a str,
-        _layout: &'a TableLayout,
-    ) -> BoxFuture<'a, Result<TableDescription, Fault>> {
-        Box::pin(async move {
-            let settings = TableSettings {
-                table: name.to_owned(),
-                ..TableSettings::default()
-            };
-            let table = self
-                .with_file(move |file| read_table(&file.connection, &settings).map_err(own_fault));
-            Ok(TableDescription {
-                table: table.await?,
-                ..TableDescription::default()
+    async fn run(&mut self, part: &[Execution<'_>]) -> Result<(), SavepointFailure> {
+        let part: Vec<_> = part.iter().map(to_owned).collect();
+        let failure = self.with_file(move |file| file.run(&part)).await;
+        failure
+            .map_err(|fault| SavepointFailure::new(0, fault))?
+            .map_or(Ok(()), Err)
+    }
+
+    async fn commit(&mut self) -> Result<(), Fault> {
+        let committed = self
+            .with_file(|file| {
+                file.connection.execute_batch("COMMIT").map_err(fault_of)?;
+                check_is_in_place(&file.settings.path, file.id)
             })
-        })
+            .await;
+        self.last_transaction.note_end(SystemClock.now());
+        committed
     }
 
-    fn table_version<'a>(&'a mut self, _name: &'a str) -> BoxFuture<'a, Result<String, Fault>> {
-        Box::pin(async move {
-            let rows = self.query("PRAGMA schema_version").await?;
-            Ok(rows.into_iter().flatten().flatten().collect())
+    async fn roll_back(&mut self) -> Result<(), Fault> {
+        self.last_transaction.note_end(SystemClock.now());
+        self.with_file(|file| {
+            if file.connection.is_autocommit() {
+                return Ok(());
+            }
+            file.connection.execute_batch("ROLLBACK").map_err(own_fault)
         })
+        .await
     }
 
-    fn prepare<'a>(
-        &'a mut self,
-        statements: &'a [Statement],
-    ) -> BoxFuture<'a, Result<Vec<Vec<String>>, Fault>> {
-        Box::pin(async move {
-            let statements = statements.to_vec();
-            self.with_file(move |file| {
-                // A cached statement would report a dropped table only when a message runs it.
-                for statement in &statements {
-                    if let Err(error) = file.connection.prepare(&statement.text) {
-                        return Err(lasting_cause(error)
-                            .map_or_else(|fault| fault, |cause| statement.unusable(&cause)));
-                    }
-                }
-                file.statements = statements;
-                Ok(Vec::new())
-            })
-            .await
-        })
-    }
-
-    fn run<'a>(
-        &'a mut self,
-        part: &'a [Execution<'_>],
-    ) -> BoxFuture<'a, Result<(), SavepointFailure>> {
-        Box::pin(async move {
-            let part: Vec<_> = part.iter().map(to_owned).collect();
-            let failure = self.with_file(move |file| file.run(&part)).await;
-            failure
-                .map_err(|fault| SavepointFailure::new(0, fault))?
-                .map_or(Ok(()), Err)
-        })
-    }
-
-    fn commit(&mut self) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(async move {
-            let committed = self
-                .with_file(|file| {
-                    file.connection.execute_batch("COMMIT").map_err(fault_of)?;
-                    check_is_in_place(&file.settings.path, file.id)
-                })
-                .await;
-            self.last_transaction.note_end(SystemClock.now());
-            committed
-        })
-    }
-
-    fn roll_back(&mut self) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(async move {
-            self.last_transaction.note_end(SystemClock.now());
-            self.with_file(|file| {
-                if file.connection.is_autocommit() {
-                    return Ok(());
-                }
-                file.connection.execute_batch("ROLLBACK").map_err(own_fault)
-            })
-            .await
-        })
-    }
-
-    fn close(self: Box<Self>) -> BoxFuture<'static, ()> {
-        Box::pin(async move {
-            // SQLite copies its log into the file when the last connection is dropped.
-            drop(spawn_blocking(move || drop(self)).await);
-        })
+    async fn close(self: Box<Self>) {
+        // SQLite copies its log into the file when the last connection is dropped.
+        drop(spawn_blocking(move || drop(self)).await);
     }
 }
 

@@ -15,12 +15,12 @@ mod types;
 
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use parking_lot::Mutex;
 
 pub use settings::SqliteSettings;
 
 use self::connection::{Connection, Stored};
-use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::{
@@ -50,10 +50,10 @@ impl Sqlite {
 
     /// Runs `work` on a thread that may block. A cancelled write still runs to its end there, and
     /// the next write waits for it.
-    fn run<T: Send + 'static>(
+    async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Connection) -> Result<T, Fault> + Send + 'static,
-    ) -> BoxFuture<'_, Result<T, Fault>> {
+    ) -> Result<T, Fault> {
         let (settings, connection) = (self.settings.clone(), Arc::clone(&self.connection));
         let result = tokio::task::spawn_blocking(move || {
             let mut connection = connection.lock();
@@ -66,54 +66,53 @@ impl Sqlite {
             }
             result
         });
-        Box::pin(async {
-            result
-                .await
-                .unwrap_or_else(|_| Err(Fault::transient("the thread of the database has ended")))
-        })
+
+        result
+            .await
+            .unwrap_or_else(|_| Err(Fault::transient("the thread of the database has ended")))
     }
 }
 
+#[async_trait]
 impl Database for Sqlite {
     fn has_triggers(&self) -> bool {
         true
     }
 
-    fn store<'a>(
-        &'a self,
-        rows: &'a Arc<BatchRows>,
-        call: &'a Call<'a>,
-    ) -> BoxFuture<'a, Result<Vec<RowVersion>, Fault>> {
+    async fn store(
+        &self,
+        rows: &Arc<BatchRows>,
+        call: &Call<'_>,
+    ) -> Result<Vec<RowVersion>, Fault> {
         let (rows, positions) = (Arc::clone(rows), call.positions());
         let stored = self.run(move |connection| connection.store(&rows, positions));
-        Box::pin(async {
-            match stored.await? {
-                Stored::Except {
-                    failed,
-                    conflicting_versions,
-                } => {
-                    for (position, fault) in failed {
-                        call.report(position, Err(fault));
-                    }
-                    Ok(conflicting_versions)
+        match stored.await? {
+            Stored::Except {
+                failed,
+                conflicting_versions,
+            } => {
+                for (position, fault) in failed {
+                    call.report(position, Err(fault));
                 }
-                Stored::Nothing { position, fault } => {
-                    call.aborted_by(position);
-                    Err(fault)
-                }
+                Ok(conflicting_versions)
             }
-        })
+            Stored::Nothing { position, fault } => {
+                call.aborted_by(position);
+                Err(fault)
+            }
+        }
     }
 
-    fn look_up<'a>(
-        &'a self,
-        rows: &'a Arc<BatchRows>,
-        positions: &'a [usize],
-        _call: &'a Call<'a>,
-    ) -> BoxFuture<'a, Result<Vec<StoredMessage>, Fault>> {
+    async fn look_up(
+        &self,
+        rows: &Arc<BatchRows>,
+        positions: &[usize],
+        _call: &Call<'_>,
+    ) -> Result<Vec<StoredMessage>, Fault> {
         let rows = Arc::clone(rows);
         let positions = positions.to_vec();
         self.run(move |connection| connection.look_up(&rows, &positions))
+            .await
     }
 
     fn table(&self) -> String {
@@ -124,34 +123,34 @@ impl Database for Sqlite {
         self.is_new
     }
 
-    fn test_row<'a>(&'a self, row: &'a Arc<BatchRows>) -> BoxFuture<'a, Option<TestRow>> {
+    async fn test_row(&self, row: &Arc<BatchRows>) -> Option<TestRow> {
         let row = Arc::clone(row);
         let rehearsed = self.run(move |connection| connection.rehearse(&row));
-        Box::pin(async { rehearsed.await.ok().flatten() })
+        rehearsed.await.ok().flatten()
     }
 
-    fn select_integers(&self, sql: String) -> BoxFuture<'_, Result<IntegerRows, Fault>> {
-        self.run(move |connection| connection.integers(&sql))
+    async fn select_integers(&self, sql: String) -> Result<IntegerRows, Fault> {
+        self.run(move |connection| connection.integers(&sql)).await
     }
 
-    fn change(&self, sql: String) -> BoxFuture<'_, Result<(), Fault>> {
-        self.run(move |connection| connection.change(&sql))
+    async fn change(&self, sql: String) -> Result<(), Fault> {
+        self.run(move |connection| connection.change(&sql)).await
     }
 
-    fn literals<'a>(&'a self, rows: &'a Arc<BatchRows>) -> BoxFuture<'a, Result<Literals, Fault>> {
+    async fn literals(&self, rows: &Arc<BatchRows>) -> Result<Literals, Fault> {
         let rows = Arc::clone(rows);
-        self.run(move |connection| connection.literals(&rows))
+        self.run(move |connection| connection.literals(&rows)).await
     }
 
-    fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
-        self.run(Connection::probe)
+    async fn probe(&self) -> Result<(), Fault> {
+        self.run(Connection::probe).await
     }
 
-    fn close(&self) -> BoxFuture<'_, ()> {
+    async fn close(&self) {
         let connection = Arc::clone(&self.connection);
         // SQLite copies its log into the file when the connection is dropped.
         let closed = tokio::task::spawn_blocking(move || drop(connection.lock().take()));
-        Box::pin(async { drop(closed.await) })
+        drop(closed.await)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use async_trait::async_trait;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -10,13 +11,13 @@ use super::audit::SqliteAudit;
 use super::dialect::DIALECT;
 use super::ledger::SqliteLedger;
 use crate::base::value::{Checks, is_not_set};
-use crate::delivery::{BacklogStrategy, BoxFuture};
+use crate::delivery::BacklogStrategy;
 use crate::diagnostics::Finding;
 use crate::disposition::Fault;
 use crate::sinks::kit::table::ledger::{ConnectionPurpose, LedgerConnection};
 use crate::sinks::kit::table::{
-    AuditConnection, Connecting, Database, Dialect, SqlSettings, SqlSinkProfile, TableLayout,
-    TableSchema, TableSettings, quoted,
+    AuditConnection, Database, Dialect, SqlSettings, SqlSinkProfile, TableLayout, TableSchema,
+    TableSettings, quoted,
 };
 use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError};
 
@@ -41,6 +42,7 @@ impl SqliteSettings {
     }
 }
 
+#[async_trait]
 impl SqlSettings for SqliteSettings {
     fn profile(&self) -> SqlSinkProfile {
         SqlSinkProfile {
@@ -95,27 +97,27 @@ impl SqlSettings for SqliteSettings {
         format!("{} of {}", self.table.shown_name(), self.path.display())
     }
 
-    fn check_table<'a>(
-        &'a self,
-        stream: &'a str,
-    ) -> BoxFuture<'a, Result<DestinationCheck, Fault>> {
-        Box::pin(super::inspection::inspect(self.clone(), stream.to_owned()))
+    async fn check_table(&self, stream: &str) -> Result<DestinationCheck, Fault> {
+        super::inspection::inspect(self.clone(), stream.to_owned()).await
     }
 
-    fn open_table(&self) -> Connecting<'_, dyn Database> {
-        Box::pin(async { Ok(Box::new(Sqlite::open(self.clone()).await?) as _) })
+    async fn open_table(&self) -> Result<Box<dyn Database>, Fault> {
+        Ok(Box::new(Sqlite::open(self.clone()).await?))
     }
 
-    fn open_ledger(&self, purpose: ConnectionPurpose) -> Connecting<'_, dyn LedgerConnection> {
-        Box::pin(
-            async move { Ok(Box::new(SqliteLedger::connect(self.clone(), purpose).await?) as _) },
-        )
-    }
-
-    fn open_audit(
+    async fn open_ledger(
         &self,
         purpose: ConnectionPurpose,
-    ) -> Connecting<'_, dyn AuditConnection, ReadBackError> {
-        Box::pin(async move { Ok(Box::new(SqliteAudit::open(self, purpose)?) as _) })
+    ) -> Result<Box<dyn LedgerConnection>, Fault> {
+        Ok(Box::new(
+            SqliteLedger::connect(self.clone(), purpose).await?,
+        ))
+    }
+
+    async fn open_audit(
+        &self,
+        purpose: ConnectionPurpose,
+    ) -> Result<Box<dyn AuditConnection>, ReadBackError> {
+        Ok(Box::new(SqliteAudit::open(self, purpose)?))
     }
 }

@@ -3,7 +3,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::base::json;
-use crate::delivery::Sink;
+use crate::delivery::{BoxFuture, Sink};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
 use crate::sinks::{OpenError, SinkSettings as _};

@@ -1,38 +1,38 @@
 //! The connection with which `jetsink audit` reads a table back and fills a column. The commands
 //! that propose a configuration read the catalog with it too.
 
+use async_trait::async_trait;
+
 use super::ledger::ConnectionPurpose;
 use super::{IntegerRow, SqlSettings, TableSchema, TableSettings, Update};
-use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::ReadBackError;
 
 pub(in crate::sinks) type RowVisitor<'a> = &'a mut (dyn FnMut(IntegerRow) + Send);
 
 /// A connection that a command uses beside those of a running daemon.
+#[async_trait]
 pub(in crate::sinks) trait AuditConnection: Send {
     /// Reads the schema of the table that these settings name, or `None` if it does not exist.
-    fn describe<'a>(
-        &'a mut self,
-        settings: &'a TableSettings,
-    ) -> BoxFuture<'a, Result<Option<TableSchema>, ReadBackError>>;
+    async fn describe(
+        &mut self,
+        settings: &TableSettings,
+    ) -> Result<Option<TableSchema>, ReadBackError>;
 
     /// Calls `visit` for each row as it arrives. All rows come from one snapshot of the table, so
     /// a row that the daemon replaces meanwhile appears exactly once.
-    fn select<'a>(
-        &'a mut self,
-        table: &'a str,
+    async fn select(
+        &mut self,
+        table: &str,
         sql: String,
-        visit: RowVisitor<'a>,
-    ) -> BoxFuture<'a, Result<(), ReadBackError>>;
+        visit: RowVisitor<'_>,
+    ) -> Result<(), ReadBackError>;
 
     /// Runs all updates or none, and returns how many rows have changed. The connection must have
     /// been opened for writing, from the settings of a single table.
-    fn update<'a>(&'a mut self, updates: &'a [Update]) -> BoxFuture<'a, Result<u64, Fault>>;
+    async fn update(&mut self, updates: &[Update]) -> Result<u64, Fault>;
 
-    fn close(self: Box<Self>) -> BoxFuture<'static, ()> {
-        Box::pin(std::future::ready(()))
-    }
+    async fn close(self: Box<Self>) {}
 }
 
 /// Each query has a connection of its own, since hours can pass between the queries of an audit.

@@ -96,5 +96,5 @@ pub(in crate::sinks) use search::RefusalSearch;
 pub(in crate::sinks) use session_slot::{SessionSlot, TakenSession};
 pub(in crate::sinks) use sink::{Database, IntegerRows, TableSink, TestRow};
 pub(in crate::sinks) use sql::{list, literal, qualified, quoted};
-pub(in crate::sinks) use sql_settings::{Connecting, SqlSettings, SqlSinkProfile};
+pub(in crate::sinks) use sql_settings::{SqlSettings, SqlSinkProfile};
 pub(in crate::sinks) use version::RowVersion;

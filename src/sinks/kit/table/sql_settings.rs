@@ -8,6 +8,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
+
 use super::catalog::SqlCatalog;
 use super::fill::TableFill;
 use super::ledger::{ConnectionPurpose, LedgerConnection, LedgerSetup};
@@ -40,6 +42,7 @@ pub(in crate::sinks) struct SqlSinkProfile {
 }
 
 /// The settings of an SQL sink, which name its dialect and open its connections.
+#[async_trait]
 pub(in crate::sinks) trait SqlSettings:
     Send + Sync + fmt::Debug + 'static
 {
@@ -64,20 +67,22 @@ pub(in crate::sinks) trait SqlSettings:
     }
 
     /// Inspects the single table of these settings, and changes nothing.
-    fn check_table<'a>(&'a self, stream: &'a str)
-    -> BoxFuture<'a, Result<DestinationCheck, Fault>>;
+    async fn check_table(&self, stream: &str) -> Result<DestinationCheck, Fault>;
 
     /// Connects to the database, and prepares the single table of these settings.
-    fn open_table(&self) -> Connecting<'_, dyn Database>;
+    async fn open_table(&self) -> Result<Box<dyn Database>, Fault>;
 
-    fn open_audit(
+    async fn open_audit(
         &self,
         purpose: ConnectionPurpose,
-    ) -> Connecting<'_, dyn AuditConnection, ReadBackError>;
+    ) -> Result<Box<dyn AuditConnection>, ReadBackError>;
 
     /// Connects for the setting `ledger`. Only a database with [`Dialect::ledger`] needs this.
-    fn open_ledger(&self, _purpose: ConnectionPurpose) -> Connecting<'_, dyn LedgerConnection> {
-        Box::pin(async { Err(Fault::sink_down("the database does not support ledger")) })
+    async fn open_ledger(
+        &self,
+        _purpose: ConnectionPurpose,
+    ) -> Result<Box<dyn LedgerConnection>, Fault> {
+        Err(Fault::sink_down("the database does not support ledger"))
     }
 
     /// Returns the URL of a server whose limit on connections a sink could exhaust.
@@ -86,13 +91,10 @@ pub(in crate::sinks) trait SqlSettings:
     }
 
     /// Reads the limits of that server over a connection of its own, within a deadline.
-    fn connection_limits(&self) -> BoxFuture<'_, Result<ServerLimits, Fault>> {
-        Box::pin(async { Ok(ServerLimits::Direct(Vec::new())) })
+    async fn connection_limits(&self) -> Result<ServerLimits, Fault> {
+        Ok(ServerLimits::Direct(Vec::new()))
     }
 }
-
-pub(in crate::sinks) type Connecting<'a, Connection, Error = Fault> =
-    BoxFuture<'a, Result<Box<Connection>, Error>>;
 
 /// Returns the ledger's setup if the setting `ledger` is set.
 fn ledger<S: SqlSettings + Clone>(settings: &S) -> Option<LedgerSetup> {

@@ -2,6 +2,7 @@
 
 mod request;
 
+use async_trait::async_trait;
 use mysql_async::Error;
 
 use self::request::Request;
@@ -11,7 +12,6 @@ use super::error::{Classifier, Failure, NO_SUCH_TABLE, Verdict, code_of};
 use super::schema::{Schema, definition};
 use super::session::{STATEMENT_BYTES, set_lock_timeout};
 use super::{MysqlSettings, time_zone};
-use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::kit::table::ledger::{
     Execution, FailureCause, LEDGER_LOCK_TIMEOUT, LedgerConnection, SavepointFailure, Statement,
@@ -146,6 +146,7 @@ impl MysqlLedger {
     }
 }
 
+#[async_trait]
 impl LedgerConnection for MysqlLedger {
     fn dialect(&self) -> Dialect<'static> {
         self.connection.flavor.dialect()
@@ -155,152 +156,132 @@ impl LedgerConnection for MysqlLedger {
         self.connection.flavor == Flavor::Mariadb
     }
 
-    fn query<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<TextRows, Fault>> {
-        Box::pin(async move {
-            self.connection
-                .query(sql)
-                .await
-                .map_err(|error| own_fault(&error))
-        })
+    async fn query(&mut self, sql: &str) -> Result<TextRows, Fault> {
+        self.connection
+            .query(sql)
+            .await
+            .map_err(|error| own_fault(&error))
     }
 
-    fn begin(&mut self) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(async move {
-            let sql = format!(
-                "{}; START TRANSACTION",
-                set_lock_timeout(self.connection.flavor, true)
-            );
-            self.query(&sql).await.map(drop)
-        })
+    async fn begin(&mut self) -> Result<(), Fault> {
+        let sql = format!(
+            "{}; START TRANSACTION",
+            set_lock_timeout(self.connection.flavor, true)
+        );
+        self.query(&sql).await.map(drop)
     }
 
-    fn begin_locked<'a>(
-        &'a mut self,
-        select: &'a str,
+    async fn begin_locked(
+        &mut self,
+        select: &str,
         waits_for_locks: bool,
-    ) -> BoxFuture<'a, Result<TextRows, Fault>> {
-        Box::pin(async move {
-            self.waits_for_locks = waits_for_locks;
-            self.xid = self
-                .needs_xa
-                .then(|| format!("'jetsink-{:016x}'", getrandom::u64().unwrap_or_default()));
-            let start = self.xid.as_ref().map_or_else(
-                || "START TRANSACTION".to_owned(),
-                |xid| format!("XA START {xid}"),
-            );
-            let checks = if self.is_replica {
-                ", foreign_key_checks = 0"
-            } else {
-                ""
-            };
-            // `wait_timeout` frees the ledger if this process freezes. A locking read takes no
-            // snapshot, so the transaction gets its snapshot after the lock.
-            let sql = format!(
-                "{}, wait_timeout = 60{checks}; SET SESSION innodb_lock_wait_timeout = {}; {start}; {select} FOR UPDATE; {}",
-                set_lock_timeout(self.connection.flavor, true),
-                LEDGER_LOCK_TIMEOUT.as_secs(),
-                set_lock_timeout(self.connection.flavor, waits_for_locks)
-            );
-            self.query(&sql).await
-        })
+    ) -> Result<TextRows, Fault> {
+        self.waits_for_locks = waits_for_locks;
+        self.xid = self
+            .needs_xa
+            .then(|| format!("'jetsink-{:016x}'", getrandom::u64().unwrap_or_default()));
+        let start = self.xid.as_ref().map_or_else(
+            || "START TRANSACTION".to_owned(),
+            |xid| format!("XA START {xid}"),
+        );
+        let checks = if self.is_replica {
+            ", foreign_key_checks = 0"
+        } else {
+            ""
+        };
+        // `wait_timeout` frees the ledger if this process freezes. A locking read takes no
+        // snapshot, so the transaction gets its snapshot after the lock.
+        let sql = format!(
+            "{}, wait_timeout = 60{checks}; SET SESSION innodb_lock_wait_timeout = {}; {start}; {select} FOR UPDATE; {}",
+            set_lock_timeout(self.connection.flavor, true),
+            LEDGER_LOCK_TIMEOUT.as_secs(),
+            set_lock_timeout(self.connection.flavor, waits_for_locks)
+        );
+        self.query(&sql).await
     }
 
-    fn describe<'a>(
-        &'a mut self,
-        name: &'a str,
-        layout: &'a TableLayout,
-    ) -> BoxFuture<'a, Result<TableDescription, Fault>> {
-        Box::pin(async move {
-            let mut description = TableDescription {
-                warnings: Vec::from_iter(self.connection.durability_warning()),
-                ..TableDescription::default()
-            };
-            let schema = Schema::read(&mut self.connection, &qualified(name)).await;
-            let Some(schema) = schema.map_err(|error| own_fault(&error))? else {
-                return Ok(description);
-            };
-            if let Some(engine) = schema.engine().filter(|engine| *engine != "InnoDB") {
-                return Err(Fault::sink_down(format!(
-                    "table {name} has the engine {engine}, and jetsink needs the transactions of InnoDB"
-                )));
-            }
-            if let Some(conflict) =
-                time_zone::conflict(self.time_zone.as_deref(), name, &schema, layout)
-            {
-                return Err(Fault::sink_down(conflict.description));
-            }
-            if self.time_zone.is_none() {
-                description
-                    .warnings
-                    .extend(time_zone::warning(&mut self.connection, name, &schema, layout).await);
-            }
-            description.table = Some(schema.into_table_with_sql_defaults());
-            Ok(description)
-        })
+    async fn describe(
+        &mut self,
+        name: &str,
+        layout: &TableLayout,
+    ) -> Result<TableDescription, Fault> {
+        let mut description = TableDescription {
+            warnings: Vec::from_iter(self.connection.durability_warning()),
+            ..TableDescription::default()
+        };
+        let schema = Schema::read(&mut self.connection, &qualified(name)).await;
+        let Some(schema) = schema.map_err(|error| own_fault(&error))? else {
+            return Ok(description);
+        };
+        if let Some(engine) = schema.engine().filter(|engine| *engine != "InnoDB") {
+            return Err(Fault::sink_down(format!(
+                "table {name} has the engine {engine}, and jetsink needs the transactions of InnoDB"
+            )));
+        }
+        if let Some(conflict) =
+            time_zone::conflict(self.time_zone.as_deref(), name, &schema, layout)
+        {
+            return Err(Fault::sink_down(conflict.description));
+        }
+        if self.time_zone.is_none() {
+            description
+                .warnings
+                .extend(time_zone::warning(&mut self.connection, name, &schema, layout).await);
+        }
+        description.table = Some(schema.into_table_with_sql_defaults());
+        Ok(description)
     }
 
-    fn table_version<'a>(&'a mut self, name: &'a str) -> BoxFuture<'a, Result<String, Fault>> {
-        Box::pin(async move {
-            match self
-                .connection
-                .query(&format!("SHOW CREATE TABLE {}", qualified(name)))
-                .await
-            {
-                Ok(rows) => Ok(definition(&rows)),
-                Err(error) if code_of(&error) == Some(NO_SUCH_TABLE) => Ok(String::new()),
-                Err(error) => Err(own_fault(&error)),
-            }
-        })
+    async fn table_version(&mut self, name: &str) -> Result<String, Fault> {
+        match self
+            .connection
+            .query(&format!("SHOW CREATE TABLE {}", qualified(name)))
+            .await
+        {
+            Ok(rows) => Ok(definition(&rows)),
+            Err(error) if code_of(&error) == Some(NO_SUCH_TABLE) => Ok(String::new()),
+            Err(error) => Err(own_fault(&error)),
+        }
     }
 
-    fn prepare<'a>(
-        &'a mut self,
-        statements: &'a [Statement],
-    ) -> BoxFuture<'a, Result<Vec<Vec<String>>, Fault>> {
-        Box::pin(async move {
-            self.needs_xa |= statements.iter().any(|statement| statement.is_call);
-            if let Err((index, error)) = Request::prepare(statements)
-                .send(&mut self.connection.client, &mut Vec::new())
-                .await
-            {
-                return Err(match (lasting_cause(&error), statements.get(index)) {
-                    (Ok(cause), Some(statement)) => statement.unusable(&cause),
-                    _ => own_fault(&error),
-                });
-            }
-            Ok(Vec::new())
-        })
+    async fn prepare(&mut self, statements: &[Statement]) -> Result<Vec<Vec<String>>, Fault> {
+        self.needs_xa |= statements.iter().any(|statement| statement.is_call);
+        if let Err((index, error)) = Request::prepare(statements)
+            .send(&mut self.connection.client, &mut Vec::new())
+            .await
+        {
+            return Err(match (lasting_cause(&error), statements.get(index)) {
+                (Ok(cause), Some(statement)) => statement.unusable(&cause),
+                _ => own_fault(&error),
+            });
+        }
+        Ok(Vec::new())
     }
 
-    fn run<'a>(
-        &'a mut self,
-        part: &'a [Execution<'_>],
-    ) -> BoxFuture<'a, Result<(), SavepointFailure>> {
-        Box::pin(async move {
-            self.parts += 1;
-            let savepoint = format!("jetsink_{}", self.parts);
-            let Err(mut failure) = self.execute(&savepoint, part).await else {
-                return Ok(());
-            };
-            // A deadlock has ended the whole transaction, and this then fails.
-            failure.is_undone = self
-                .query(&format!("ROLLBACK TO SAVEPOINT {savepoint}"))
-                .await
-                .is_ok();
-            Err(failure)
-        })
+    async fn run(&mut self, part: &[Execution<'_>]) -> Result<(), SavepointFailure> {
+        self.parts += 1;
+        let savepoint = format!("jetsink_{}", self.parts);
+        let Err(mut failure) = self.execute(&savepoint, part).await else {
+            return Ok(());
+        };
+        // A deadlock has ended the whole transaction, and this then fails.
+        failure.is_undone = self
+            .query(&format!("ROLLBACK TO SAVEPOINT {savepoint}"))
+            .await
+            .is_ok();
+        Err(failure)
     }
 
-    fn commit(&mut self) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(self.end("COMMIT", " ONE PHASE"))
+    async fn commit(&mut self) -> Result<(), Fault> {
+        self.end("COMMIT", " ONE PHASE").await
     }
 
-    fn roll_back(&mut self) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(self.end("ROLLBACK", ""))
+    async fn roll_back(&mut self) -> Result<(), Fault> {
+        self.end("ROLLBACK", "").await
     }
 
-    fn close(self: Box<Self>) -> BoxFuture<'static, ()> {
-        Box::pin(self.connection.close())
+    async fn close(self: Box<Self>) {
+        self.connection.close().await
     }
 }
 

@@ -7,6 +7,7 @@ pub(super) mod replica;
 
 use std::collections::BTreeMap;
 
+use async_trait::async_trait;
 use futures_util::FutureExt as _;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
@@ -23,7 +24,6 @@ use super::query::{query, rows};
 use super::schema::{Schema, version_query};
 use super::session::{SET_UP, set_lock_timeout};
 use super::{MAX_NAME_COLLISIONS, PostgresSettings};
-use crate::delivery::BoxFuture;
 use crate::diagnostics::{Code, Finding};
 use crate::disposition::{Fault, Refusal};
 use crate::sinks::kit::table::ledger::{
@@ -188,105 +188,91 @@ impl PostgresLedger {
     }
 }
 
+#[async_trait]
 impl LedgerConnection for PostgresLedger {
     fn dialect(&self) -> Dialect<'static> {
         DIALECT
     }
 
-    fn query<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<TextRows, Fault>> {
-        Box::pin(async move {
-            let responses = query(&self.client, sql)
-                .await
-                .map_err(|error| own_fault(&error))?;
-            Ok(responses
-                .rows()
-                .map(|row| row.map(|value| value.map(str::to_owned)).collect())
-                .collect())
-        })
+    async fn query(&mut self, sql: &str) -> Result<TextRows, Fault> {
+        let responses = query(&self.client, sql)
+            .await
+            .map_err(|error| own_fault(&error))?;
+        Ok(responses
+            .rows()
+            .map(|row| row.map(|value| value.map(str::to_owned)).collect())
+            .collect())
     }
 
-    fn begin(&mut self) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(async move {
-            let sql = format!(
-                "{BEGIN}; {}; SAVEPOINT jetsink_begin",
-                set_lock_timeout(true)
-            );
-            self.query(&sql).await.map(drop)
-        })
+    async fn begin(&mut self) -> Result<(), Fault> {
+        let sql = format!(
+            "{BEGIN}; {}; SAVEPOINT jetsink_begin",
+            set_lock_timeout(true)
+        );
+        self.query(&sql).await.map(drop)
     }
 
-    fn begin_locked<'a>(
-        &'a mut self,
-        select: &'a str,
+    async fn begin_locked(
+        &mut self,
+        select: &str,
         waits_for_locks: bool,
-    ) -> BoxFuture<'a, Result<TextRows, Fault>> {
-        Box::pin(async move {
-            let set_role = if self.is_replica {
-                replica::SET_ROLE
-            } else {
-                ""
-            };
-            let sql = format!(
-                "{BEGIN}; {SET_UP}; {set_role}; SET LOCAL lock_timeout = {}; {select} FOR UPDATE; {}; SAVEPOINT jetsink_begin",
-                LEDGER_LOCK_TIMEOUT.as_millis(),
-                set_lock_timeout(waits_for_locks)
-            );
-            self.query(&sql).await
-        })
+    ) -> Result<TextRows, Fault> {
+        let set_role = if self.is_replica {
+            replica::SET_ROLE
+        } else {
+            ""
+        };
+        let sql = format!(
+            "{BEGIN}; {SET_UP}; {set_role}; SET LOCAL lock_timeout = {}; {select} FOR UPDATE; {}; SAVEPOINT jetsink_begin",
+            LEDGER_LOCK_TIMEOUT.as_millis(),
+            set_lock_timeout(waits_for_locks)
+        );
+        self.query(&sql).await
     }
 
-    fn describe<'a>(
-        &'a mut self,
-        name: &'a str,
-        layout: &'a TableLayout,
-    ) -> BoxFuture<'a, Result<TableDescription, Fault>> {
-        Box::pin(async move {
-            let schema = Schema::read(&self.client, name, layout)
+    async fn describe(
+        &mut self,
+        name: &str,
+        layout: &TableLayout,
+    ) -> Result<TableDescription, Fault> {
+        let schema = Schema::read(&self.client, name, layout)
+            .await
+            .map_err(|error| own_fault(&error))?;
+        let mut warnings = schema.durability_warnings();
+        if let Some(missing) = schema.namespace {
+            return Err(Fault::sink_down(missing.finding("run").text()));
+        }
+        warnings.extend(
+            self.bypassed_sequences(name, layout)
                 .await
-                .map_err(|error| own_fault(&error))?;
-            let mut warnings = schema.durability_warnings();
-            if let Some(missing) = schema.namespace {
-                return Err(Fault::sink_down(missing.finding("run").text()));
-            }
-            warnings.extend(
-                self.bypassed_sequences(name, layout)
-                    .await
-                    .map_err(|error| own_fault(&error))?,
-            );
-            let row_security = self.query(&select_row_security(name)).await?;
-            Ok(TableDescription {
-                has_row_security: !row_security.is_empty(),
-                table: schema.table,
-                warnings,
-                grant_to_create: Some(schema.grant_to_create).filter(|grant| !grant.is_empty()),
-            })
+                .map_err(|error| own_fault(&error))?,
+        );
+        let row_security = self.query(&select_row_security(name)).await?;
+        Ok(TableDescription {
+            has_row_security: !row_security.is_empty(),
+            table: schema.table,
+            warnings,
+            grant_to_create: Some(schema.grant_to_create).filter(|grant| !grant.is_empty()),
         })
     }
 
-    fn table_version<'a>(&'a mut self, name: &'a str) -> BoxFuture<'a, Result<String, Fault>> {
-        Box::pin(async move {
-            let sql = format!("{}; {}", version_query(name), select_row_security(name));
-            let rows = self.query(&sql).await?;
-            Ok(rows.into_iter().flatten().flatten().collect())
-        })
+    async fn table_version(&mut self, name: &str) -> Result<String, Fault> {
+        let sql = format!("{}; {}", version_query(name), select_row_security(name));
+        let rows = self.query(&sql).await?;
+        Ok(rows.into_iter().flatten().flatten().collect())
     }
 
-    fn prepare<'a>(
-        &'a mut self,
-        statements: &'a [Statement],
-    ) -> BoxFuture<'a, Result<Vec<Vec<String>>, Fault>> {
-        Box::pin(async move {
-            let mut types = Vec::new();
-            for statement in statements {
-                let prepared = self
-                    .prepare_as_declared(statement)
-                    .await
-                    .map_err(|error| unusable(statement, &error))?;
-                types.push(prepared.params().iter().map(type_name).collect());
-                self.prepared.push(prepared);
-            }
-            Ok(types)
-        })
+    async fn prepare(&mut self, statements: &[Statement]) -> Result<Vec<Vec<String>>, Fault> {
+        let mut types = Vec::new();
+        for statement in statements {
+            let prepared = self
+                .prepare_as_declared(statement)
+                .await
+                .map_err(|error| unusable(statement, &error))?;
+            types.push(prepared.params().iter().map(type_name).collect());
+            self.prepared.push(prepared);
+        }
+        Ok(types)
     }
 
     fn parameter_findings(&self) -> Vec<Finding> {
@@ -294,77 +280,64 @@ impl LedgerConnection for PostgresLedger {
         chosen.flat_map(|types| types.findings.clone()).collect()
     }
 
-    fn verify<'a>(&'a mut self, statements: &'a [Statement]) -> BoxFuture<'a, Result<(), Fault>> {
-        Box::pin(async move {
-            if self.is_replica {
-                replica::verify_privilege(&self.client).await?;
+    async fn verify(&mut self, statements: &[Statement]) -> Result<(), Fault> {
+        if self.is_replica {
+            replica::verify_privilege(&self.client).await?;
+        }
+        for (statement, prepared) in statements.iter().zip(&self.prepared) {
+            if statement.is_call {
+                continue;
             }
-            for (statement, prepared) in statements.iter().zip(&self.prepared) {
-                if statement.is_call {
-                    continue;
+            match self.explain(statement, prepared).await {
+                Ok(grants) if grants.is_empty() => {}
+                Ok(grants) => {
+                    return Err(statement.unusable(&format!(
+                        "the user lacks a privilege; run: {}",
+                        grants.join(" ")
+                    )));
                 }
-                match self.explain(statement, prepared).await {
-                    Ok(grants) if grants.is_empty() => {}
-                    Ok(grants) => {
-                        return Err(statement.unusable(&format!(
-                            "the user lacks a privilege; run: {}",
-                            grants.join(" ")
-                        )));
-                    }
-                    // A domain or a function can refuse the NULL that stands for each value.
-                    Err(error) if fault_of_statement(&error).is_refusal() => {
-                        query(&self.client, "ROLLBACK TO jetsink_begin")
-                            .await
-                            .map_err(|error| own_fault(&error))?;
-                    }
-                    Err(error) => return Err(unusable(statement, &error)),
+                // A domain or a function can refuse the NULL that stands for each value.
+                Err(error) if fault_of_statement(&error).is_refusal() => {
+                    query(&self.client, "ROLLBACK TO jetsink_begin")
+                        .await
+                        .map_err(|error| own_fault(&error))?;
                 }
+                Err(error) => return Err(unusable(statement, &error)),
             }
-            Ok(())
-        })
+        }
+        Ok(())
     }
 
-    fn run<'a>(
-        &'a mut self,
-        part: &'a [Execution<'_>],
-    ) -> BoxFuture<'a, Result<(), SavepointFailure>> {
-        Box::pin(async move {
-            let savepoint = send_now(self.client.batch_execute("SAVEPOINT jetsink_part"));
-            let (saved, result) = tokio::join!(savepoint, self.pipeline(part));
-            // Without its own savepoint, a rollback would also undo the previous part.
-            saved.map_err(|error| SavepointFailure::new(0, own_fault(&error)))?;
-            let Err(mut failure) = result else {
-                return Ok(());
-            };
-            failure.is_undone = self
-                .query("ROLLBACK TO jetsink_part; RELEASE jetsink_part")
-                .await
-                .is_ok();
-            Err(failure)
-        })
+    async fn run(&mut self, part: &[Execution<'_>]) -> Result<(), SavepointFailure> {
+        let savepoint = send_now(self.client.batch_execute("SAVEPOINT jetsink_part"));
+        let (saved, result) = tokio::join!(savepoint, self.pipeline(part));
+        // Without its own savepoint, a rollback would also undo the previous part.
+        saved.map_err(|error| SavepointFailure::new(0, own_fault(&error)))?;
+        let Err(mut failure) = result else {
+            return Ok(());
+        };
+        failure.is_undone = self
+            .query("ROLLBACK TO jetsink_part; RELEASE jetsink_part")
+            .await
+            .is_ok();
+        Err(failure)
     }
 
-    fn commit(&mut self) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(async move {
-            self.prepared.clear();
-            // In a failed transaction, a bare COMMIT would roll back and report no error.
-            let committed = query(&self.client, "RELEASE jetsink_begin; COMMIT").await;
-            committed
-                .map(drop)
-                .map_err(|error| fault_of_statement(&error))
-        })
+    async fn commit(&mut self) -> Result<(), Fault> {
+        self.prepared.clear();
+        // In a failed transaction, a bare COMMIT would roll back and report no error.
+        let committed = query(&self.client, "RELEASE jetsink_begin; COMMIT").await;
+        committed
+            .map(drop)
+            .map_err(|error| fault_of_statement(&error))
     }
 
-    fn roll_back(&mut self) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(async move {
-            self.prepared.clear();
-            self.query("ROLLBACK").await.map(drop)
-        })
+    async fn roll_back(&mut self) -> Result<(), Fault> {
+        self.prepared.clear();
+        self.query("ROLLBACK").await.map(drop)
     }
 
-    fn close(self: Box<Self>) -> BoxFuture<'static, ()> {
-        Box::pin(async move {})
-    }
+    async fn close(self: Box<Self>) {}
 }
 
 /// A query that has a row if row-level security applies to the user in this table.

@@ -6,9 +6,10 @@
 
 use std::time::Duration;
 
+use async_trait::async_trait;
+
 use super::parameters::Parameter;
 use super::statements::{Statement, StatementRole};
-use crate::delivery::BoxFuture;
 use crate::diagnostics::Finding;
 use crate::disposition::{Fault, Refusal};
 use crate::sinks::kit::table::{ColumnValue, Dialect, TableLayout, TableSchema};
@@ -134,6 +135,7 @@ impl Execution<'_> {
 
 /// One connection. Dropping it rolls its transaction back. Only [`run`](Self::run) and
 /// [`commit`](Self::commit) may return a fault that blames a message.
+#[async_trait]
 pub(in crate::sinks) trait LedgerConnection: Send + Sync + 'static {
     fn dialect(&self) -> Dialect<'static>;
 
@@ -143,38 +145,35 @@ pub(in crate::sinks) trait LedgerConnection: Send + Sync + 'static {
     }
 
     /// Runs one of jetsink's own statements, which contains no value from a message.
-    fn query<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<TextRows, Fault>>;
+    async fn query(&mut self, sql: &str) -> Result<TextRows, Fault>;
 
     /// Begins a transaction that changes no rows.
-    fn begin(&mut self) -> BoxFuture<'_, Result<(), Fault>>;
+    async fn begin(&mut self) -> Result<(), Fault>;
 
     /// Begins a transaction, and locks and returns the rows of a query. Later queries see all that
     /// the previous holder of that lock has committed. `waits_for_locks` applies to other locks.
     /// With the setting `replica`, the transaction runs without triggers and foreign keys, as far
     /// as the database can turn them off.
-    fn begin_locked<'a>(
-        &'a mut self,
-        select: &'a str,
+    async fn begin_locked(
+        &mut self,
+        select: &str,
         waits_for_locks: bool,
-    ) -> BoxFuture<'a, Result<TextRows, Fault>>;
+    ) -> Result<TextRows, Fault>;
 
     /// Reads a table into which jetsink writes the columns of `layout`. Fails if that is unsafe.
-    fn describe<'a>(
-        &'a mut self,
-        name: &'a str,
-        layout: &'a TableLayout,
-    ) -> BoxFuture<'a, Result<TableDescription, Fault>>;
+    async fn describe(
+        &mut self,
+        name: &str,
+        layout: &TableLayout,
+    ) -> Result<TableDescription, Fault>;
 
     /// Returns a text that changes whenever a column of the table, or its row-level security,
     /// changes.
-    fn table_version<'a>(&'a mut self, name: &'a str) -> BoxFuture<'a, Result<String, Fault>>;
+    async fn table_version(&mut self, name: &str) -> Result<String, Fault>;
 
     /// Prepares statements for this transaction. Returns the type names of each statement's
     /// placeholders, or nothing if the database infers none.
-    fn prepare<'a>(
-        &'a mut self,
-        statements: &'a [Statement],
-    ) -> BoxFuture<'a, Result<Vec<Vec<String>>, Fault>>;
+    async fn prepare(&mut self, statements: &[Statement]) -> Result<Vec<Vec<String>>, Fault>;
 
     /// Returns notes about the parameters of the prepared statements whose types can round or
     /// truncate a result.
@@ -184,20 +183,17 @@ pub(in crate::sinks) trait LedgerConnection: Send + Sync + 'static {
 
     /// Finds the mistakes and missing privileges that [`prepare`](Self::prepare) has not found in
     /// these statements, without running them.
-    fn verify<'a>(&'a mut self, _prepared: &'a [Statement]) -> BoxFuture<'a, Result<(), Fault>> {
-        Box::pin(std::future::ready(Ok(())))
+    async fn verify(&mut self, _prepared: &[Statement]) -> Result<(), Fault> {
+        Ok(())
     }
 
     /// Runs the statements in order, under one savepoint, and stops at the first failure.
-    fn run<'a>(
-        &'a mut self,
-        batch: &'a [Execution<'_>],
-    ) -> BoxFuture<'a, Result<(), SavepointFailure>>;
+    async fn run(&mut self, batch: &[Execution<'_>]) -> Result<(), SavepointFailure>;
 
-    fn commit(&mut self) -> BoxFuture<'_, Result<(), Fault>>;
+    async fn commit(&mut self) -> Result<(), Fault>;
 
     /// Rolls the transaction back. Also succeeds if the transaction has ended already.
-    fn roll_back(&mut self) -> BoxFuture<'_, Result<(), Fault>>;
+    async fn roll_back(&mut self) -> Result<(), Fault>;
 
-    fn close(self: Box<Self>) -> BoxFuture<'static, ()>;
+    async fn close(self: Box<Self>);
 }

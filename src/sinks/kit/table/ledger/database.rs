@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -19,7 +20,7 @@ use super::tables::integers;
 use super::transaction::{PositionedMessage, TransactionOutcome};
 use super::waits::WaitingMessages;
 use crate::base::clock::Timestamp;
-use crate::delivery::{BoxFuture, SinkNotice, StreamHistory};
+use crate::delivery::{SinkNotice, StreamHistory};
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::locks::LockContention;
@@ -350,13 +351,14 @@ impl Ledger {
     }
 }
 
+#[async_trait]
 impl Database for Ledger {
-    fn store<'a>(
-        &'a self,
-        rows: &'a Arc<BatchRows>,
-        call: &'a Call<'a>,
-    ) -> BoxFuture<'a, Result<Vec<RowVersion>, Fault>> {
-        Box::pin(self.apply(rows, call))
+    async fn store(
+        &self,
+        rows: &Arc<BatchRows>,
+        call: &Call<'_>,
+    ) -> Result<Vec<RowVersion>, Fault> {
+        self.apply(rows, call).await
     }
 
     fn table(&self) -> String {
@@ -367,33 +369,29 @@ impl Database for Ledger {
         self.is_new
     }
 
-    fn test_row<'a>(&'a self, row: &'a Arc<BatchRows>) -> BoxFuture<'a, Option<TestRow>> {
-        Box::pin(async move {
-            // A delete says nothing about the rows that the table accepts.
-            if self.context.layout.is_delete(row, 0) {
-                return None;
-            }
-            self.rehearse(row).await.ok().flatten()
-        })
+    async fn test_row(&self, row: &Arc<BatchRows>) -> Option<TestRow> {
+        // A delete says nothing about the rows that the table accepts.
+        if self.context.layout.is_delete(row, 0) {
+            return None;
+        }
+        self.rehearse(row).await.ok().flatten()
     }
 
-    fn select_integers(&self, sql: String) -> BoxFuture<'_, Result<IntegerRows, Fault>> {
-        Box::pin(async move {
-            Ok(self
-                .select(&sql)
-                .await?
-                .iter()
-                .map(|row| integers(row))
-                .collect())
-        })
+    async fn select_integers(&self, sql: String) -> Result<IntegerRows, Fault> {
+        Ok(self
+            .select(&sql)
+            .await?
+            .iter()
+            .map(|row| integers(row))
+            .collect())
     }
 
-    fn change(&self, _sql: String) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(std::future::ready(Err(no_parent_key())))
+    async fn change(&self, _sql: String) -> Result<(), Fault> {
+        Err(no_parent_key())
     }
 
-    fn literals<'a>(&'a self, _rows: &'a Arc<BatchRows>) -> BoxFuture<'a, Result<Literals, Fault>> {
-        Box::pin(std::future::ready(Err(no_parent_key())))
+    async fn literals(&self, _rows: &Arc<BatchRows>) -> Result<Literals, Fault> {
+        Err(no_parent_key())
     }
 
     fn note_stream(&self, began: Timestamp) {
@@ -404,38 +402,34 @@ impl Database for Ledger {
         self.context.commits.notices.take()
     }
 
-    fn maintain(&self, stream: Arc<dyn StreamHistory>) -> BoxFuture<'_, ()> {
-        Box::pin(async move { self.pruning.lock().await.run_if_due(self, &*stream).await })
+    async fn maintain(&self, stream: Arc<dyn StreamHistory>) {
+        self.pruning.lock().await.run_if_due(self, &*stream).await
     }
 
-    fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(async move {
-            let tables = &self.context.tables;
-            let state = self.select(&tables.select_state()).await?;
-            let pruned_until = tables
-                .read_state(&state)
-                .map_err(|refusal| Fault::sink_down(refusal.text()))?;
-            if let Some(mut taken) = self.slot.take_idle().await {
-                let session = &mut taken.session;
-                session.verify(&self.context).await?;
-                // An idle pipeline has no transaction that would notice a lost commit.
-                session.connection.begin().await?;
-                session
-                    .read_entries(&self.context, Vec::new(), pruned_until)
-                    .await?;
-                session.connection.roll_back().await?;
-                taken.put_back();
-            }
-            Ok(())
-        })
+    async fn probe(&self) -> Result<(), Fault> {
+        let tables = &self.context.tables;
+        let state = self.select(&tables.select_state()).await?;
+        let pruned_until = tables
+            .read_state(&state)
+            .map_err(|refusal| Fault::sink_down(refusal.text()))?;
+        if let Some(mut taken) = self.slot.take_idle().await {
+            let session = &mut taken.session;
+            session.verify(&self.context).await?;
+            // An idle pipeline has no transaction that would notice a lost commit.
+            session.connection.begin().await?;
+            session
+                .read_entries(&self.context, Vec::new(), pruned_until)
+                .await?;
+            session.connection.roll_back().await?;
+            taken.put_back();
+        }
+        Ok(())
     }
 
-    fn close(&self) -> BoxFuture<'_, ()> {
-        Box::pin(async move {
-            if let Some(taken) = self.slot.take_idle().await {
-                taken.session.connection.close().await;
-            }
-        })
+    async fn close(&self) {
+        if let Some(taken) = self.slot.take_idle().await {
+            taken.session.connection.close().await;
+        }
     }
 }
 

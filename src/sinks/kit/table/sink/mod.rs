@@ -20,6 +20,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
@@ -63,6 +64,7 @@ pub(in crate::sinks) enum TestRow {
 }
 
 /// A connection to one table of a database.
+#[async_trait]
 pub(in crate::sinks) trait Database: Send + Sync {
     /// Returns whether a trigger can run for a row that the table has already. Such a database
     /// implements [`look_up`](Self::look_up).
@@ -76,21 +78,18 @@ pub(in crate::sinks) trait Database: Send + Sync {
     ///
     /// With `key`, it returns the version of each stored row that a message has failed to replace.
     /// It may add the versions of the call's other keys.
-    fn store<'a>(
-        &'a self,
-        rows: &'a Arc<BatchRows>,
-        call: &'a Call<'a>,
-    ) -> BoxFuture<'a, Result<Vec<RowVersion>, Fault>>;
+    async fn store(&self, rows: &Arc<BatchRows>, call: &Call<'_>)
+    -> Result<Vec<RowVersion>, Fault>;
 
     /// Returns the messages, among these ascending positions, that the table already has. It
     /// reports nothing to the call but a lock conflict.
-    fn look_up<'a>(
-        &'a self,
-        _rows: &'a Arc<BatchRows>,
-        _positions: &'a [usize],
-        _call: &'a Call<'a>,
-    ) -> BoxFuture<'a, Result<Vec<StoredMessage>, Fault>> {
-        Box::pin(std::future::ready(Ok(Vec::new())))
+    async fn look_up(
+        &self,
+        _rows: &Arc<BatchRows>,
+        _positions: &[usize],
+        _call: &Call<'_>,
+    ) -> Result<Vec<StoredMessage>, Fault> {
+        Ok(Vec::new())
     }
 
     /// Returns the name of the table in SQL.
@@ -106,25 +105,25 @@ pub(in crate::sinks) trait Database: Send + Sync {
 
     /// Inserts this row with all triggers and constraints, and rolls back. Returns `None` if the
     /// database cannot do that now, or a trigger has skipped the row.
-    fn test_row<'a>(&'a self, _row: &'a Arc<BatchRows>) -> BoxFuture<'a, Option<TestRow>> {
-        Box::pin(std::future::ready(None))
+    async fn test_row(&self, _row: &Arc<BatchRows>) -> Option<TestRow> {
+        None
     }
 
     /// Runs a query that has only stream positions and no content of messages, so the server may
     /// log it.
-    fn select_positions(&self, sql: String) -> BoxFuture<'_, Result<IntegerRows, Fault>> {
-        self.select_integers(sql)
+    async fn select_positions(&self, sql: String) -> Result<IntegerRows, Fault> {
+        self.select_integers(sql).await
     }
 
     /// Runs a query that can contain values from messages.
-    fn select_integers(&self, sql: String) -> BoxFuture<'_, Result<IntegerRows, Fault>>;
+    async fn select_integers(&self, sql: String) -> Result<IntegerRows, Fault>;
 
     /// Runs statements that change the table. They are as durable as rows when this returns.
-    fn change(&self, sql: String) -> BoxFuture<'_, Result<(), Fault>>;
+    async fn change(&self, sql: String) -> Result<(), Fault>;
 
     /// Returns the values of these rows as SQL literals, spelled as [`store`](Self::store) would
     /// store them. Only texts, integers, UUIDs and booleans need to be exact.
-    fn literals<'a>(&'a self, rows: &'a Arc<BatchRows>) -> BoxFuture<'a, Result<Literals, Fault>>;
+    async fn literals(&self, rows: &Arc<BatchRows>) -> Result<Literals, Fault>;
 
     /// Learns the earliest time at which the stream is known to have existed.
     fn note_stream(&self, _began: Timestamp) {}
@@ -135,15 +134,13 @@ pub(in crate::sinks) trait Database: Send + Sync {
     }
 
     /// Does the upkeep that is due. A daemon calls this every few seconds, beside its writes.
-    fn maintain(&self, _stream: Arc<dyn StreamHistory>) -> BoxFuture<'_, ()> {
-        Box::pin(std::future::ready(()))
-    }
+    async fn maintain(&self, _stream: Arc<dyn StreamHistory>) {}
 
     /// Checks that the table is there and that jetsink can write.
-    fn probe(&self) -> BoxFuture<'_, Result<(), Fault>>;
+    async fn probe(&self) -> Result<(), Fault>;
 
     /// Closes the connection.
-    fn close(&self) -> BoxFuture<'_, ()>;
+    async fn close(&self);
 }
 
 /// Writes each message into the rows of a table.
