@@ -1,7 +1,6 @@
 //! The statements that inspect and prepare a table.
 
 use super::ClickhouseSettings;
-use super::dialect::DIALECT;
 use super::error::Failure;
 use super::schema::{Schema, create};
 use super::session::Server;
@@ -9,8 +8,7 @@ use super::views::Views;
 use crate::diagnostics::Finding;
 use crate::disposition::Fault;
 use crate::sinks::kit::table::lifecycle::TableInspector;
-use crate::sinks::kit::table::{Dialect, TableLayout, TableSchema, TableSettings};
-use crate::sinks::kit::url::UrlSettings as _;
+use crate::sinks::kit::table::{SqlSettings, TableLayout, TableSchema};
 
 const SYNCS_BY_DEFAULT: &str =
     "SELECT value FROM system.merge_tree_settings WHERE name = 'fsync_after_insert'";
@@ -45,16 +43,8 @@ impl<'a> Inspection<'a> {
 }
 
 impl TableInspector for Inspection<'_> {
-    fn settings(&self) -> &TableSettings {
-        &self.settings.table
-    }
-
-    fn dialect(&self) -> Dialect<'static> {
-        DIALECT
-    }
-
-    fn location(&self) -> String {
-        self.settings.shown_url()
+    fn sink(&self) -> &dyn SqlSettings {
+        self.settings
     }
 
     fn table(&self) -> Option<&TableSchema> {

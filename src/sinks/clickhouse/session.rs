@@ -216,7 +216,7 @@ impl Session {
         let server = Server::new(settings, client)?;
         let mut inspection = Inspection::new(settings, &server);
         let has_created_table = lifecycle::prepare(&mut inspection, may_create).await?;
-        let views = lifecycle::in_time(inspection.location(), inspection.views()).await?;
+        let views = lifecycle::in_time(inspection.sink().location(), inspection.views()).await?;
         let layout = inspection.layout();
         let schema = inspection.schema;
         let table = schema.table.clone().unwrap_or_default();

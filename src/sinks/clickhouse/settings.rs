@@ -151,6 +151,10 @@ impl SqlSettings for ClickhouseSettings {
         );
     }
 
+    fn location(&self) -> String {
+        self.shown_url()
+    }
+
     fn shown_table(&self) -> String {
         let table = &self.table.table;
         let database = self.database_in_url().filter(|_| !table.contains('.'));

@@ -14,7 +14,7 @@ use crate::diagnostics::{Finding, Level};
 use crate::disposition::Fault;
 use crate::sinks::kit::table::lifecycle::{TableInspector, in_time};
 use crate::sinks::kit::table::{
-    ColumnType, Dialect, RowConverter, TableLayout, TableProblem, TableSchema, TableSettings,
+    ColumnType, Dialect, RowConverter, SqlSettings, TableLayout, TableProblem, TableSchema,
     literal, nullable_warning, qualified, quoted,
 };
 use crate::sinks::kit::url::UrlSettings as _;
@@ -243,16 +243,12 @@ impl<'a> Inspection<'a> {
 }
 
 impl TableInspector for Inspection<'_> {
-    fn settings(&self) -> &TableSettings {
-        &self.settings.table
+    fn sink(&self) -> &dyn SqlSettings {
+        self.settings
     }
 
     fn dialect(&self) -> Dialect<'static> {
         self.connection.flavor.dialect()
-    }
-
-    fn location(&self) -> String {
-        self.settings.shown_url()
     }
 
     fn table(&self) -> Option<&TableSchema> {

@@ -122,8 +122,8 @@ impl SqlSettings for MysqlSettings {
         time_zone::check(self.time_zone.as_deref(), checks);
     }
 
-    fn shown_table(&self) -> String {
-        format!("{} of {}", self.table.shown_name(), self.shown_url())
+    fn location(&self) -> String {
+        self.shown_url()
     }
 
     async fn check_table(&self, stream: &str) -> Result<DestinationCheck, Fault> {

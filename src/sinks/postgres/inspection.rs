@@ -11,8 +11,7 @@ use super::session::set_lock_timeout;
 use crate::diagnostics::Finding;
 use crate::disposition::Fault;
 use crate::sinks::kit::table::lifecycle::TableInspector;
-use crate::sinks::kit::table::{Dialect, TableLayout, TableSchema, TableSettings, quoted};
-use crate::sinks::kit::url::UrlSettings as _;
+use crate::sinks::kit::table::{SqlSettings, TableLayout, TableSchema, quoted};
 
 /// The table of the settings, as the server has it now.
 pub(super) struct Inspection<'a> {
@@ -45,16 +44,8 @@ impl<'a> Inspection<'a> {
 }
 
 impl TableInspector for Inspection<'_> {
-    fn settings(&self) -> &TableSettings {
-        &self.settings.table
-    }
-
-    fn dialect(&self) -> Dialect<'static> {
-        DIALECT
-    }
-
-    fn location(&self) -> String {
-        self.settings.shown_url()
+    fn sink(&self) -> &dyn SqlSettings {
+        self.settings
     }
 
     fn table(&self) -> Option<&TableSchema> {

@@ -119,8 +119,8 @@ impl SqlSettings for PostgresSettings {
         self.tls.check(checks);
     }
 
-    fn shown_table(&self) -> String {
-        format!("{} of {}", self.table.shown_name(), self.shown_url())
+    fn location(&self) -> String {
+        self.shown_url()
     }
 
     async fn check_table(&self, stream: &str) -> Result<DestinationCheck, Fault> {

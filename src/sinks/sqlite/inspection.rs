@@ -11,7 +11,7 @@ use crate::diagnostics::{Code, Finding};
 use crate::disposition::Fault;
 use crate::sinks::DestinationCheck;
 use crate::sinks::kit::table::lifecycle::{self, TableInspector};
-use crate::sinks::kit::table::{Dialect, TableSchema, TableSettings, nullable_warning};
+use crate::sinks::kit::table::{SqlSettings, TableSchema, nullable_warning};
 
 /// Inspects the file without changing it.
 pub(super) async fn inspect(
@@ -73,16 +73,8 @@ impl<'a> Inspection<'a> {
 }
 
 impl TableInspector for Inspection<'_> {
-    fn settings(&self) -> &TableSettings {
-        &self.settings.table
-    }
-
-    fn dialect(&self) -> Dialect<'static> {
-        DIALECT
-    }
-
-    fn location(&self) -> String {
-        self.settings.path.display().to_string()
+    fn sink(&self) -> &dyn SqlSettings {
+        self.settings
     }
 
     fn table(&self) -> Option<&TableSchema> {

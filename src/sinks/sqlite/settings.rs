@@ -93,8 +93,8 @@ impl SqlSettings for SqliteSettings {
         );
     }
 
-    fn shown_table(&self) -> String {
-        format!("{} of {}", self.table.shown_name(), self.path.display())
+    fn location(&self) -> String {
+        self.path.display().to_string()
     }
 
     async fn check_table(&self, stream: &str) -> Result<DestinationCheck, Fault> {

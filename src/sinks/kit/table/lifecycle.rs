@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::{Dialect, TableLayout, TableSchema, TableSettings};
+use super::{Dialect, SqlSettings, TableLayout, TableSchema};
 use crate::diagnostics::Finding;
 use crate::disposition::Fault;
 use crate::jetstream::preflight::DestinationHistory;
@@ -16,16 +16,15 @@ const INSPECTION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A connection, and what it has last read about one table.
 pub(in crate::sinks) trait TableInspector: Send {
-    fn settings(&self) -> &TableSettings;
+    fn sink(&self) -> &dyn SqlSettings;
 
-    fn dialect(&self) -> Dialect<'static>;
-
-    /// Returns the URL or the path of the database, without secrets.
-    fn location(&self) -> String;
+    fn dialect(&self) -> Dialect<'static> {
+        self.sink().dialect()
+    }
 
     /// Returns the name of the table in SQL.
     fn name(&self) -> String {
-        (self.dialect().syntax.table_name)(&self.settings().table)
+        (self.dialect().syntax.table_name)(&self.sink().table().table)
     }
 
     /// Reads the table from the catalog.
@@ -38,7 +37,7 @@ pub(in crate::sinks) trait TableInspector: Send {
 
     /// Returns the columns that jetsink writes into this table.
     fn layout(&self) -> TableLayout {
-        TableLayout::new(self.settings()).for_table(self.table())
+        TableLayout::new(self.sink().table()).for_table(self.table())
     }
 
     /// Returns whether the table does not exist, and jetsink can create it.
@@ -72,7 +71,7 @@ pub(in crate::sinks) async fn inspect(
     database: &mut impl TableInspector,
     stream: &str,
 ) -> Result<DestinationCheck, Fault> {
-    in_time(database.location(), compare(database, stream)).await
+    in_time(database.sink().location(), compare(database, stream)).await
 }
 
 /// Reads the table, and fails unless jetsink can write to it. With `may_change`, it first creates
@@ -81,7 +80,7 @@ pub(in crate::sinks) async fn prepare(
     database: &mut impl TableInspector,
     may_change: bool,
 ) -> Result<bool, Fault> {
-    in_time(database.location(), async {
+    in_time(database.sink().location(), async {
         database.read().await?;
         let is_new = may_change && create(database).await?;
         if may_change {
@@ -123,7 +122,7 @@ async fn compare(
     };
     database.read().await?;
     let name = database.name();
-    let settings = database.settings().clone();
+    let settings = database.sink().table().clone();
     let added = dialect.simulate_additions(&name, database.table_mut(), &settings);
     let layout = database.layout();
     let mut check = DestinationCheck {
@@ -178,7 +177,7 @@ async fn create(database: &mut impl TableInspector) -> Result<bool, Fault> {
 
 async fn add_columns(database: &mut impl TableInspector) -> Result<(), Fault> {
     let dialect = database.dialect();
-    let additions = dialect.additions(&database.name(), database.table(), database.settings());
+    let additions = dialect.additions(&database.name(), database.table(), database.sink().table());
     for mut addition in additions {
         addition.sql = (dialect.syntax.for_operator)(&addition.sql);
         let added = database.alter(&addition.sql).await;

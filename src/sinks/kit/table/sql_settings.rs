@@ -58,8 +58,13 @@ pub(in crate::sinks) trait SqlSettings:
     /// Checks the settings that only this database has.
     fn check_database_values(&mut self, checks: &mut Checks<'_>);
 
-    /// Returns the table and its database, without secrets: `orders of postgres://db/shop`.
-    fn shown_table(&self) -> String;
+    /// Returns the URL or the path of the database, without secrets.
+    fn location(&self) -> String;
+
+    /// Returns the table and its database: `orders of postgres://db/shop`.
+    fn shown_table(&self) -> String {
+        format!("{} of {}", self.table().shown_name(), self.location())
+    }
 
     /// Returns whether the database is a file that does not exist yet.
     fn will_create_database(&self) -> bool {
