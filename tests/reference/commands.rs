@@ -10,12 +10,13 @@ const INTRODUCTION: &str = "# Commands
 
 <!-- This page is generated from the help of the commands: see tests/reference/main.rs. -->
 
-This is the output of `--help` for each command. A flag that several commands share is described only once, and later
-commands refer to that description. Every command also takes `-h` for a summary, `--help`, and `-V` or `--version`.
+This is the output of `--help` for each command, without its examples. A flag that several commands share is described
+only once. Every command also takes `-h` for a summary, `--help`, and `-V` or `--version`. Wherever `--format`
+takes `json`, `--json` means the same.
 ";
 
 /// The flags that the introduction describes.
-const UNIVERSAL_FLAGS: [&str; 2] = ["--help", "--version"];
+const UNIVERSAL_FLAGS: [&str; 3] = ["--help", "--version", "--json"];
 
 /// The width to which the help is wrapped.
 const WIDTH: usize = 100;
@@ -23,7 +24,7 @@ const WIDTH: usize = 100;
 #[derive(Default)]
 struct Page {
     text: String,
-    /// For the help of each flag, the first command that has it.
+    /// For the help of each flag and of each group of flags, the first command that has it.
     shown: HashMap<String, String>,
 }
 
@@ -40,18 +41,12 @@ impl Page {
         let help = output.assert_success().text();
         // Without the blank lines between flags, each group of flags is one paragraph.
         let help = Regex::new(r"\n *\n ").unwrap().replace_all(&help, "\n ");
-        let command = format!("jetsink{arguments}");
-        let paragraphs: Vec<_> = help
-            .trim_end()
-            .split("\n\n")
-            .filter_map(|paragraph| self.without_repeats(paragraph, &command))
-            .collect();
-        self.text += &format!(
-            "\n## {command}\n\n```text\n{}\n```\n",
-            paragraphs.join("\n\n")
-        );
-
-        if !help.contains("<COMMAND>\n") {
+        let has_subcommands = help.contains("<COMMAND>\n");
+        // A command such as `dlq` would only list the sections that follow it.
+        if arguments.is_empty() || !has_subcommands {
+            self.add_section(arguments, &help);
+        }
+        if !has_subcommands {
             return;
         }
         let subcommands = Regex::new(r"(?m)^  ([a-z][a-z-]*)  ").unwrap();
@@ -62,6 +57,19 @@ impl Page {
         }
     }
 
+    fn add_section(&mut self, arguments: &str, help: &str) {
+        let paragraphs: Vec<_> = help
+            .trim_end()
+            .split("\n\n")
+            .take_while(|paragraph| !paragraph.starts_with("Examples:"))
+            .filter_map(|paragraph| self.without_repeats(paragraph, arguments.trim_start()))
+            .collect();
+        self.text += &format!(
+            "\n## jetsink{arguments}\n\n```text\n{}\n```\n",
+            paragraphs.join("\n\n")
+        );
+    }
+
     /// Replaces the flags that an earlier command has with a reference to that command. Returns
     /// `None` for a group that has only universal flags.
     fn without_repeats(&mut self, paragraph: &str, command: &str) -> Option<String> {
@@ -70,6 +78,13 @@ impl Page {
             return Some(paragraph.to_owned());
         }
         let heading = flag.replace_all(paragraph, "");
+        let group: String = flag
+            .find_iter(paragraph)
+            .map(|found| found.as_str())
+            .collect();
+        if let Some(first) = self.shown.get(&group) {
+            return Some(format!("{heading} as in `{first}`"));
+        }
         let mut text = String::new();
         let mut repeated: BTreeMap<String, Vec<&str>> = BTreeMap::new();
         for found in flag.captures_iter(paragraph) {
@@ -84,7 +99,11 @@ impl Page {
         for (first, names) in repeated {
             text += &reference_to(&first, &names);
         }
-        (!text.is_empty()).then(|| format!("{heading}{text}"))
+        if text.is_empty() {
+            return None;
+        }
+        self.shown.insert(group, command.to_owned());
+        Some(format!("{heading}{text}"))
     }
 }
 

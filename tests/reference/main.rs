@@ -1,7 +1,7 @@
 //! Generates the key tables of docs/reference/configuration.md and all of config/jetsink.toml from
-//! the JSON Schema of the configuration, docs/reference/commands.md from the help, and
-//! docs/reference/findings.md from the comments of the codes. It tests that they are current.
-//! To rewrite them:
+//! the JSON Schema of the configuration, docs/reference/commands.md from the help,
+//! docs/reference/findings.md from the comments of the codes, and the end of
+//! docs/reference/json-output.md from the releases. It tests that they are current. To rewrite them:
 //!
 //! ```sh
 //! JETSINK_UPDATE_REFERENCE=1 cargo test -F _full-tests --test reference
@@ -23,6 +23,8 @@ mod dead_letter;
 mod example_file;
 #[cfg(test)]
 mod findings;
+#[cfg(test)]
+mod json_fields;
 #[cfg(test)]
 mod keys;
 #[cfg(test)]
@@ -53,14 +55,14 @@ mod tests {
     use serde_json::json;
 
     use crate::keys::Configuration;
-    use crate::{commands, example_file, findings, page};
+    use crate::{commands, example_file, findings, json_fields, page};
 
     const PAGE: &str = "docs/reference/configuration.md";
     const EXAMPLE_FILE: &str = "config/jetsink.toml";
     const UPDATE_VARIABLE: &str = "JETSINK_UPDATE_REFERENCE";
 
-    /// The page is written by hand up to this line.
-    const MARKER: &str = "<!-- The rest is generated from the doc comments of the settings: see tests/reference/main.rs. -->\n";
+    /// A page that is generated in part has its prose before this line.
+    const MARKER: &str = "<!-- The rest is generated: see tests/reference/main.rs. -->\n";
 
     #[test]
     fn the_manual_names_the_release_of_the_time_zones() {
@@ -74,12 +76,12 @@ mod tests {
     #[test]
     fn the_page_is_current() {
         let configuration = Configuration::from_schema(&config::schema());
-        compare_or_update(PAGE, |current| {
-            let (prose, _) = current
-                .split_once(MARKER)
-                .unwrap_or_else(|| panic!("{PAGE} lacks the line {MARKER}"));
-            format!("{prose}{MARKER}{}", page::render(&configuration))
-        });
+        compare_or_update_rest(PAGE, &page::render(&configuration));
+    }
+
+    #[test]
+    fn the_json_fields_are_current() {
+        compare_or_update_rest("docs/reference/json-output.md", &json_fields::render());
     }
 
     #[test]
@@ -104,6 +106,15 @@ mod tests {
         let text = example_file::render(&configuration);
         let loaded = config::parse(&text, Path::new(EXAMPLE_FILE), &Environment::default());
         assert_eq!(loaded.unwrap().settings.warnings, Vec::<String>::new());
+    }
+
+    fn compare_or_update_rest(file: &str, generated: &str) {
+        compare_or_update(file, |current| {
+            let (prose, _) = current
+                .split_once(MARKER)
+                .unwrap_or_else(|| panic!("{file} lacks the line {MARKER}"));
+            format!("{prose}{MARKER}{generated}")
+        });
     }
 
     fn compare_or_update(file: &str, generate: impl FnOnce(&str) -> String) {
@@ -172,14 +183,23 @@ mod tests {
     fn the_page_describes_the_long_form_of_a_shared_map_once() {
         let page = page::render(&two_sinks_with_columns());
         for row in [
-            "| `columns.NAME.from`, `columns.NAME.type` |  |  | As in [`sink.a`](#sinka). |",
+            "As in [`sink.a`](#sinka): `columns.NAME`, `columns.NAME.from` (required), `columns.NAME.type`.",
+            "| `columns.NAME` | [field path](expressions.md#field-paths) or table |  | The columns.",
             "| `columns.NAME.from` | string | required | The source. |",
             "| `columns.NAME.type` | `text`, `time` | `\"text\"` | The type. |",
         ] {
             assert_eq!(page.matches(row).count(), 1, "{row}\n{page}");
         }
-        let map_row = "| `columns.NAME` | [field path](expressions.md#field-paths) or table | not set | The columns.";
-        assert_eq!(page.matches(map_row).count(), 2, "{page}");
+    }
+
+    #[test]
+    fn the_settings_for_nats_sinks_stand_apart() {
+        let page = page::render(&Configuration::from_schema(&config::schema()));
+        let (general, apart) = page.split_once("\n## Settings for users").unwrap();
+        for text in ["### `[security_labels]`", "| `rules[].require_priority` |"] {
+            assert!(apart.contains(text) && !general.contains(text), "{text}");
+        }
+        assert!(general.contains("| `rules[].require_json` |"));
     }
 
     #[test]

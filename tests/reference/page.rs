@@ -1,21 +1,46 @@
 //! The generated part of docs/reference/configuration.md: a table of keys for each section.
 
+use std::collections::BTreeMap;
+
 use crate::keys::{Configuration, Key, Kind};
 use crate::links::with_links;
 
 const TABLE_HEAD: &str = "\n| key | type | default | meaning |\n|---|---|---|---|\n";
 
-/// A longer description is shown in only one of the sinks that share it.
-const MAX_REPEATED_LENGTH: usize = 120;
+const NATS_SINKS_INTRODUCTION: &str = "
+## Settings for users of nats-sinks
+
+You need these settings only for the [metadata](formats.md#metadata) or the encrypted envelope of
+[nats-sinks](../guides/migrating.md#from-nats-sinks).
+";
+
+const NATS_SINKS_SECTIONS: [&str; 2] = ["message_metadata", "security_labels"];
+
+/// The keys of other sections that only users of nats-sinks need.
+const NATS_SINKS_KEYS: [&str; 12] = [
+    "size_policy.max_label_bytes",
+    "size_policy.max_label_count",
+    "size_policy.max_labels_bytes",
+    "size_policy.max_mission_metadata_bytes",
+    "pre_sink_policy.rules[].allowed_mission_metadata_keys",
+    "pre_sink_policy.rules[].require_classification",
+    "pre_sink_policy.rules[].require_encrypted_payload",
+    "pre_sink_policy.rules[].require_mission_metadata",
+    "pre_sink_policy.rules[].require_priority",
+    "pre_sink_policy.rules[].required_labels",
+    "encryption.rules[].key_id",
+    "encryption.rules[].key",
+];
 
 /// The sink that describes the keys of all databases, because it accepts every one of them.
 const MAIN_DATABASE: &str = "postgres";
 
 /// One line of a table.
-#[derive(Default, PartialEq)]
+#[derive(PartialEq)]
 struct Row {
-    /// The path of the nested table that has the key. Empty for a key of the section itself.
-    prefix: String,
+    /// The path of the key within its section.
+    path: String,
+    is_required: bool,
     label: String,
     type_name: String,
     default: String,
@@ -24,19 +49,37 @@ struct Row {
 
 pub(crate) fn render(configuration: &Configuration) -> String {
     let mut page = String::new();
+    let mut of_nats_sinks = NATS_SINKS_INTRODUCTION.to_owned();
     for table in &configuration.sections {
-        page += &section(&table.name, table, &rows_inside(table, ""));
+        let name = table.name.as_str();
+        let (set_apart, rows): (Vec<_>, Vec<_>) = rows_inside(table, "")
+            .into_iter()
+            .partition(|row| NATS_SINKS_KEYS.contains(&format!("{name}.{}", row.path).as_str()));
+        if NATS_SINKS_SECTIONS.contains(&name) {
+            of_nats_sinks += &section(name, table, &rows);
+        } else {
+            page += &section(name, table, &rows);
+        }
+        if !set_apart.is_empty() {
+            of_nats_sinks += &format!("\n### More keys of `[{name}]`\n{}", table_of(&set_apart));
+        }
     }
     for sink in &configuration.sinks {
-        let rows = sink_rows(sink, &configuration.sinks);
-        page += &section(&format!("sink.{}", sink.name), sink, &rows);
+        page += &sink_section(sink, &configuration.sinks);
     }
-    page
+    format!("{page}{of_nats_sinks}")
 }
 
 fn section(path: &str, table: &Key, rows: &[Row]) -> String {
     let description = with_links(&table.description);
-    let mut text = format!("\n### `[{path}]`\n\n{description}\n{TABLE_HEAD}");
+    format!("\n### `[{path}]`\n\n{description}\n{}", table_of(rows))
+}
+
+fn table_of(rows: &[Row]) -> String {
+    if rows.is_empty() {
+        return String::new();
+    }
+    let mut text = TABLE_HEAD.to_owned();
     for row in rows {
         let cells = [&row.label, &row.type_name, &row.default, &row.meaning];
         let cells = cells.map(|cell| cell.replace('|', "\\|"));
@@ -45,42 +88,26 @@ fn section(path: &str, table: &Key, rows: &[Row]) -> String {
     text
 }
 
-/// Lists every key of a sink. Long descriptions and nested keys that another sink describes become
-/// links to that sink.
-fn sink_rows(sink: &Key, sinks: &[Key]) -> Vec<Row> {
-    let mut rows: Vec<Row> = Vec::new();
+/// The keys that another sink describes are only named, below the table.
+fn sink_section(sink: &Key, sinks: &[Key]) -> String {
+    let mut rows = Vec::new();
+    let mut shared: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for row in rows_inside(sink, "") {
         let home = describing_sink(&row, sinks);
-        let is_nested = !row.prefix.is_empty();
-        let is_repeatable = !is_nested && row.meaning.len() <= MAX_REPEATED_LENGTH;
-        if home == sink.name || is_repeatable {
+        if home == sink.name {
             rows.push(row);
-            continue;
-        }
-        let meaning = format!("As in [`sink.{home}`](#sink{home}).");
-        if is_nested {
-            add_nested_link(&mut rows, row, meaning);
         } else {
-            rows.push(Row { meaning, ..row });
+            let note = if row.is_required { " (required)" } else { "" };
+            let labels = shared.entry(home).or_default();
+            labels.push(format!("{}{note}", row.label));
         }
     }
-    rows
-}
-
-/// The keys of a nested table share one row if they have the same link.
-fn add_nested_link(rows: &mut Vec<Row>, nested: Row, link: String) {
-    let shared_row = rows
-        .iter_mut()
-        .find(|row| row.prefix == nested.prefix && row.meaning == link);
-    match shared_row {
-        Some(row) => row.label += &format!(", {}", nested.label),
-        None => rows.push(Row {
-            prefix: nested.prefix,
-            label: nested.label,
-            meaning: link,
-            ..Row::default()
-        }),
+    let mut text = section(&format!("sink.{}", sink.name), sink, &rows);
+    for (home, labels) in shared {
+        let labels = labels.join(", ");
+        text += &format!("\nAs in [`sink.{home}`](#sink{home}): {labels}.\n");
     }
+    text
 }
 
 /// The name of the sink that shows a row in full: the main database, or else the first sink with
@@ -108,7 +135,7 @@ fn row(key: &Key, prefix: &str) -> Row {
         _ if key.is_section() => String::new(),
         _ if key.is_required => "required".to_owned(),
         Some(value) => format!("`{value}`"),
-        None => "not set".to_owned(),
+        None => String::new(),
     };
     let mut meaning = with_links(&key.description);
     // The type alone does not show how to write a map. Other examples are only in the example file.
@@ -116,7 +143,8 @@ fn row(key: &Key, prefix: &str) -> Row {
         meaning += &format!(" Example: `{example}`.");
     }
     Row {
-        prefix: prefix.to_owned(),
+        path: path(key, prefix),
+        is_required: key.is_required,
         label: label(key, prefix),
         type_name: type_name(&key.kind),
         default,
