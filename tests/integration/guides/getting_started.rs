@@ -1,8 +1,7 @@
 //! Runs every command and configuration of the README, Getting started and How it works, in the order of the page.
 //!
 //! Each line of an `sh` block is a command. A `toml` block is appended to `jetsink.toml`. A `text` or `json` block is what the
-//! command before it prints. A `console` block has commands after `$ `, each followed by its
-//! output. Any other block fails the test.
+//! command before it prints. Any other block fails the test.
 
 use regex::Regex;
 
@@ -13,11 +12,7 @@ const GETTING_STARTED: &str = include_str!("../../../docs/getting-started.md");
 const HOW_IT_WORKS: &str = include_str!("../../../docs/how-it-works.md");
 
 /// The only commands that are not run, each with the reason.
-const NOT_RUN: [(&str, &str); 9] = [
-    (
-        "jetsink init --watch '*' --admin 127.0.0.1:9464 && jetsink run -c watchers --dlq-init",
-        "needs an application, as in commands/run/watchers.rs",
-    ),
+const NOT_RUN: [(&str, &str); 6] = [
     ("cargo build", "builds jetsink"),
     (
         "cargo install --locked --path .",
@@ -26,11 +21,6 @@ const NOT_RUN: [(&str, &str); 9] = [
     (
         r#"cargo install --locked --git "$URL""#,
         "builds and installs jetsink",
-    ),
-    ("deploy/release.sh", "builds the packages"),
-    (
-        "sudo apt install ./target/dist/jetsink_*.deb",
-        "installs jetsink",
     ),
     (
         "tests/tools.sh nats-server nats",
@@ -140,18 +130,6 @@ fn step(command: &str, shown: Option<&str>) -> String {
     unchecked
 }
 
-/// The lines of the script that run a transcript and compare its output.
-fn transcript_steps(lines: &[&str]) -> Vec<String> {
-    lines
-        .chunk_by(|_, next| !next.starts_with("$ "))
-        .map(|chunk| {
-            let (command, output) = chunk.split_first().unwrap();
-            let command = command.strip_prefix("$ ").unwrap();
-            step(command, Some(&output.join("\n")))
-        })
-        .collect()
-}
-
 fn script(page: &str) -> String {
     let mut steps = Vec::new();
     let mut is_configuration_unused = false;
@@ -176,12 +154,6 @@ fn script(page: &str) -> String {
                     let output = shown.take_if(|_| commands.peek().is_none());
                     steps.push(step(command, output.as_deref()));
                 }
-            }
-            "console" => {
-                if lines.iter().any(|line| line.starts_with("$ jetsink run")) {
-                    is_configuration_unused = false;
-                }
-                steps.extend(transcript_steps(&lines));
             }
             _ => panic!("nothing runs or compares this block: {lines:#?}"),
         }
@@ -217,9 +189,8 @@ async fn a_newcomer_gets_from_nothing_to_a_redriven_dead_letter() {
 }
 
 #[tokio::test]
-async fn the_readme_redrives_an_order_and_archives_the_stream() {
-    let result = "grep -q 'ring twice' orders/*.ndjson && grep -q orders.first orders.db* \
-        && grep -q orders.first archive/ORDERS/*.ndjson";
+async fn the_readme_stores_a_stream_in_a_table() {
+    let result = "grep -q orders.first orders.db*";
     let first = "nats request orders.first 17 || exit 1\n";
     run(&format!("{STREAM}{first}{}\n{result}", script(README))).await;
 }
