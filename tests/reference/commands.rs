@@ -41,7 +41,8 @@ impl Page {
         let help = output.assert_success().text();
         // Without the blank lines between flags, each group of flags is one paragraph.
         let help = Regex::new(r"\n *\n ").unwrap().replace_all(&help, "\n ");
-        let has_subcommands = help.contains("<COMMAND>\n");
+        let usage = help.lines().find(|line| line.starts_with("Usage:"));
+        let has_subcommands = usage.unwrap().ends_with("<COMMAND>");
         // A command such as `dlq` would only list the sections that follow it.
         if arguments.is_empty() || !has_subcommands {
             self.add_section(arguments, &help);
