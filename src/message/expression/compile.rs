@@ -11,6 +11,7 @@ use cel::common::ast::{
 
 use super::error::{ExpressionError, Mistake, Position};
 use super::functions;
+use super::hyphens::hyphenated_paths;
 use super::item::ItemPath;
 use super::meter::steps_of_bytes;
 use super::operators::{Arithmetic, Operator};
@@ -31,6 +32,19 @@ pub(super) enum Names {
 }
 
 pub(super) fn compile(text: &str, names: Names) -> Compiled<Program> {
+    compile_as_written(text, names).map_err(|mut error| {
+        // A word that compiles, such as `payload.total-1`, is a subtraction.
+        if matches!(error.mistake, Mistake::Path(_) | Mistake::Syntax { .. })
+            && let Some((_, path)) =
+                hyphenated_paths(text).find(|(word, _)| compile_as_written(word, names).is_err())
+        {
+            error.mistake = Mistake::Hyphen(path);
+        }
+        error
+    })
+}
+
+fn compile_as_written(text: &str, names: Names) -> Compiled<Program> {
     let (syntax, source) = syntax::parse(text)?;
     let mut compiler = Compiler {
         source: &source,

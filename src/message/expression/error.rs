@@ -32,6 +32,9 @@ pub(super) enum Mistake {
     TooDeep,
     #[error("{0}")]
     Path(PathError),
+    /// With the path in brackets. A flag shows no remedy, so the path is part of this text.
+    #[error("a name with a hyphen needs brackets: {0}")]
+    Hyphen(String),
     #[error("there is no function {name}")]
     UnknownFunction {
         name: String,
@@ -80,6 +83,7 @@ impl ExpressionError {
                 error.remedy()
             ),
             Mistake::Path(error) => error.remedy(),
+            Mistake::Hyphen(_) => "write that, because a hyphen after a dot subtracts".into(),
             Mistake::UnknownFunction {
                 nearest: Some(name),
                 ..

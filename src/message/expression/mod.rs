@@ -18,6 +18,7 @@ mod compile;
 mod error;
 mod evaluate;
 mod functions;
+mod hyphens;
 mod item;
 mod meter;
 mod operators;
