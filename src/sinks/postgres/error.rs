@@ -5,15 +5,17 @@
 use serde::Deserialize;
 use tokio_postgres::Config;
 use tokio_postgres::Error;
-use tokio_postgres::error::DbError;
+use tokio_postgres::error::{DbError, SqlState};
 
 use super::PostgresSettings;
 use super::parts::PARTS_TABLE;
 use super::session::InsertMethod;
 use super::stage::STAGE;
+use super::types::max_length;
 use crate::base::secret::REDACTED;
 use crate::disposition::{Fault, Refusal};
-use crate::sinks::kit::table::TableLayout;
+use crate::sinks::kit::table::ledger::{Execution, SavepointFailure};
+use crate::sinks::kit::table::{ColumnValue, TableLayout};
 use crate::sinks::kit::url::UrlSettings as _;
 
 /// Why a transaction failed. It has stored nothing, but a write that commits in parts keeps its
@@ -345,6 +347,32 @@ pub(super) fn fault_of_statement(error: &Error) -> Fault {
         ..Classifier::default()
     };
     classifier.failure(error, InsertMethod::Staged).into_fault()
+}
+
+/// Adds the column and the lengths to the refusal of a text that is too long, since the server names
+/// no column.
+pub(super) fn with_long_text(
+    mut failure: SavepointFailure,
+    error: &Error,
+    execution: &Execution<'_>,
+) -> SavepointFailure {
+    if error.code() == Some(&SqlState::STRING_DATA_RIGHT_TRUNCATION)
+        && let Fault::Refused(refusal) = &mut failure.fault
+    {
+        let excess = execution.arguments.iter().find_map(|(parameter, value)| {
+            let ColumnValue::Text(text) = value else {
+                return None;
+            };
+            let name = &parameter.column.name;
+            let limit = max_length(&parameter.column.type_name)?;
+            let length = text.trim_end_matches(' ').chars().count();
+            (length > limit).then(|| {
+                format!(": column {name} takes {limit} characters, and the text has {length}")
+            })
+        });
+        refusal.detail.extend(excess);
+    }
+    failure
 }
 
 /// The columns in `Partition key of the failing row contains (a, b) = (…)`, in any language.

@@ -19,7 +19,7 @@ use self::parameter::{TextParameter, type_name};
 use super::connect::connect;
 use super::copy_text::text_literal;
 use super::dialect::DIALECT;
-use super::error::fault_of_statement;
+use super::error::{fault_of_statement, with_long_text};
 use super::query::{query, rows};
 use super::schema::{Schema, version_query};
 use super::session::{SET_UP, set_lock_timeout};
@@ -178,9 +178,9 @@ impl PostgresLedger {
                     .await
                     .map_err(|error| SavepointFailure::new(index, own_fault(&error)))?;
             }
-            let rows = response
-                .await
-                .map_err(|error| failure_of_execution(index, &error))?;
+            let rows = response.await.map_err(|error| {
+                with_long_text(failure_of_execution(index, &error), &error, execution)
+            })?;
             execution.check_rows(index, rows, previous_rows)?;
             previous_rows = rows;
         }
