@@ -1,4 +1,5 @@
-//! How many connections a database server allows, for `jetsink init` and `jetsink check`.
+//! How many connections a database server allows, for `jetsink init` and `jetsink check`, and
+//! whether it admits the user at all.
 
 #![cfg_attr(
     not(any(feature = "postgres", feature = "mysql")),
@@ -20,6 +21,9 @@ pub(crate) trait LimitedServer: Send + Sync + fmt::Debug {
 
     /// Reads the limits over a connection of its own, within a deadline.
     fn limits(&self) -> BoxFuture<'_, Result<ServerLimits, Fault>>;
+
+    /// Whether the server responds, and does not know the database, the user or the password.
+    fn refuses_login(&self) -> BoxFuture<'_, bool>;
 }
 
 /// The connections that a running sink holds.

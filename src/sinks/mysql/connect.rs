@@ -9,7 +9,7 @@ use mysql_async::{Conn, Error, OptsBuilder, Row, Value};
 use tokio::time::timeout;
 
 use super::dialect::Flavor;
-use super::error::{UNSUPPORTED_AUTHENTICATION, why_unusable};
+use super::error::{UNSUPPORTED_AUTHENTICATION, code_of, why_unusable};
 use super::server::Server;
 use super::{MysqlSettings, tls};
 use crate::base::error::chain;
@@ -117,6 +117,20 @@ impl Connection {
     pub(super) async fn close(self) {
         drop(timeout(CONNECT_TIMEOUT, self.client.disconnect()).await);
     }
+}
+
+/// Whether the server refuses the database, the user or the password.
+pub(super) async fn is_login_refused(settings: &MysqlSettings) -> bool {
+    const REFUSALS: [u16; 4] = [1044, 1045, 1049, 1698];
+    let error_code = async {
+        let url = settings.current_url().ok()?;
+        let server = Server::parse(url.expose(), &settings.tls).ok()?;
+        let options = options(settings, server).ok()?;
+        code_of(&authenticate(options).await.err()?)
+    };
+    // As in `Connection::open`, the library can panic.
+    let result = timeout(CONNECT_TIMEOUT, AssertUnwindSafe(error_code).catch_unwind()).await;
+    matches!(result, Ok(Ok(Some(code))) if REFUSALS.contains(&code))
 }
 
 /// jetsink acknowledges a message whose row it finds, so it must see only committed rows. Other

@@ -151,6 +151,10 @@ impl SqlSettings for MysqlSettings {
         Ok(Box::new(MysqlAudit::connect(self, purpose).await?))
     }
 
+    async fn refuses_login(&self) -> bool {
+        super::connect::is_login_refused(self).await
+    }
+
     fn limited_url(&self) -> Option<Url> {
         self.current_url().ok()
     }

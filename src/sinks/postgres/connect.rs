@@ -9,6 +9,7 @@ use futures_util::stream::poll_fn;
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 use tokio_postgres::config::{Host, LoadBalanceHosts, SslNegotiation};
+use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Config};
 use tokio_postgres_rustls::MakeRustlsConnect;
 use tokio_util::task::AbortOnDropHandle;
@@ -25,6 +26,26 @@ use crate::sinks::kit::url::UrlSettings as _;
 /// Connects to the first host that takes writes, without looking at the table.
 pub(super) async fn connect(
     settings: &PostgresSettings,
+) -> Result<(Client, AbortOnDropHandle<()>), Fault> {
+    try_hosts(settings, &mut Vec::new()).await
+}
+
+/// Whether each server that responds refuses the database, the user or the password.
+pub(super) async fn is_login_refused(settings: &PostgresSettings) -> bool {
+    const REFUSALS: [SqlState; 3] = [
+        SqlState::INVALID_CATALOG_NAME,
+        SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
+        SqlState::INVALID_PASSWORD,
+    ];
+    let mut codes = Vec::new();
+    let has_failed = try_hosts(settings, &mut codes).await.is_err();
+    has_failed && !codes.is_empty() && codes.iter().all(|code| REFUSALS.contains(code))
+}
+
+/// `codes` gets the error code of each server that refuses the connection.
+async fn try_hosts(
+    settings: &PostgresSettings,
+    codes: &mut Vec<SqlState>,
 ) -> Result<(Client, AbortOnDropHandle<()>), Fault> {
     let url = settings.current_url().map_err(Fault::sink_down)?;
     let down = |detail: String| Fault::sink_down(format!("cannot use {url}: {detail}"));
@@ -73,7 +94,10 @@ pub(super) async fn connect(
                         );
                     return Ok((client, AbortOnDropHandle::new(connection)));
                 }
-                Ok(Err(error)) => causes.push(why_not_connected(settings, &attempt, &error)),
+                Ok(Err(error)) => {
+                    codes.extend(error.code().cloned());
+                    causes.push(why_not_connected(settings, &attempt, &error));
+                }
                 Err(_) => causes.push(format!(
                     "no response within {connect_timeout:?} (connect_timeout)"
                 )),

@@ -146,6 +146,10 @@ impl SqlSettings for PostgresSettings {
         Ok(Box::new(PostgresAudit::connect(self).await?))
     }
 
+    async fn refuses_login(&self) -> bool {
+        super::connect::is_login_refused(self).await
+    }
+
     fn limited_url(&self) -> Option<Url> {
         self.current_url().ok()
     }

@@ -90,6 +90,10 @@ impl LimitedServer for SqlCatalog {
     fn limits(&self) -> BoxFuture<'_, Result<ServerLimits, Fault>> {
         self.0.connection_limits()
     }
+
+    fn refuses_login(&self) -> BoxFuture<'_, bool> {
+        self.0.refuses_login()
+    }
 }
 
 fn summarize(name: &str, table: TableSchema) -> ExistingTable {

@@ -90,6 +90,11 @@ pub(in crate::sinks) trait SqlSettings:
         Err(Fault::sink_down("the database does not support ledger"))
     }
 
+    /// Returns whether the server responds, and does not know the database, the user or the password.
+    async fn refuses_login(&self) -> bool {
+        false
+    }
+
     /// Returns the URL of a server whose limit on connections a sink could exhaust.
     fn limited_url(&self) -> Option<Url> {
         None
