@@ -29,7 +29,9 @@ impl ThroughPipeline {
     pub(super) async fn open(session: &DlqSession, is_dry_run: bool) -> Result<Self, DlqError> {
         if session.pipelines.is_absent() {
             return Err(DlqError::refused(
-                "--through-pipeline needs the configuration of the pipeline: -c FILE, or -c DIRECTORY",
+                "--through-pipeline needs the configuration of the pipeline: -c FILE, or -c DIRECTORY. \
+                 For a pipeline without a file, jetsink init writes one from the flags of jetsink run, \
+                 without --dlq-init and the --until flags",
             ));
         }
         let mut redrives = BTreeMap::new();

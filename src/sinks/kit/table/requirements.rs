@@ -11,8 +11,8 @@ use super::layout::{BUILTIN, ColumnSource, ITEM_INDEX, STREAM_CREATED, TableLayo
 use super::sql::{list, quoted};
 use crate::diagnostics::{Code, Finding};
 
-const LEDGER_OFFER: &str = ". To leave the table as it is, set ledger (docs/guides/own-tables.md). \
-    Otherwise the table must change";
+const LEDGER_OFFER: &str = ". To leave the table as it is, set ledger (docs/guides/own-tables.md), \
+    as jetsink init --propose-columns does. Otherwise the table must change";
 
 /// A reason why jetsink cannot use a table, and the SQL that repairs it. The SQL is empty if no
 /// statement can do that.

@@ -61,15 +61,20 @@ enum ConversionError {
     #[error("the value does not have the column's format")]
     NotInFormat,
     #[error(
-        "the value is a number without a unit; set unit = \"s\", \"ms\", \"us\", \"ns\" or \"days\" for the column"
+        "the value is a number without a unit; set unit to s, ms, us, ns or days for the column"
     )]
     NoUnit,
+    /// A dead letter outlives its run, so the text has the advice for a file and for a flag.
+    #[error(
+        "the value is a number without a unit; set unit to s, ms, us, ns or days, or in --column use timestamp_millis(…), or timestamp(…) for seconds"
+    )]
+    NoUnitOfUnixTime,
     #[error("the time is out of range; if it is a number, check the column's unit")]
     TimeOutOfRange,
     #[error("the value is not a time of day or a length of time")]
     NotDuration,
     #[error(
-        "the time is out of range; check the column's unit, or set type = \"timestamp\" if the number counts from 1970"
+        "the time is out of range; check the column's unit, or give it the type timestamp if the number counts from 1970"
     )]
     DurationOutOfRange,
     #[error("this server misreads a fraction of a second before 1970")]

@@ -208,7 +208,7 @@ fn parse(
         14 if !is_json => WrittenTime::with_format(text, "%Y%m%d%H%M%S"),
         _ => None,
     };
-    compact.map(Some).ok_or(ConversionError::NoUnit)
+    compact.map(Some).ok_or(ConversionError::NoUnitOfUnixTime)
 }
 
 /// Returns whether the format has UTC as plain text, as `%H:%M:%SZ` does.
