@@ -34,6 +34,8 @@ pub(crate) enum Suitability {
     Watchable(Option<Finding>),
     /// It is left out, for this reason.
     LeftOut(String),
+    /// It is left out because jetsink itself uses it, as the text says.
+    OfJetsink(String),
 }
 
 /// Lists the consumers of one stream, or of all streams, and whether each can be watched.
@@ -71,11 +73,8 @@ pub(crate) async fn list(
                 }
                 None => FetchResult::Missing,
             };
-            let suitability =
-                match exclusion(&stream, &info, advisories.found(), dead_letter_stream) {
-                    Some(reason) => Suitability::LeftOut(reason),
-                    None => Suitability::Watchable(never_exhausts(&stream, &info)),
-                };
+            let suitability = exclusion(&stream, &info, advisories.found(), dead_letter_stream)
+                .unwrap_or_else(|| Suitability::Watchable(never_exhausts(&stream, &info)));
             candidates.push(WatchCandidate {
                 stream: stream.clone(),
                 durable: info.name,
@@ -93,7 +92,7 @@ fn exclusion(
     info: &ConsumerInfo,
     advisories: Option<&ConsumerInfo>,
     dead_letter_stream: &str,
-) -> Option<String> {
+) -> Option<Suitability> {
     let config = &info.config;
     let system = SYSTEM_STREAMS
         .iter()
@@ -103,7 +102,7 @@ fn exclusion(
     } else if stream == dead_letter_stream {
         "it reads the watchers' dead letters"
     } else if config.filter_subject.starts_with("$JS.EVENT.ADVISORY.") {
-        "it reads advisories"
+        return Some(Suitability::OfJetsink("it reads advisories".to_owned()));
     } else if [stream, &info.name]
         .iter()
         .any(|name| name.contains(char::is_control))
@@ -112,17 +111,18 @@ fn exclusion(
     } else if config.durable_name.is_empty() {
         "it is not durable"
     } else if config.ack_policy != "explicit" {
-        return Some(format!(
+        return Some(Suitability::LeftOut(format!(
             "its ack policy is {}, which cannot be edited; move the application to a copy: \
              nats consumer copy {} {} NEW_NAME --ack explicit",
             config.ack_policy,
             shell_word(stream),
             shell_word(&info.name)
-        ));
+        )));
     } else if unwatchable(info, advisories).is_some() {
-        "it belongs to a pipeline of jetsink, which makes its own dead letters"
+        let reason = "it belongs to a pipeline of jetsink, which makes its own dead letters";
+        return Some(Suitability::OfJetsink(reason.to_owned()));
     } else {
         return None;
     };
-    Some(reason.to_owned())
+    Some(Suitability::LeftOut(reason.to_owned()))
 }

@@ -128,7 +128,7 @@ pub(super) fn check(arguments: &Arguments) -> Done {
     let text = format!("{valid}\n{partitions}{text}{hints}");
     // Scripts compare the output of a valid file with its single line.
     let text = match arguments.screen() {
-        Some(_) => format!("{text}  plan for {memory} of memory\n"),
+        Some(_) => format!("{text}  plan for {memory} of memory, which only full batches need\n"),
         None => text,
     };
     if arguments.connect {

@@ -162,9 +162,9 @@ async fn create(
     connection.close(CLOSE_TIMEOUT).await;
     for event in report.events {
         match event {
-            ProvisionEvent::Created { stream, contents } => {
-                writeln!(std::io::stdout(), "created stream {stream} for {contents}")?
-            }
+            ProvisionEvent::Created {
+                stream, contents, ..
+            } => writeln!(std::io::stdout(), "created stream {stream} for {contents}")?,
             ProvisionEvent::Widened => {}
             ProvisionEvent::Ready(line) | ProvisionEvent::Warning(line)
                 if !reported.insert(line.clone()) => {}

@@ -140,7 +140,11 @@ fn write_one_file(arguments: &Arguments) -> Done {
         let text = variables_alone(arguments.flags.assignments()?, Secrets::InVariables)
             .filter(|_| arguments.watch.is_none())
             .ok_or_else(|| fail(EXIT_USAGE, usage_hint))?;
-        return write(&arguments.out, &text.with_overrides(), false);
+        return write(
+            &arguments.out,
+            &text.with_overrides(),
+            setup_commands(false),
+        );
     };
     draft.may_lack_columns = true;
     let has_dead_letter_stream = match draft.survey()? {
@@ -168,8 +172,14 @@ fn write_one_file(arguments: &Arguments) -> Done {
     let mut text = draft.for_file();
     if arguments.propose_columns {
         add_proposal(&mut text, draft.for_run().load()?.settings)?;
+        // The proposal has already compared the flags with the stream and the table.
+        return write(&arguments.out, &text, &["run --dlq-init"]);
     }
-    write(&arguments.out, &text, has_dead_letter_stream)
+    write(
+        &arguments.out,
+        &text,
+        setup_commands(has_dead_letter_stream),
+    )
 }
 
 fn add_proposal(text: &mut Text, settings: Settings) -> Result<(), ExitCode> {
@@ -192,7 +202,7 @@ fn add_proposal(text: &mut Text, settings: Settings) -> Result<(), ExitCode> {
     Ok(())
 }
 
-fn write(out: &Path, text: &Text, has_dead_letter_stream: bool) -> Done {
+fn write(out: &Path, text: &Text, next_commands: &[&str]) -> Done {
     let loaded = text.load()?;
     let durable = &loaded.settings.consumer.durable;
     if out.as_os_str() == "-" {
@@ -202,7 +212,7 @@ fn write(out: &Path, text: &Text, has_dead_letter_stream: bool) -> Done {
     portability::report_dependencies(&loaded);
 
     let file = out.display().to_string();
-    let mut steps = next_steps(&file, text.variables(), has_dead_letter_stream);
+    let mut steps = next_steps(&file, text.variables(), next_commands);
     if text.lacks_columns() {
         let file = shell_word(&file);
         steps.insert_str(
@@ -230,12 +240,19 @@ fn warn_of_obstacles(survey: &Survey, durable: &str) {
     }
 }
 
+const fn setup_commands(has_dead_letter_stream: bool) -> &'static [&'static str] {
+    if has_dead_letter_stream {
+        &["check --connect", "run"]
+    } else {
+        &["dlq init", "check --connect", "run"]
+    }
+}
+
 /// What to do with a new file or directory, which reads secrets from these `variables`.
-fn next_steps(file: &str, variables: &[String], has_dead_letter_stream: bool) -> String {
+fn next_steps(file: &str, variables: &[String], commands: &[&str]) -> String {
     let mut steps = secret_notes(variables);
     steps.push_str("Next:\n");
-    let setup = (!has_dead_letter_stream).then_some("dlq init");
-    for command in setup.into_iter().chain(["check --connect", "run"]) {
+    for command in commands {
         steps.push_str(&format!("  jetsink {command} -c {}\n", shell_word(file)));
     }
     steps

@@ -1,5 +1,6 @@
 //! The directory that `--stream '*'` and `--table '*'` fill. No file is written before all are valid.
 
+use std::io::{IsTerminal as _, stderr};
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -18,6 +19,8 @@ use crate::sinks::setting_flags::own_part_key;
 
 /// Also the default name of the directory, and the last token of the dead letters' subject.
 pub(super) const CONTENTS: &str = "pipelines";
+/// From this size on, a person needs to know the connections and the memory of a directory.
+const MANY_FILES: usize = 20;
 /// The opening comment, and the sections of the shared file.
 const SHARED_SECTIONS: [&str; 5] = ["", "nats", "dead_letter", "admin", "logging"];
 
@@ -190,8 +193,14 @@ impl<'a> PipelineDirectory<'a> {
                 counted(self.covered, unit)
             );
         }
-        summary += &format!(".\n{}.\n", self.connections());
-        summary += &self.memory(peak);
+        summary += ".\n";
+        let is_small = self.existing.len() + self.new.len() < MANY_FILES
+            && peak.bytes <= memory::TARGET_BYTES
+            && !self.new.iter().any(|new| new.has_smaller_batches);
+        if !(is_small && stderr().is_terminal()) {
+            summary += &format!("{}.\n", self.connections());
+            summary += &self.memory(peak);
+        }
         summary += &secret_notes(self.common.for_file().variables());
         summary += &format!("Next:\n  jetsink run -c {path} --dlq-init\n");
         if self.existing.is_empty() {

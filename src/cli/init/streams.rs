@@ -1,5 +1,6 @@
 //! `jetsink init --stream '*'`: writes a directory with a pipeline for each stream.
 
+use std::io::{IsTerminal as _, stderr};
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use super::pipelines::PipelineDirectory;
 use crate::cli::flags::{Draft, EXIT_USAGE, PipelineFlags, SurveyError};
 use crate::cli::{Done, block_on, connect, fail};
 use crate::nats::NatsError;
-use crate::operations::storable_streams::{self, ListedStream, StreamChoice};
+use crate::operations::storable_streams::{self, ListedStream, StreamChoice, StreamExclusion};
 
 /// PostgreSQL cuts names at 63 bytes. This leaves room for a suffix.
 const MAX_TABLE_BYTES: usize = 54;
@@ -52,7 +53,9 @@ pub(super) fn run(flags: &PipelineFlags, pattern: &str, path: &Path) -> Done {
         if is_covered(&pipelines, name) {
             pipelines.covered += 1;
         } else if let Some(exclusion) = choice.exclusion(stream) {
-            report(&format!("Left out {name}: {exclusion}"));
+            if !(matches!(exclusion, StreamExclusion::OfJetsink) && stderr().is_terminal()) {
+                report(&format!("Left out {name}: {exclusion}"));
+            }
         } else if pipelines.settings.gate.transform.needs_kept_source()
             && !stream.config.keeps_what_is_settled()
         {

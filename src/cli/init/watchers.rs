@@ -1,5 +1,6 @@
 //! `jetsink init --watch '*'`: writes a directory with a watcher for each durable.
 
+use std::io::{IsTerminal as _, stderr};
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -7,7 +8,7 @@ use std::sync::Arc;
 use toml::Value;
 
 use super::directory::{self, CLOSE_TIMEOUT, GeneratedDirectory, safe_name};
-use super::{next_steps, portability};
+use super::{next_steps, portability, setup_commands};
 use crate::base::text::counted;
 use crate::cli::flags::{PipelineFlags, SurveyError, shell_word};
 use crate::cli::{Done, block_on, connect, fail, output};
@@ -35,6 +36,16 @@ pub(super) fn run(flags: &PipelineFlags, path: &Path) -> Done {
     let (dead_letter_stream, candidates) =
         block_on(Box::pin(survey(&directory, settings, flags.stream())))?
             .map_err(|error| SurveyError::from(error).report())?;
+    let (summarized, candidates): (Vec<_>, Vec<_>) =
+        candidates.into_iter().partition(|candidate| {
+            matches!(candidate.suitability, Suitability::OfJetsink(_)) && stderr().is_terminal()
+        });
+    if !summarized.is_empty() {
+        directory::report(&format!(
+            "Left out {} of jetsink itself.",
+            counted(summarized.len(), "consumer")
+        ));
+    }
     let watchable: Vec<_> = candidates
         .iter()
         .filter(|candidate| report(candidate))
@@ -75,7 +86,7 @@ pub(super) fn run(flags: &PipelineFlags, path: &Path) -> Done {
         counted(written, "watcher"),
         shell_word(&path),
         counted(watchable.len() - written, "durable"),
-        next_steps(&path, shared.variables(), false)
+        next_steps(&path, shared.variables(), setup_commands(false))
     ));
     Ok(ExitCode::SUCCESS)
 }
@@ -104,7 +115,9 @@ fn report(candidate: &WatchCandidate) -> bool {
     let line = match suitability {
         Suitability::Watchable(None) => return true,
         Suitability::Watchable(Some(finding)) => format!("Warning: {}", finding.text()),
-        Suitability::LeftOut(reason) => format!("Left out {stream} > {durable}: {reason}"),
+        Suitability::LeftOut(reason) | Suitability::OfJetsink(reason) => {
+            format!("Left out {stream} > {durable}: {reason}")
+        }
     };
     directory::report(&line);
     matches!(suitability, Suitability::Watchable(_))

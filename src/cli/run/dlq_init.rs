@@ -4,6 +4,7 @@
 //! pipeline checks its dead-letter stream itself, at its start.
 
 use std::collections::BTreeSet;
+use std::io::{IsTerminal as _, stderr};
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -151,9 +152,13 @@ async fn create(
 /// What has changed or failed. A run that finds everything in place prints nothing.
 fn lines(report: ProvisionReport) -> impl Iterator<Item = String> {
     let events = report.events.into_iter().filter_map(|event| match event {
-        ProvisionEvent::Created { stream, contents } => {
-            Some(format!("Created stream {stream} for {contents}.\n"))
-        }
+        ProvisionEvent::Created {
+            is_for_advisories: true,
+            ..
+        } if stderr().is_terminal() => None,
+        ProvisionEvent::Created {
+            stream, contents, ..
+        } => Some(format!("Created stream {stream} for {contents}.\n")),
         ProvisionEvent::Warning(text) => Some(format!("{text}\n")),
         ProvisionEvent::Ready(_) | ProvisionEvent::Widened | ProvisionEvent::DefaultSize(_) => None,
     });

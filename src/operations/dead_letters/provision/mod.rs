@@ -42,6 +42,7 @@ pub(crate) enum ProvisionEvent {
     Created {
         stream: String,
         contents: String,
+        is_for_advisories: bool,
     },
     /// A shared advisory stream got further subjects.
     Widened,
@@ -239,6 +240,7 @@ impl StreamProvisioner<'_> {
             self.events.push(ProvisionEvent::Created {
                 stream: name.clone(),
                 contents,
+                is_for_advisories: plan.needed != DEAD_LETTERS_NEED,
             });
             if let Some(bytes) = created.max_bytes
                 && created.max_bytes != plan.max_bytes
