@@ -83,8 +83,10 @@ impl Environment {
         });
     }
 
+    /// Whether a `JETSINK_` variable gives a setting, or the name of the instance.
     pub(super) fn has_variables(&self) -> bool {
-        !self.variables.is_empty()
+        let mut names = self.variables.keys().filter_map(|name| name.to_str());
+        names.any(|name| name == INSTANCE || (name.starts_with(PREFIX) && name.contains("__")))
     }
 
     /// The settings of the variables, and then those of the flags.
