@@ -229,7 +229,7 @@ fn unknown_key(path: &str, table: &Table, written: &Written) -> InvalidValue {
     if parent.is_some_and(|parent| parent.entry.is_some() && parent.key.ends_with(".columns")) {
         return InvalidValue::new(
             "names one option of a column",
-            "set the whole entry instead of --column, as in columns.NAME='{ from = \"payload.at\", type = \"timestamp\", unit = \"ms\" }'",
+            "define the column with --column, or set the whole entry, as in columns.NAME='{ from = \"payload.at\", type = \"timestamp\", unit = \"ms\" }'",
         );
     }
     InvalidValue::new(

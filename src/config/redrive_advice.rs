@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{Environment, Settings};
+use super::{Environment, FlagCommands, Settings};
 use crate::base::input::{Input, expand_home};
 use crate::base::text::shell_word;
 use crate::nats::BindMode;
@@ -13,6 +13,8 @@ use crate::nats::BindMode;
 pub struct Location {
     source: Source,
     has_variables: bool,
+    /// Set if the flags of `jetsink run` describe the whole pipeline.
+    pub(crate) flag_commands: Option<Box<FlagCommands>>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -42,6 +44,7 @@ impl Location {
         Self {
             source,
             has_variables: environment.has_variables(),
+            flag_commands: None,
         }
     }
 
@@ -51,6 +54,15 @@ impl Location {
             location.source = Source::FileOfDirectory(file);
         }
         location
+    }
+
+    pub(crate) fn toml_file(&self) -> Option<&Path> {
+        match &self.source {
+            Source::File(file) | Source::FileOfDirectory(file) => {
+                (file.extension()? == "toml").then_some(file)
+            }
+            Source::Unsaved | Source::Variables => None,
+        }
     }
 
     /// `run: jetsink COMMAND -c CONFIG`
@@ -128,6 +140,19 @@ impl Settings {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_variable_of_jetsink_is_mentioned() {
+        for (name, is_mentioned) in [
+            ("PATH", false),
+            ("JETSINK_PORT", false),
+            ("JETSINK_NATS__USER", true),
+        ] {
+            let location = Location::new(Path::new("a.toml"), &Environment::with([(name, "a")]));
+            let advice = location.advise("audit", None);
+            assert_eq!(advice.contains("variables"), is_mentioned, "{name}");
+        }
+    }
 
     #[test]
     fn a_sink_that_a_daemon_holds_is_redriven_by_publishing_with_its_whole_directory() {

@@ -145,7 +145,7 @@ impl StreamEnd for UnknownEnd {
 async fn open_as_daemon(settings: &Settings) -> Result<Arc<dyn Sink>, ReplayError> {
     let health = Health::new();
     let stop = CancellationToken::new();
-    let mut opening = std::pin::pin!(open_sink(settings, &health, &stop));
+    let mut opening = std::pin::pin!(open_sink(settings, &health, &stop, None));
     // The attempt that is under way may finish: a sink can need long to read its indexes.
     let opened = match timeout(REDRIVE_OPEN_TIMEOUT, &mut opening).await {
         Ok(opened) => opened,

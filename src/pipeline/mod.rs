@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `mod.rs`, `state.rs` | `Pipeline`; its states and errors |
 //! | `task.rs`, `open_sink.rs` | the task of a running pipeline: opens the sink, runs the binding loop, closes the sink; discards the data keys of encryption each minute |
+//! | `setup_problem.rs`, `table_advice.rs` | tell a wrong set-up of a database from an outage, and word its repair |
 //! | `binding_loop.rs` | runs the runner on one binding after another, and decides when the pipeline must end |
 //! | `binder.rs`, `preflight.rs`, `creation.rs` | connect, check the server, create and bind the durable, and make the runner's ports |
 //! | `backfill/` | finds the last message of a range, and reports progress |
@@ -33,8 +34,10 @@ mod preflight;
 mod quiet;
 pub(crate) mod restored;
 mod rule_watch;
+mod setup_problem;
 mod state;
 mod stream_watch;
+mod table_advice;
 mod task;
 mod watcher;
 
@@ -55,6 +58,7 @@ pub(crate) use self::open_sink::{OpenSinkError, check_destination, open_sink, si
 pub(crate) use self::preflight::{plan, wanted_ack_pending};
 pub(crate) use self::rule_watch::{filters_in_effect, reach, review_rules};
 pub use self::state::{PipelineError, State};
+pub(crate) use self::table_advice::proposal_advice;
 use self::task::Task;
 use crate::config::Settings;
 use crate::nats::{NatsError, OnGone, OwnPulls, PollGroups, SharedPolls, apply_context};

@@ -9,6 +9,8 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
+use super::backfill::Backfill;
+use super::setup_problem::diagnose;
 use crate::base::backoff::{Backoff, Rng};
 use crate::config::Settings;
 use crate::delivery::Sink;
@@ -42,6 +44,7 @@ pub(crate) async fn open_sink(
     settings: &Settings,
     health: &Health,
     stop: &CancellationToken,
+    backfill: Option<&Backfill>,
 ) -> Result<Arc<dyn Sink>, OpenSinkError> {
     let sink = sink_of(settings);
     let source = source_of(settings);
@@ -51,12 +54,16 @@ pub(crate) async fn open_sink(
     };
     let mut rng = Rng::random();
     let mut failures = 0u32;
-    let mut last_logged = String::new();
+    let mut last_cause = String::new();
+    let mut detail = String::new();
     loop {
         let (reason, cause) = match attempt(&sink, &source, health, failures == 0).await {
             Ok(sink) => {
                 health.clear(NotReady::SinkLocked);
                 health.clear(NotReady::SinkDown);
+                if let Some(backfill) = backfill {
+                    backfill.note_closed_sink(None);
+                }
                 return Ok(sink);
             }
             Err(OpenError::Refused(error)) => return Err(OpenSinkError::Refused(error)),
@@ -66,16 +73,11 @@ pub(crate) async fn open_sink(
                 (NotReady::SinkDown, cause)
             }
         };
-        if cause != last_logged {
-            // The cause is part of the message: in a log field its quotes would be escaped, and SQL
-            // in it could not be pasted.
-            warn!(
-                remedy = sink_remedy::for_sink(&cause),
-                "jetsink cannot open the sink yet, and pulls nothing until it can: {cause}"
-            );
-            last_logged.clone_from(&cause);
+        if cause != last_cause {
+            detail = report(settings, &cause, backfill).await?;
+            last_cause = cause;
         }
-        health.not_ready(reason, cause);
+        health.not_ready(reason, detail.clone());
         failures = failures.saturating_add(1);
         health.progress();
         let mut delay = backoff.delay(failures, &mut rng);
@@ -87,6 +89,48 @@ pub(crate) async fn open_sink(
             () = stop.cancelled() => return Err(OpenSinkError::Stopped),
         }
     }
+}
+
+/// Logs a new cause, and returns its text for the status.
+///
+/// # Errors
+/// Only a person can remove the cause, and that person is watching the backfill.
+async fn report(
+    settings: &Settings,
+    cause: &str,
+    backfill: Option<&Backfill>,
+) -> Result<String, OpenSinkError> {
+    let problem = diagnose(settings, cause).await;
+    let advice = problem
+        .as_ref()
+        .and_then(|problem| problem.advice.as_deref());
+    let explanation = advice.unwrap_or(cause);
+    let mut waiting = "jetsink cannot open the sink yet, and pulls nothing until it can";
+    if let Some(backfill) = backfill {
+        if problem.is_some() {
+            if backfill.is_attended() {
+                return Err(OpenSinkError::Refused(explanation.into()));
+            }
+            waiting = "jetsink cannot open the sink, and waits for a repair";
+        }
+        backfill.note_closed_sink(Some(explanation));
+    }
+    let place = if settings.location.flag_commands.is_some() {
+        "--to"
+    } else {
+        "[sink]"
+    };
+    let usual_remedy = sink_remedy::for_sink(cause).map(|remedy| remedy.replace("[sink]", place));
+    // A log keeps the whole cause, and one line for each event.
+    let (detail, remedy) = if settings.logging.is_for_terminal() {
+        (explanation, usual_remedy.as_deref())
+    } else {
+        (cause, advice.or(usual_remedy.as_deref()))
+    };
+    // The detail is part of the message: in a log field its quotes would be escaped, and SQL in it
+    // could not be pasted.
+    warn!(remedy, "{waiting}: {detail}");
+    Ok(detail.to_owned())
 }
 
 /// Tries once to open the sink. There is no timeout, since recovering files can take long. The

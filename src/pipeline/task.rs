@@ -112,7 +112,7 @@ impl Task {
             timers.spawn(Arc::clone(&rule_watch).follow(backfill.is_some()));
         }
         let mut running = Box::pin(async {
-            let opening = stop.run_until_cancelled(open_sink(&settings, &health, &stop));
+            let opening = stop.run_until_cancelled(open_sink(&settings, &health, &stop, backfill));
             let sink = match opening.await.unwrap_or(Err(OpenSinkError::Stopped)) {
                 Ok(sink) => sink,
                 Err(OpenSinkError::Stopped) => return Ok(()),

@@ -52,6 +52,7 @@ pub mod sqlite;
 pub mod stdout;
 mod stored_sequences;
 pub(crate) mod table_features;
+pub(crate) mod table_repair;
 
 pub(crate) use self::nats::{RestoreTarget, StreamCopy};
 pub(crate) use absent::NO_SINK;

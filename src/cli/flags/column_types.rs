@@ -1,73 +1,232 @@
-//! Refuses `--column` without a type for a table that does not exist, and proposes the types.
+//! Refuses `--column` flags with which jetsink cannot create or fill their table, and proposes the
+//! command with the right types, units and names.
 
+use std::io::{IsTerminal as _, stderr, stdin};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::command_line::CommandLine;
 use super::{Draft, PipelineFlags};
 use crate::base::error::chain;
-use crate::base::text::shell_word;
 use crate::base::value::DataType;
 use crate::cli::{EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail, refuse};
 use crate::config::Settings;
 use crate::message::record::ValueType;
 use crate::operations::arguments::ColumnFlag;
-use crate::operations::columns::ColumnProposer;
+use crate::operations::columns::{ColumnProposer, SampledType};
+use crate::pipeline::proposal_advice;
+use crate::sinks::TableOutline;
+use crate::sinks::catalog::{ColumnContent, ExistingTable};
+use crate::sinks::table_repair::TableRepair;
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The type of each column in the recent messages. `None` if no message has its value.
+type Sample = Vec<Option<SampledType>>;
+
+/// Compares the columns of the flags with their table and with recent messages.
+struct ColumnReview<'a> {
+    flags: &'a PipelineFlags,
+    settings: &'a Settings,
+    command: CommandLine,
+    /// The names that jetsink or the database needs itself.
+    reserved: Vec<String>,
+}
+
 impl PipelineFlags {
-    /// Reports the command with proposed types, if the columns lack types and their table is
-    /// missing. A destination that cannot be read passes, because the pipeline waits for it.
-    pub(in crate::cli) fn require_column_types(&self, draft: &Draft) -> Result<(), ExitCode> {
-        if !lacks_types(&self.column) {
-            return Ok(());
+    /// Reports the corrected command if the columns cannot work. Otherwise returns the command to
+    /// advise in case the sink refuses its table. A destination that cannot be read passes, because
+    /// the pipeline waits for it.
+    pub(in crate::cli) fn require_column_types(
+        &self,
+        draft: &Draft,
+    ) -> Result<CommandLine, ExitCode> {
+        let command = CommandLine::of_process(draft);
+        let reserved = self.clashing_names(draft);
+        // A script can rely on a run that makes dead letters, so only a person is stopped.
+        let may_lack_unit =
+            self.column.iter().any(is_time) && stdin().is_terminal() && stderr().is_terminal();
+        if !lacks_types(&self.column) && reserved.is_empty() && !may_lack_unit {
+            return Ok(command);
         }
-        let settings = draft.for_run().load()?.settings;
-        let Some(table) = settings.sink.chosen().table_outline() else {
-            return Ok(());
+        let mut text = draft.for_run();
+        text.may_lack_columns |= !reserved.is_empty();
+        let settings = text.load()?.settings;
+        let Some(outline) = settings.sink.chosen().table_outline() else {
+            return Ok(command);
         };
-        if !matches!(block_on(table.existing_table())?, Ok(None)) {
-            return Ok(());
-        }
-        let mut text =
-            "the table does not exist, and jetsink needs the types of its columns to create it.\n"
-                .to_owned();
-        let mut typed = Vec::new();
-        for (column, sampled) in self.column.iter().zip(self.sample_types(settings)?) {
-            let data_type = column.data_type.clone().or(sampled).unwrap_or_else(|| {
-                text.push_str(&format!("No recent message has {}.\n", column.value));
-                DataType::Text
-            });
-            typed.push(format!(
-                "{}:{data_type}={}",
-                column.name_in_table(),
-                column.value
-            ));
-        }
-        // The text can end up in a log, so it must not repeat a secret.
-        let command = if draft.for_file().variables().is_empty() {
-            text.push_str("Check these proposed types, and run:");
-            let arguments = std::env::args_os().map(|word| word.to_string_lossy().into_owned());
-            with_columns(arguments, typed)
-        } else {
-            text.push_str("Check these proposed types, and use them in your command:");
-            with_columns([], typed)
+        let review = ColumnReview {
+            flags: self,
+            settings: &settings,
+            command,
+            reserved,
         };
-        Err(fail(EXIT_CONFIG, &format!("{text}\n  {command}")))
+        match block_on(outline.existing_table())? {
+            Ok(None) => review.for_new_table(),
+            Ok(Some(table)) => review.for_existing_table(&outline, &table),
+            Err(_) => review.conclude(&[], Vec::new()),
+        }
+    }
+}
+
+impl ColumnReview<'_> {
+    fn for_new_table(mut self) -> Result<CommandLine, ExitCode> {
+        let columns = &self.flags.column;
+        let mut problems = Vec::new();
+        let mut sample = self.sample(lacks_types(columns))?;
+        if lacks_types(columns) {
+            problems.push("the table does not exist, and jetsink needs the types of its columns to create it.".to_owned());
+            self.reserved.extend(self.flags.system_names());
+        }
+        for (column, sampled) in columns.iter().zip(&mut sample) {
+            if sampled.is_none() && column.data_type.is_none() && lacks_types(columns) {
+                problems.push(format!("No recent message has {}.", column.value));
+                *sampled = Some(SampledType::TEXT);
+            }
+            let has_unit = sampled
+                .as_ref()
+                .is_some_and(|sampled| sampled.unit.is_some());
+            if is_time(column) && has_unit && self.takes_options(column) {
+                problems.push(format!(
+                    "{} is a Unix time, so its column needs a unit.",
+                    column.value
+                ));
+            }
+        }
+        self.conclude(&sample, problems)
     }
 
-    fn sample_types(&self, mut settings: Settings) -> Result<Vec<Option<DataType>>, ExitCode> {
-        let proposer = ColumnProposer::open(&settings).map_err(refuse)?;
-        let values: Vec<_> = self.column.iter().map(|column| &column.value).collect();
-        let types = block_on(Box::pin(async {
+    fn for_existing_table(
+        mut self,
+        outline: &TableOutline,
+        table: &ExistingTable,
+    ) -> Result<CommandLine, ExitCode> {
+        let has_ledger = self.settings.sink.chosen().has_ledger();
+        let repair = outline.repair_for(table).filter(|_| !has_ledger);
+        if repair.is_none() && self.reserved.is_empty() {
+            return Ok(self.command);
+        }
+        // The table knows the types of its columns, but not the unit of a time.
+        let absent = outline.absent_columns(table);
+        let mut sample = self.sample(false)?;
+        for (column, sampled) in self.flags.column.iter().zip(&mut sample) {
+            let name = column.name_in_table();
+            let is_new = absent.contains(&name)
+                || (self.reserved.contains(&name) && repair != Some(TableRepair::Propose));
+            let holds_time = table
+                .column(&name)
+                .is_some_and(|column| column.content == ColumnContent::Time);
+            *sampled = sampled
+                .take()
+                .filter(|sampled| is_new || (holds_time && sampled.unit.is_some()));
+        }
+        // The proposal adds a ledger, with which jetsink needs no name for itself.
+        if repair == Some(TableRepair::Propose) && !self.reserved.is_empty() {
+            self.reserved.clear();
+            if self.command.is_run() {
+                let commands = self.corrected(&sample).flag_commands();
+                return Err(fail(EXIT_CONFIG, &proposal_advice(&commands, &table.name)));
+            }
+        }
+        self.conclude(&sample, Vec::new())
+    }
+
+    /// Reports the problems with the corrected command. Without any, returns that command.
+    fn conclude(
+        &self,
+        sample: &[Option<SampledType>],
+        mut problems: Vec<String>,
+    ) -> Result<CommandLine, ExitCode> {
+        let command = self.corrected(sample);
+        problems.extend(
+            self.reserved
+                .iter()
+                .map(|name| format!("The column name {name} is reserved.")),
+        );
+        if problems.is_empty() {
+            return Ok(command);
+        }
+        let text = format!(
+            "{}\nCheck these proposed columns, then {}:\n  {command}",
+            problems.join("\n"),
+            command.instruction()
+        );
+        Err(fail(EXIT_CONFIG, &text))
+    }
+
+    /// The user's command with the sampled types and without reserved names. A written type stays.
+    fn corrected(&self, sample: &[Option<SampledType>]) -> CommandLine {
+        let renamed = self.flags.renaming(&self.reserved);
+        let mut command = self.command.clone();
+        command.remove("column");
+        for (index, column) in renamed.column.iter().enumerate() {
+            let sampled = sample.get(index).and_then(Option::as_ref);
+            let sampled = sampled.filter(|_| column.data_type.is_none() || is_time(column));
+            let data_type = column
+                .data_type
+                .as_ref()
+                .or_else(|| Some(&sampled?.data_type));
+            let data_type = data_type.map(|name| format!(":{name}")).unwrap_or_default();
+            command.add(
+                "column",
+                Some(&format!("{}{data_type}={}", column.name, column.value)),
+            );
+            if let Some(sampled) = sampled.filter(|_| self.takes_options(column)) {
+                for option in sampled.options() {
+                    command.add("set", Some(&self.option_key(column, &option)));
+                }
+            }
+        }
+        command.remove("key");
+        if !renamed.key.is_empty() {
+            command.add("key", Some(&renamed.key.join(",")));
+        }
+        command
+    }
+
+    /// Whether the user has left open how the values of this column are read.
+    fn takes_options(&self, column: &ColumnFlag) -> bool {
+        ["unit", "format"].iter().all(|option| {
+            self.flags
+                .set_value(&self.option_key(column, option))
+                .is_none()
+        })
+    }
+
+    fn option_key(&self, column: &ColumnFlag, option: &str) -> String {
+        format!(
+            "sink.{}.columns.{}.{option}",
+            self.settings.sink.name(),
+            column.name_in_table()
+        )
+    }
+
+    /// A sample that cannot be read is empty, unless it `is_needed`.
+    fn sample(&self, is_needed: bool) -> Result<Sample, ExitCode> {
+        let mut settings = self.settings.clone();
+        let proposer = match ColumnProposer::open(&settings) {
+            Ok(proposer) => proposer,
+            Err(_) if !is_needed => return Ok(Sample::new()),
+            Err(error) => return Err(refuse(error)),
+        };
+        let sample = block_on(Box::pin(async {
             let connection = connect(&mut settings, "columns", Arc::new(())).await?;
-            let types = proposer.types_of(&values, &connection, &settings).await;
+            let types = proposer
+                .types_of_flags(&self.flags.column, &connection, &settings)
+                .await;
             connection.close(CLOSE_TIMEOUT).await;
             types
         }))?;
-        types.map_err(|error| fail(EXIT_UNAVAILABLE, &chain(&error)))
+        match sample {
+            Err(error) if is_needed => Err(fail(EXIT_UNAVAILABLE, &chain(&error))),
+            sample => Ok(sample.unwrap_or_default()),
+        }
     }
+}
+
+const fn is_time(column: &ColumnFlag) -> bool {
+    matches!(column.data_type, Some(DataType::Timestamp | DataType::Date))
 }
 
 /// Whether a new table needs more types. A sink creates its table only if some column has a type,
@@ -80,23 +239,6 @@ fn lacks_types(columns: &[ColumnFlag]) -> bool {
             path.is_some_and(|path| !path.reads_body() && path.value_type() == ValueType::Text);
         column.data_type.is_none() && !(is_text && has_any_type)
     })
-}
-
-/// The command line for a shell, with these columns in place of its own.
-fn with_columns(arguments: impl IntoIterator<Item = String>, columns: Vec<String>) -> String {
-    let mut words = Vec::new();
-    let mut arguments = arguments.into_iter();
-    while let Some(word) = arguments.next() {
-        if word == "--column" {
-            arguments.next();
-        } else if !word.starts_with("--column=") {
-            words.push(shell_word(&word));
-        }
-    }
-    for column in columns {
-        words.push(format!("--column {}", shell_word(&column)));
-    }
-    words.join(" ")
 }
 
 #[cfg(test)]

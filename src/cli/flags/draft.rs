@@ -1,5 +1,6 @@
 //! The configuration that the flags stand for.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use sha2::{Digest as _, Sha256};
@@ -146,6 +147,32 @@ impl Draft {
         let (_, destination) = self.sink.as_ref()?;
         let mut keys = destination.keys().into_iter();
         keys.find_map(|(name, value)| (name == key).then_some(value))
+    }
+
+    pub(super) fn has_secret_in_destination(&self) -> bool {
+        self.sink.as_ref().is_some_and(|(_, destination)| {
+            destination.keys() != destination.keys_without_secrets()
+        })
+    }
+
+    /// The same destination for `--to` without its password, and the variable from which the
+    /// database's clients read that.
+    pub(super) fn address_without_password(&self) -> Option<(String, String)> {
+        let (sink, destination) = self.sink.as_ref()?;
+        let mut keys = BTreeMap::from_iter(destination.keys_without_secrets());
+        let url = keys.remove("url")?;
+        let (other_sink, other) = Address::new(&url, keys.get("table")?).resolve().ok()?;
+        let is_same = other_sink == *sink && other.identity() == destination.identity();
+        is_same.then_some((url, keys.remove("password_env")?))
+    }
+
+    /// Whether the pipeline could run with the settings of these flags in place of its own.
+    pub(super) fn is_valid_with(&self, flags: &PipelineFlags) -> bool {
+        let assignments = self
+            .sink
+            .as_ref()
+            .and_then(|(sink, _)| flags.assignments_for(sink).ok());
+        assignments.is_some_and(|assignments| self.for_run().is_valid_with(assignments))
     }
 
     /// The directory, table or index. `None` if the sink has no such parts.

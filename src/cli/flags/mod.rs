@@ -9,15 +9,18 @@
 //! | `settings` | `--set`, `--where`, `--column`, `--key`, `--header` and `--format` |
 //! | `offline` | the flags of `jetsink explain`, which connects to no server |
 //! | `route` | what `--set` and `--where` add to the derived name of the durable |
-//! | `column_types` | proposes the types that `--column` lacks |
+//! | `column_types`, `reserved_names` | propose the types, units and names that `--column` needs |
+//! | `command_line` | the user's command without its secrets, for advice |
 //! | `draft` | the configuration that the flags stand for |
 //! | `survey` | asks the server what the flags cannot say |
 //! | `text` | writes a configuration, and names the flag behind a wrong key |
 //! | `variants` | the same flags with another stream, subject or destination |
 
 mod column_types;
+mod command_line;
 mod draft;
 mod offline;
+mod reserved_names;
 mod route;
 mod server;
 mod settings;

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use serde_json::json;
+use serde_json::{Map, Value, json};
 
 use super::{EXIT_USAGE, PipelineFlags};
 use crate::base::secret::Secret;
@@ -110,12 +110,18 @@ impl PipelineFlags {
         }
         assignments.extend(self.assignments_without_consuming()?);
         // These come last, because a `--set` of all columns would replace them.
-        assignments.extend(self.table_assignments(sink)?);
+        let of_table = self.table_assignments(sink, &mut assignments)?;
+        assignments.extend(of_table);
         Ok(assignments)
     }
 
-    /// What `--column` and `--key` set.
-    fn table_assignments(&self, sink: &str) -> Result<Vec<Assignment>, ExitCode> {
+    /// What `--column` and `--key` set. A column takes its options, such as `columns.NAME.unit`, out
+    /// of `settings`.
+    fn table_assignments(
+        &self,
+        sink: &str,
+        settings: &mut Vec<Assignment>,
+    ) -> Result<Vec<Assignment>, ExitCode> {
         let columns = format!("sink.{sink}.columns");
         let has_table_flags = !(self.column.is_empty() && self.key.is_empty());
         if has_table_flags && !config::is_key(&columns) {
@@ -134,10 +140,21 @@ impl PipelineFlags {
                 );
                 return Err(fail(EXIT_USAGE, &text));
             }
-            let value = match &column.data_type {
-                Some(data_type) => json!({ "from": column.value, "type": data_type }),
-                None => json!({ "from": column.value }),
-            };
+            let mut options = Map::new();
+            options.insert("from".to_owned(), json!(column.value));
+            if let Some(data_type) = &column.data_type {
+                options.insert("type".to_owned(), json!(data_type));
+            }
+            let prefix = format!("{path}.");
+            for setting in settings.extract_if(.., |setting| setting.path.starts_with(&prefix)) {
+                let option = setting.path.trim_start_matches(&prefix);
+                let text = setting.text.expose();
+                options.insert(
+                    option.to_owned(),
+                    text.parse().map_or_else(|_| json!(text), Value::Bool),
+                );
+            }
+            let value = Value::Object(options);
             assignments.push(Assignment::of_flag("--column", path, &value.to_string()));
         }
         if !self.key.is_empty() {
@@ -208,9 +225,15 @@ pub(super) fn needs_durable(key: &str) -> ExitCode {
 fn split(text: &str, separator: char) -> Option<(&str, &str)> {
     let (name, value) = text.split_once(separator)?;
     let name = name.trim();
+    // The name of a column can have spaces.
+    let signs = if name.contains(".columns.") {
+        "._-[] "
+    } else {
+        "._-[]"
+    };
     let is_name = !name.is_empty()
         && name
             .chars()
-            .all(|sign| sign.is_alphanumeric() || "._-[]".contains(sign));
+            .all(|sign| sign.is_alphanumeric() || signs.contains(sign));
     is_name.then_some((name, value.trim()))
 }

@@ -292,6 +292,12 @@ impl Text {
         config::parse(&self.toml(), Path::new(NAME), &self.environment).is_err()
     }
 
+    /// Whether it is a complete configuration with these settings of flags.
+    pub(super) fn is_valid_with(mut self, flags: Vec<Assignment>) -> bool {
+        self.environment.flags = flags;
+        config::parse(&self.toml(), Path::new(NAME), &self.environment).is_ok()
+    }
+
     fn describe(&self, problem: &Problem) -> String {
         let (Place::File { .. }, Some(key)) = (&problem.place, &problem.key) else {
             return problem.to_string();

@@ -7,7 +7,7 @@ use clap::Args;
 
 use super::display::RunDisplay;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::base::text::counted;
+use crate::base::text::{counted, on_one_line};
 use crate::cli::flags::{EXIT_USAGE, parse_time};
 use crate::cli::{fail, heading, output};
 use crate::config::Loaded;
@@ -55,7 +55,7 @@ pub(super) fn run(
     until: Until,
     display: &RunDisplay,
 ) -> ExitCode {
-    let backfill = Backfill::new(until, StreamEnds::default());
+    let backfill = Backfill::new(until, StreamEnds::default(), display.is_attended());
     let durable = loaded.settings.consumer.durable.clone();
     let has_file = file.is_some();
     let code = display.follow(&[&backfill], |view| {
@@ -74,8 +74,8 @@ pub(super) fn run(
         display.elapsed()
     )];
     lines.extend(report.totals.remark());
-    match (why_incomplete(report.outcome, has_file), report.last) {
-        (Some(sentences), _) => lines.extend(sentences.map(str::to_owned)),
+    match (why_incomplete(&backfill, has_file), report.last) {
+        (Some(sentences), _) => lines.extend(sentences),
         (None, Some(last)) if display.shows_log() => lines.push(format!(
             "Durable {durable} has settled its messages up to stream sequence {last}."
         )),
@@ -121,13 +121,17 @@ pub(super) const fn state(is_complete: bool) -> &'static str {
 }
 
 /// What has happened, and what to do. `None` for a complete backfill.
-pub(super) const fn why_incomplete(outcome: Outcome, has_file: bool) -> Option<[&'static str; 2]> {
+pub(super) fn why_incomplete(backfill: &Backfill, has_file: bool) -> Option<[String; 2]> {
+    if let Some(cause) = backfill.closed_sink() {
+        let lines: Vec<_> = cause.lines().map(on_one_line).collect();
+        return Some(["The sink could not be opened:".to_owned(), lines.join("\n")]);
+    }
     let add_stream = if has_file {
         "Set dead_letter.subject, and run the command again with --dlq-init."
     } else {
         "Run the command again with --dlq-init."
     };
-    Some(match outcome {
+    let sentences = match backfill.report().unwrap_or_default().outcome {
         Outcome::Complete => return None,
         Outcome::Incomplete => [
             "The backfill stopped early.",
@@ -145,5 +149,6 @@ pub(super) const fn why_incomplete(outcome: Outcome, has_file: bool) -> Option<[
             "All messages are settled, but the sink did not close cleanly.",
             "Run the same command again to finish.",
         ],
-    })
+    };
+    Some(sentences.map(str::to_owned))
 }

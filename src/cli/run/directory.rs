@@ -13,7 +13,7 @@ use crate::cli::{Done, EXIT_CONFIG, directory, fail, output};
 use crate::config::directory::ConfigDirectory;
 use crate::daemon::directory::PipelineFailure;
 use crate::daemon::{self, Preparation};
-use crate::pipeline::{Backfill, Report, StreamEnds, Until};
+use crate::pipeline::{Backfill, StreamEnds, Until};
 use crate::telemetry::MessageTotals;
 
 /// How one pipeline of a directory has ended.
@@ -81,7 +81,7 @@ fn run_backfills(
 ) -> ExitCode {
     let mut summaries = remove_unfit(&mut directory);
     display.introduce(&describe_job(path, &directory), true);
-    let backfills = plan_backfills(&directory, until);
+    let backfills = plan_backfills(&directory, until, display.is_attended());
     let all: Vec<_> = backfills.values().collect();
     let (code, failures) = display.follow(&all, |view| {
         daemon::directory::run(path, directory, preparation, backfills.clone(), view)
@@ -93,11 +93,11 @@ fn run_backfills(
     }
     for (name, backfill) in &backfills {
         display.print_warnings(Some(name), backfill);
-        let report = backfill.report().unwrap_or_default();
-        summaries.insert(name.clone(), summarize(&report, failures.get(name)));
+        summaries.insert(name.clone(), summarize(backfill, failures.get(name)));
     }
     for (name, summary) in &summaries {
-        output::to_stderr(&format!("{name}: {}\n", on_one_line(&summary.text)));
+        let lines: Vec<_> = summary.text.lines().map(str::trim).collect();
+        output::to_stderr(&format!("{name}: {}\n", on_one_line(&lines.join(" "))));
     }
     let highest = summaries
         .values()
@@ -118,13 +118,20 @@ fn run_backfills(
 }
 
 /// The backfill of each pipeline. Pipelines with the same servers share the ends of their streams.
-fn plan_backfills(directory: &ConfigDirectory, until: Until) -> BTreeMap<String, Backfill> {
+fn plan_backfills(
+    directory: &ConfigDirectory,
+    until: Until,
+    is_attended: bool,
+) -> BTreeMap<String, Backfill> {
     let mut ends_by_servers = BTreeMap::<_, StreamEnds>::new();
     let backfills = directory.valid().map(|(name, file)| {
         let settings = &file.loaded.settings;
         let servers = (&settings.connection.servers, &settings.context);
         let ends = ends_by_servers.entry(servers).or_default();
-        (name.clone(), Backfill::new(until, ends.clone()))
+        (
+            name.clone(),
+            Backfill::new(until, ends.clone(), is_attended),
+        )
     });
     backfills.collect()
 }
@@ -148,15 +155,16 @@ fn remove_unfit(directory: &mut ConfigDirectory) -> BTreeMap<String, PipelineSum
     summaries
 }
 
-fn summarize(report: &Report, failure: Option<&PipelineFailure>) -> PipelineSummary {
+fn summarize(backfill: &Backfill, failure: Option<&PipelineFailure>) -> PipelineSummary {
+    let report = backfill.report().unwrap_or_default();
     let totals = report.totals;
     let has_file = true;
-    let text = match (failure, why_incomplete(report.outcome, has_file)) {
+    let text = match (failure, why_incomplete(backfill, has_file)) {
         (Some(failure), _) => format!("failed: {}", failure.cause),
         (None, Some([cause, remedy])) => format!("incomplete: {totals}. {cause} {remedy}"),
         (None, None) if report.has_given_up => format!("gave up on its sink: {totals}"),
         (None, None) => format!("complete: {totals}"),
     };
-    let code = failure.map_or_else(|| u8::from(!has_succeeded(report)), |failure| failure.code);
+    let code = failure.map_or_else(|| u8::from(!has_succeeded(&report)), |failure| failure.code);
     PipelineSummary { code, text }
 }

@@ -1,6 +1,6 @@
 //! What standard error shows while `jetsink run` works: the log, or the view for a terminal.
 
-use std::io::{IsTerminal as _, stdout};
+use std::io::{IsTerminal as _, stdin, stdout};
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
@@ -13,7 +13,7 @@ use tracing::info;
 use crate::base::text::shell_word;
 use crate::cli::progress::Progress;
 use crate::cli::{DEFAULT_CONFIG, output};
-use crate::config::{Loaded, Origin, Settings};
+use crate::config::{self, Loaded, Origin, Settings};
 use crate::pipeline::Backfill;
 use crate::telemetry::TerminalView;
 
@@ -38,12 +38,18 @@ impl RunDisplay {
             settings.logging.is_for_terminal() && !prints_records
         };
         let is_dumb = std::env::var_os("TERM").is_some_and(|name| name == "dumb");
+        let has_only_flags = pipelines
+            .iter()
+            .any(|loaded| loaded.settings.location.flag_commands.is_some());
+        let new_view = || {
+            if has_only_flags {
+                TerminalView::with_hints(flag_hint)
+            } else {
+                TerminalView::default()
+            }
+        };
         Self {
-            view: pipelines
-                .iter()
-                .copied()
-                .all(replaces_log)
-                .then(TerminalView::default),
+            view: pipelines.iter().copied().all(replaces_log).then(new_view),
             may_redraw: !is_dumb && pipelines.iter().copied().all(leaves_last_line),
             list_command,
             began: Instant::now(),
@@ -52,6 +58,11 @@ impl RunDisplay {
 
     pub(super) const fn shows_log(&self) -> bool {
         self.view.is_none()
+    }
+
+    /// Whether a person sees the progress, and has the keyboard.
+    pub(super) fn is_attended(&self) -> bool {
+        self.view.is_some() && stdin().is_terminal()
     }
 
     /// Tells a person what jetsink does, and until when.
@@ -182,6 +193,28 @@ pub(super) fn replaces_log(loaded: &Loaded) -> bool {
     loaded.settings.logging.is_for_terminal() && !asks_for_log && std::process::id() != 1
 }
 
+/// The flag for the first setting that this text tells a person to change.
+fn flag_hint(text: &str) -> Option<String> {
+    let words = text.split_whitespace();
+    let (_, key) = words
+        .clone()
+        .zip(words.skip(1))
+        .map(|(verb, key)| {
+            (
+                verb.to_lowercase(),
+                key.trim_end_matches(['.', ',', ';', ':', ')']),
+            )
+        })
+        .filter(|(verb, _)| ["set", "raise", "lower"].contains(&verb.as_str()))
+        .find(|(_, key)| key.contains('.') && config::is_key(key))?;
+    let flag = match key {
+        // The flags always give a subject, so only its stream can be missing.
+        "dead_letter.subject" => "--dlq-init".to_owned(),
+        _ => format!("--set {key}=VALUE"),
+    };
+    Some(format!("Without a file, add {flag}."))
+}
+
 /// Whether standard output is a terminal, or a pipe to a program such as jq that may print there.
 fn may_reach_terminal() -> bool {
     stdout().is_terminal()
@@ -211,4 +244,17 @@ pub(super) fn list_command(config: &Path) -> String {
         "  jetsink dlq ls -c {}\n",
         shell_word(&config.to_string_lossy())
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_advice_to_change_a_setting_gets_a_flag() {
+        let hint = flag_hint("To give up, set delivery.give_up_after.").unwrap();
+        assert!(hint.contains("--set delivery.give_up_after=VALUE"));
+        assert_eq!(flag_hint("it waits for delivery.retry.max"), None);
+        assert_eq!(flag_hint("set payload.total"), None);
+    }
 }

@@ -64,21 +64,22 @@ pub(super) fn run(arguments: &Arguments) -> Done {
             "Warning: * is a pattern only in jetsink init, which writes a pipeline for each stream or table.\n",
         );
     }
-    let (file, mut loaded, list_command) =
-        match arguments.format.add_to(&arguments.flags).draft()? {
-            Some(mut draft) => {
-                draft.is_backfill = until.is_some();
-                arguments.flags.require_column_types(&draft)?;
-                let (loaded, list_command) = without_file::prepare(draft, arguments.dlq_init)?;
-                (None, loaded, list_command)
-            }
-            None if arguments.file.is_directory() => return directory::run(arguments, until),
-            None => (
-                Some(arguments.file.config.clone()),
-                arguments.file.load_with(arguments.flags.assignments()?)?,
-                Some(display::list_command(&arguments.file.config)),
-            ),
-        };
+    let flags = arguments.format.add_to(&arguments.flags);
+    let (file, mut loaded, list_command) = match flags.draft()? {
+        Some(mut draft) => {
+            draft.is_backfill = until.is_some();
+            let command = flags.require_column_types(&draft)?;
+            let (mut loaded, list_command) = without_file::prepare(draft, arguments.dlq_init)?;
+            loaded.settings.location.flag_commands = Some(Box::new(command.flag_commands()));
+            (None, loaded, list_command)
+        }
+        None if arguments.file.is_directory() => return directory::run(arguments, until),
+        None => (
+            Some(arguments.file.config.clone()),
+            arguments.file.load_with(arguments.flags.assignments()?)?,
+            Some(display::list_command(&arguments.file.config)),
+        ),
+    };
     if arguments.apply && loaded.settings.consumer.mode != BindMode::Reconcile {
         return Err(fail(
             EXIT_CONFIG,

@@ -127,13 +127,18 @@ impl Shape {
         self.empty_strings > 0
     }
 
+    /// Whether a column of this type would refuse the empty strings among the values.
+    pub(crate) const fn needs_empty_is_null(&self, data_type: &DataType) -> bool {
+        self.has_empty_strings() && !matches!(data_type, DataType::Text | DataType::Json)
+    }
+
     /// The options with another type for these values.
     pub(crate) fn options_with(&self, name: &str, data_type: &DataType) -> String {
         let mut options = match self.unit(name) {
             Some(unit) => format!("type = \"timestamp\", unit = \"{unit}\""),
             None => format!("type = \"{data_type}\""),
         };
-        if self.empty_strings > 0 && !matches!(data_type, DataType::Text | DataType::Json) {
+        if self.needs_empty_is_null(data_type) {
             options.push_str(", empty_is_null = true");
         }
         options

@@ -20,6 +20,7 @@ mod types;
 use self::existing::{IDENTITY_COLUMNS, TableFit, ledger_name};
 use self::proposal::{MAX_DEPTH, MessageSample};
 pub(crate) use self::text::{Proposal, ProposedSetting};
+pub(crate) use self::types::SampledType;
 use super::preview::{PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck};
 use super::sample::{self, SampleRequest};
 use crate::base::json;
@@ -32,11 +33,10 @@ use crate::message::expression::RowExpression;
 use crate::message::record::{PathStep, Record, Spelling};
 use crate::nats::{Connection, NatsError};
 use crate::sinks::catalog::ExistingTable;
+use crate::sinks::table_repair::BUILTIN_COLUMNS;
 use crate::sinks::{ReadBackError, TableOutline};
 use crate::stages::GateError;
 
-/// The columns that jetsink creates if `columns` is not set, besides its bookkeeping columns.
-const BUILTIN_COLUMNS: [&str; 4] = ["subject", "message_id", "headers", "payload"];
 const KEPT_COLUMNS: &str = "# The table has these columns already. Without their lines, new rows would have NULL in them.\n";
 const ROWS_ADVICE: &str = "# Each payload is an array of objects. For a row for each object, \
     set rows = \"payload\" beside table, and propose the columns again.\n";

@@ -6,32 +6,76 @@ use crate::base::json;
 use crate::base::value::DataType;
 use crate::config::Settings;
 use crate::message::expression::{Item, RowExpression};
+use crate::message::proposal::names::snake_case;
 use crate::message::proposal::shape::Shape;
 use crate::message::record::Record;
 use crate::nats::{Connection, NatsError};
+use crate::operations::arguments::ColumnFlag;
+
+/// What `jetsink columns` would propose for the values of a flag.
+#[derive(Clone, Debug)]
+pub(crate) struct SampledType {
+    pub(crate) data_type: DataType,
+    /// The unit of a Unix time.
+    pub(crate) unit: Option<&'static str>,
+    empty_is_null: bool,
+}
+
+impl SampledType {
+    pub(crate) const TEXT: Self = Self {
+        data_type: DataType::Text,
+        unit: None,
+        empty_is_null: false,
+    };
+
+    /// The options beside the type, each as `NAME=VALUE`.
+    pub(crate) fn options(&self) -> impl Iterator<Item = String> {
+        let unit = self.unit.map(|unit| format!("unit={unit}"));
+        let empty_is_null = self.empty_is_null.then(|| "empty_is_null=true".to_owned());
+        unit.into_iter().chain(empty_is_null)
+    }
+}
 
 impl ColumnProposer {
-    /// Returns the type of each value in the recent messages; `None` if no message has that value.
-    pub(crate) async fn types_of(
+    /// Returns the type of each column in the recent messages; `None` if no message has its value.
+    pub(crate) async fn types_of_flags(
         &self,
-        values: &[&RowExpression],
+        columns: &[ColumnFlag],
         connection: &Connection,
         settings: &Settings,
-    ) -> Result<Vec<Option<DataType>>, NatsError> {
-        let mut shapes: Vec<Option<Shape>> = vec![None; values.len()];
+    ) -> Result<Vec<Option<SampledType>>, NatsError> {
+        let mut shapes: Vec<Option<Shape>> = vec![None; columns.len()];
         let add = |record: &Record| {
-            for (value, shape) in values.iter().zip(&mut shapes) {
-                for result in self.results(value, record) {
+            for (column, shape) in columns.iter().zip(&mut shapes) {
+                for result in self.results(&column.value, record) {
                     shape.get_or_insert_default().add(&result, record.stored_at);
                 }
             }
         };
         self.read_records(connection, settings, DEFAULT_SAMPLE_SIZE, add)
             .await?;
+        let shapes = columns.iter().zip(shapes);
         Ok(shapes
-            .into_iter()
-            .map(|shape| shape.as_ref().map(storable_type))
+            .map(|(column, shape)| Some(self.sampled_type(column, &shape?)))
             .collect())
+    }
+
+    fn sampled_type(&self, column: &ColumnFlag, shape: &Shape) -> SampledType {
+        let unit = if matches!(column.data_type, Some(DataType::Timestamp | DataType::Date)) {
+            // The type proves that the field is a time, whatever its name is.
+            shape.unit("time")
+        } else {
+            shape.unit(&snake_case(&column.value.to_string()))
+        };
+        let as_written = shape.data_type();
+        SampledType {
+            empty_is_null: shape.needs_empty_is_null(&as_written),
+            data_type: match unit {
+                Some(_) => DataType::Timestamp,
+                None => self.table.limits.sized(&as_written).unwrap_or(as_written),
+            },
+            unit,
+        }
     }
 
     /// Evaluates a column's expression on a message, and returns the result for each row as JSON. A
@@ -61,15 +105,5 @@ impl ColumnProposer {
         items
             .filter_map(|(index, json)| result_for(Some(Item { index, json })))
             .collect()
-    }
-}
-
-/// Returns a type that accepts all observed values. If some are empty strings, that is text,
-/// because a flag cannot set `empty_is_null`.
-fn storable_type(shape: &Shape) -> DataType {
-    if shape.has_empty_strings() {
-        DataType::Text
-    } else {
-        shape.data_type()
     }
 }

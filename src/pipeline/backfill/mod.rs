@@ -66,6 +66,7 @@ pub(crate) struct Report {
 pub(crate) struct Backfill {
     until: Until,
     ends: StreamEnds,
+    is_attended: bool,
     shared: Arc<Mutex<Shared>>,
 }
 
@@ -77,15 +78,31 @@ struct Shared {
     given_back: usize,
     has_given_up: bool,
     warnings: Vec<String>,
+    closed_sink: Option<String>,
 }
 
 impl Backfill {
-    pub(crate) fn new(until: Until, ends: StreamEnds) -> Self {
+    pub(crate) fn new(until: Until, ends: StreamEnds, is_attended: bool) -> Self {
         Self {
             until,
             ends,
+            is_attended,
             shared: Arc::default(),
         }
+    }
+
+    /// Whether a person at a terminal waits for the result, and can repair a wrong set-up.
+    pub(super) const fn is_attended(&self) -> bool {
+        self.is_attended
+    }
+
+    /// Why the sink has not opened.
+    pub(crate) fn closed_sink(&self) -> Option<String> {
+        self.shared.lock().closed_sink.clone()
+    }
+
+    pub(super) fn note_closed_sink(&self, cause: Option<&str>) {
+        self.shared.lock().closed_sink = cause.map(str::to_owned);
     }
 
     /// `None` until the durable is bound and the range is known.

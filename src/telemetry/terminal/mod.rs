@@ -58,6 +58,13 @@ struct ShownPipeline {
 }
 
 impl TerminalView {
+    /// A view that adds a line to each notice for whose text `hint_for` has one.
+    pub(crate) fn with_hints(hint_for: fn(&str) -> Option<String>) -> Self {
+        let view = Self::default();
+        view.screen.lock().hint_for = Some(hint_for);
+        view
+    }
+
     pub(super) fn write_to(&self, writer: LogWriter<Stderr>) {
         self.screen.lock().write_to(writer);
     }

@@ -22,6 +22,7 @@ pub(super) struct Screen {
     recent: RecentNotices,
     /// The count on the last line. It is empty if none is drawn.
     count: String,
+    pub(super) hint_for: Option<fn(&str) -> Option<String>>,
 }
 
 impl Screen {
@@ -73,7 +74,11 @@ impl Screen {
         let Some(writer) = &self.writer else {
             return;
         };
-        if let Ok(left_out @ 1..) = writer.put(text_of(notice).as_bytes()) {
+        let mut text = text_of(notice);
+        if let Some(hint) = self.hint_for.and_then(|hint_for| hint_for(&text)) {
+            text.push_str(&format!("  {hint}\n"));
+        }
+        if let Ok(left_out @ 1..) = writer.put(text.as_bytes()) {
             let lines = counted(left_out, "earlier line");
             writer.draw(&format!(
                 "The terminal was blocked, so jetsink left out {lines}.\n"

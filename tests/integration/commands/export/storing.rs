@@ -94,7 +94,7 @@ async fn sensor_rows_name_their_device() {
 
     let both = "jetsink run --stream SENSORS --to sqlite:both.db --until-end \
                 --column 'at:timestamp=timestamp_millis(1500)' --set";
-    let one_option = format!("{both} sink.sqlite.columns.at.unit=ms");
+    let one_option = format!("{both} sink.sqlite.columns.other.unit=ms");
     assert_ended(&shell.run(&one_option).await, 78, "set the whole entry");
     let all_columns = format!(r#"{both} 'sink.sqlite.columns={{device="tokens[1]"}}'"#);
     shell.run(&all_columns).await.assert_success();

@@ -4,6 +4,7 @@ mod advice;
 mod backfill;
 mod destinations;
 mod directory;
+mod first_try;
 mod flags;
 mod missing_dead_letters;
 mod quiet;

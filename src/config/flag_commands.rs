@@ -1,0 +1,14 @@
+//! What advice can offer to a pipeline without a file.
+
+/// The commands for a shell that follow from the flags of `jetsink run`. They have no secrets.
+#[derive(Clone, Debug)]
+pub(crate) struct FlagCommands {
+    /// The same run, with a type for each column that the table lacks.
+    pub(crate) run: String,
+    /// Writes a file with proposed columns.
+    pub(crate) init: String,
+    /// Runs that file.
+    pub(crate) run_file: String,
+    /// Introduces a command: `run`, or what to set before it.
+    pub(crate) instruction: String,
+}
