@@ -14,6 +14,8 @@
 //! - `See docs/guides/consumers.md.` becomes a link, with or without an `#anchor`.
 
 #[cfg(test)]
+mod advice;
+#[cfg(test)]
 mod codes;
 #[cfg(test)]
 mod commands;
