@@ -66,6 +66,7 @@ impl CommandLine {
                 None => self.refer_to("DESTINATION", "--to"),
             },
             "server" if value.contains(['@', '?']) => self.refer_to("NATS_URL", "--server"),
+            "header" => self.refer_to("HEADER", "--header"),
             "set" if is_secret_setting(value) => {
                 let (key, _) = value.split_once('=').unwrap_or_default();
                 let variable = format!("SECRET_{}", self.variables.len() + 1);
