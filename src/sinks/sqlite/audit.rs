@@ -3,6 +3,7 @@
 use async_trait::async_trait;
 use rusqlite::TransactionBehavior;
 use rusqlite::config::DbConfig;
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::block_in_place;
 
 use super::SqliteSettings;
@@ -32,7 +33,7 @@ impl SqliteAudit {
             let path = settings.path.display();
             return Err(Fault::sink_down(format!("{path} does not exist")));
         }
-        let connection = block_in_place(|| connect(settings, open_flags(purpose)));
+        let connection = blocking(|| connect(settings, open_flags(purpose)));
         Ok(Self {
             settings: settings.clone(),
             connection: connection.map_err(|error| cannot_use(settings, &error))?,
@@ -65,7 +66,7 @@ impl AuditConnection for SqliteAudit {
         &mut self,
         settings: &TableSettings,
     ) -> Result<Option<TableSchema>, ReadBackError> {
-        let table = block_in_place(|| read_table(&self.connection, settings));
+        let table = blocking(|| read_table(&self.connection, settings));
         table.map_err(|error| cannot_use(&self.settings, &error).into())
     }
 
@@ -75,11 +76,21 @@ impl AuditConnection for SqliteAudit {
         sql: String,
         visit: RowVisitor<'_>,
     ) -> Result<(), ReadBackError> {
-        block_in_place(|| select(self, table, &sql, visit))
+        blocking(|| select(self, table, &sql, visit))
     }
 
     async fn update(&mut self, updates: &[Update]) -> Result<u64, Fault> {
-        block_in_place(|| self.transaction(updates)).map_err(fault_of)
+        blocking(|| self.transaction(updates)).map_err(fault_of)
+    }
+}
+
+/// Runs a call of SQLite. A program that embeds a pipeline can have a runtime with a single thread,
+/// where `block_in_place` would panic.
+fn blocking<T>(call: impl FnOnce() -> T) -> T {
+    if Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread {
+        call()
+    } else {
+        block_in_place(call)
     }
 }
 
@@ -113,4 +124,22 @@ fn select(
         visit(std::array::from_fn(|column| row.get(column).ok()));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sinks::SinkSettings as _;
+
+    #[tokio::test(flavor = "current_thread")]
+    async fn a_runtime_with_a_single_thread_can_describe_a_table() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("shop.db");
+        let database = rusqlite::Connection::open(&path).unwrap();
+        database.execute_batch("CREATE TABLE orders (id)").unwrap();
+        let settings: SqliteSettings =
+            toml::from_str(&format!("path = {path:?}\ntable = 'orders'")).unwrap();
+        let table = settings.table_outline().unwrap().existing_table().await;
+        assert!(table.unwrap().unwrap().column("id").is_some());
+    }
 }
