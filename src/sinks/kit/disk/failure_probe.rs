@@ -95,7 +95,7 @@ impl FailureProbe {
 }
 
 /// Whether the directory is in place, may be written and has room. Writes nothing.
-pub(super) fn looks_writable(base_dir: &DirectoryHandle) -> bool {
+pub(in crate::sinks) fn looks_writable(base_dir: &DirectoryHandle) -> bool {
     let may_write = |path: &Path| access(path, Access::WRITE_OK | Access::EXEC_OK).is_ok();
     let has_room = statvfs(base_dir.path()).is_ok_and(|disk| {
         // Some file systems do not count inodes.

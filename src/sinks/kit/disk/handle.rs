@@ -78,7 +78,8 @@ impl DirectoryHandle {
         Self::open_path(&absolute)
     }
 
-    fn open_path(path: &Path) -> Result<Self, FileFailure> {
+    /// Like [`DirectoryHandle::open_base`], but fails if the directory is missing.
+    pub(in crate::sinks) fn open_path(path: &Path) -> Result<Self, FileFailure> {
         let fd = fs::open(path, DIRECTORY_FLAGS, Mode::empty())
             .map_err(|errno| FileFailure::new("open", path, errno))?;
         Ok(Self {

@@ -10,6 +10,7 @@
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::path::Path;
 
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
@@ -21,11 +22,15 @@ use super::handle::DirectoryHandle;
 use super::name::STATE_DIRECTORY;
 use super::{Layout, OutputDirectory};
 use crate::message::envelope::SourceNames;
+#[cfg(feature = "object_store")]
+use crate::message::record::RecordContent;
 use crate::sinks::OpenError;
 
 const LOCK_FILE: &str = "lock";
 /// jetsink reads no more than this. The text of a lock file is much shorter.
 const MAX_OWNER_BYTES: u64 = 64 << 10;
+/// The layout in the lock file of the object_store sink.
+const OBJECTS_LAYOUT: &str = "objects";
 
 /// The held lock. The kernel frees it when the process ends.
 #[derive(Debug)]
@@ -59,6 +64,34 @@ impl Owner {
         }
     }
 
+    /// The owner of a directory that the object_store sink writes to.
+    #[cfg(feature = "object_store")]
+    pub(in crate::sinks) fn of_objects(source: &SourceNames, record: RecordContent) -> Self {
+        Self {
+            stream: source.stream.clone(),
+            consumer: source.consumer.clone(),
+            record: record.as_str().into(),
+            layout: OBJECTS_LAYOUT.into(),
+        }
+    }
+
+    /// Reads the lock file of the directory at `path`. Also returns the directory and its
+    /// subdirectory `.jetsink`.
+    fn read(path: &Path) -> Option<(Self, DirectoryHandle, DirectoryHandle)> {
+        let base_dir = DirectoryHandle::open_path(&std::path::absolute(path).ok()?).ok()?;
+        let state_dir = base_dir.subdirectory(STATE_DIRECTORY).ok()?;
+        let file = state_dir.open_to_read(LOCK_FILE).ok()?;
+        let owner = serde_json::from_reader(file.take(MAX_OWNER_BYTES)).ok()?;
+        Some((owner, base_dir, state_dir))
+    }
+
+    /// The error if the directory at `path` has another owner. Takes no lock and changes nothing.
+    pub(in crate::sinks) fn conflict_at(&self, path: &Path) -> Option<OpenError> {
+        let (owner, base_dir, state_dir) = Self::read(path)?;
+        (owner != *self && !has_only_lock(&base_dir, &state_dir))
+            .then(|| owner.conflict_error(self, &base_dir))
+    }
+
     /// The error for a pipeline that wants the directory of this owner.
     fn conflict_error(&self, this_pipeline: &Self, base_dir: &DirectoryHandle) -> OpenError {
         let hint = if self.record == this_pipeline.record || self.record == "full" {
@@ -82,6 +115,11 @@ impl Owner {
             record,
             layout,
         } = self;
+        if layout == OBJECTS_LAYOUT {
+            return format!(
+                "stream {stream:?}, consumer {consumer:?}, record = {record:?}, with the object_store sink, as for Parquet"
+            );
+        }
         format!(
             "stream {stream:?}, consumer {consumer:?}, record = {record:?}, layout = {layout:?}"
         )
@@ -93,21 +131,12 @@ pub(in crate::sinks) fn belongs_to_another(
     directory: &OutputDirectory,
     source: &SourceNames,
 ) -> Option<OpenError> {
-    if !directory.path.join(STATE_DIRECTORY).is_dir() {
-        return None;
-    }
-    let base_dir = DirectoryHandle::open_base(&directory.path).ok()?;
-    let state_dir = base_dir.subdirectory(STATE_DIRECTORY).ok()?;
-    let owner: Owner = serde_json::from_reader(
-        state_dir
-            .open_to_read(LOCK_FILE)
-            .ok()?
-            .take(MAX_OWNER_BYTES),
-    )
-    .ok()?;
-    let this_pipeline = Owner::new(source, directory);
-    (owner != this_pipeline && !has_only_lock(&base_dir, &state_dir))
-        .then(|| owner.conflict_error(&this_pipeline, &base_dir))
+    Owner::new(source, directory).conflict_at(&directory.path)
+}
+
+/// Whether the directory belongs to a pipeline with the object_store sink.
+pub(in crate::sinks) fn holds_objects(path: &Path) -> bool {
+    Owner::read(path).is_some_and(|(owner, ..)| owner.layout == OBJECTS_LAYOUT)
 }
 
 impl Lock {

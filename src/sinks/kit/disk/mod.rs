@@ -34,11 +34,18 @@ pub(in crate::sinks) use error::FileFailure;
 pub(in crate::sinks) use failure_probe::FailureProbe;
 pub(in crate::sinks) use fsync_pool::{FileJob, FsyncPool, parallel_map};
 pub(in crate::sinks) use handle::{DirectoryHandle, temporary_name, with_parents};
-pub(in crate::sinks) use lock::Lock;
+pub(in crate::sinks) use lock::{Lock, holds_objects};
 pub(in crate::sinks) use name::{message_file, stem, stream_prefix};
 pub(in crate::sinks) use outcome::CommitResults;
 pub use partition::Partition;
 pub(in crate::sinks) use sink::{DiskSink, LockedDirectory, Store, check_directory, open};
+#[cfg(feature = "object_store")]
+pub(in crate::sinks) use {
+    failure_probe::looks_writable,
+    lock::Owner,
+    name::STATE_DIRECTORY,
+    sink::{check_directory_for, save_stream},
+};
 
 use crate::disposition::Refusal;
 use crate::message::envelope::Envelope;

@@ -3,6 +3,7 @@
 
 use std::fmt::Debug;
 use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -14,7 +15,7 @@ use super::encode::{BatchEncoder, EncodedBatch};
 use super::error::FileFailure;
 use super::failure_probe::looks_writable;
 use super::handle::DirectoryHandle;
-use super::lock::{Lock, Owner, belongs_to_another};
+use super::lock::{Lock, Owner};
 use super::name::STATE_DIRECTORY;
 use super::origin::{is_unused, note_stream, stream_created_at};
 use super::outcome::CommitResults;
@@ -88,6 +89,27 @@ pub(in crate::sinks) struct LockedDirectory {
     pub(in crate::sinks) stream: String,
 }
 
+impl LockedDirectory {
+    /// Creates the directory if it is missing, and takes its lock. Blocks.
+    pub(in crate::sinks) fn open(
+        path: &Path,
+        source: &SourceNames,
+        owner: &Owner,
+    ) -> Result<Self, OpenError> {
+        let base_dir = DirectoryHandle::open_base(path)?;
+        let (state_dir, is_created) = base_dir.open_or_create_subdirectory(STATE_DIRECTORY)?;
+        if is_created {
+            base_dir.sync()?;
+        }
+        Ok(Self {
+            lock: Lock::take(&base_dir, &state_dir, owner)?,
+            base_dir: Arc::new(base_dir),
+            state_dir: Arc::new(state_dir),
+            stream: source.stream.clone(),
+        })
+    }
+}
+
 /// Writes records to the files of one directory.
 #[derive(Debug)]
 pub(in crate::sinks) struct DiskSink<S> {
@@ -106,19 +128,31 @@ pub(in crate::sinks) fn check_directory(
     directory: &OutputDirectory,
     source: &SourceNames,
 ) -> DestinationCheck {
-    let path = &directory.path;
+    check_directory_for(&directory.path, &Owner::new(source, directory))
+}
+
+/// As [`check_directory`], for any pipeline that wants to own the directory.
+pub(in crate::sinks) fn check_directory_for(path: &Path, owner: &Owner) -> DestinationCheck {
     let past = match stream_created_at(path) {
         Some(stream_created) => DestinationHistory::FedBy { stream_created },
         None => DestinationHistory::New {
-            empty_directory: is_unused(path).then(|| path.clone()),
+            empty_directory: is_unused(path).then(|| path.to_owned()),
         },
     };
-    let refused = belongs_to_another(directory, source);
+    let refused = owner.conflict_at(path);
     let findings = refused.map(|error| Finding::refusal(Code::CannotStart, error.to_string(), ""));
     DestinationCheck {
         past,
         findings: findings.into_iter().collect(),
         ..DestinationCheck::default()
+    }
+}
+
+/// Saves in the locked directory when its stream was created.
+pub(in crate::sinks) async fn save_stream(path: PathBuf, created: i64) {
+    let saved = tokio::task::spawn_blocking(move || note_stream(&path, created)).await;
+    if let Ok(Err(error)) = saved {
+        tracing::warn!(target: LOG_TARGET, %error, "jetsink cannot save which stream this directory belongs to; it still stores messages, and tries again at the next start");
     }
 }
 
@@ -139,19 +173,10 @@ impl<S: Store> DiskSink<S> {
         source: &SourceNames,
         store: impl FnOnce(LockedDirectory) -> Result<S, FileFailure>,
     ) -> Result<Self, OpenError> {
-        let base_dir = Arc::new(DirectoryHandle::open_base(&directory.path)?);
-        let (state_dir, is_created) = base_dir.open_or_create_subdirectory(STATE_DIRECTORY)?;
-        if is_created {
-            base_dir.sync()?;
-        }
-        let state_dir = Arc::new(state_dir);
-        let lock = Lock::take(&base_dir, &state_dir, &Owner::new(source, &directory))?;
-        let store = store(LockedDirectory {
-            base_dir: Arc::clone(&base_dir),
-            state_dir,
-            lock,
-            stream: source.stream.clone(),
-        })?;
+        let owner = Owner::new(source, &directory);
+        let locked = LockedDirectory::open(&directory.path, source, &owner)?;
+        let base_dir = Arc::clone(&locked.base_dir);
+        let store = store(locked)?;
         Ok(Self {
             directory,
             base_dir,
@@ -273,15 +298,9 @@ impl<S: Store> Sink for DiskSink<S> {
     }
 
     fn note_stream(&self, created: i64) -> BoxFuture<'_, ()> {
-        let path = self.directory.path.clone();
-        Box::pin(async move {
-            // This does not wait for the store. Otherwise a write that hangs would keep jetsink
-            // from binding the durable.
-            let saved = tokio::task::spawn_blocking(move || note_stream(&path, created)).await;
-            if let Ok(Err(error)) = saved {
-                tracing::warn!(target: LOG_TARGET, %error, "jetsink cannot save which stream this directory belongs to; it still stores messages, and tries again at the next start");
-            }
-        })
+        // This does not wait for the store. Otherwise a write that hangs would keep jetsink from
+        // binding the durable.
+        Box::pin(save_stream(self.directory.path.clone(), created))
     }
 
     fn note_ack_floor(&self, sequence: u64) -> BoxFuture<'_, ()> {
