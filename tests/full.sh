@@ -101,7 +101,7 @@ choose_sink() {
         mqtt) servers=(mosquitto) filters=(sinks::mqtt networked::mqtt) ;;
         mysql) servers=(mariadb) filters=(mysql mariadb) ;;
         nats) servers=() filters=(sinks::nats networked::nats) ;;
-        object_store) servers=(versitygw moto azurite duckdb faketime) filters=(object_store parquet) ;;
+        object_store) servers=(versitygw moto azurite duckdb faketime iceberg-readers strace) filters=(object_store parquet) ;;
         postgres) servers=(postgresql pgbouncer) filters=(postgres pooler) ;;
         sqlite) servers=() filters=(sqlite) ;;
         stdout) servers=() filters=(stdout standard_output) ;;

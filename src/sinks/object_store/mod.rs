@@ -1,21 +1,22 @@
-//! The object_store sink: writes each batch as an object into a bucket
+//! The object_store sink: writes each batch as an object into a bucket or a local directory
 //! (docs/guides/object-storage.md).
 //!
 //! The sink deduplicates against the bucket itself (adr/0026). The name of an object has its range
 //! of sequences, and its content identifies its messages. So jetsink needs no local state, and any
-//! number of daemons can write into one bucket.
+//! number of daemons can write into one bucket. A local directory has only one writer.
 
 mod columns;
 mod dedup;
 mod download;
 mod error;
 mod format;
+mod local;
 mod name;
 mod parquet;
 mod provider;
 mod read_back;
 mod settings;
-mod shorthand;
+pub(super) mod shorthand;
 mod store;
 mod stored_types;
 #[cfg(test)]
@@ -47,7 +48,7 @@ use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
 use crate::disposition::Fault;
 use crate::message::envelope::{Identity, SourceNames};
-use crate::sinks::kit::driver;
+use crate::sinks::kit::{disk, driver};
 
 /// Messages that are reported as lost are mostly younger than this, in nanoseconds.
 const RECENT_NANOS: i64 = 24 * 3600 * 1_000_000_000;
@@ -171,6 +172,9 @@ impl Sink for Bucket {
 
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
         Box::pin(async move {
+            if self.store.local.is_some() {
+                return self.test_access().await;
+            }
             let has_failed = self.has_failed.swap(false, Ordering::Relaxed);
             if !has_failed && self.access().probe(&self.store).await.is_ok() {
                 return Ok(());
@@ -236,7 +240,11 @@ impl Sink for Bucket {
 
     fn note_stream(&self, stream_created: i64) -> BoxFuture<'_, ()> {
         self.stream_created.store(stream_created, Ordering::Relaxed);
-        Box::pin(std::future::ready(()))
+        Box::pin(async move {
+            if let Some(local) = &self.store.local {
+                disk::save_stream(local.base_dir().path().to_owned(), stream_created).await;
+            }
+        })
     }
 
     fn close(&self, _deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {

@@ -1,6 +1,7 @@
 //! Settings of the object_store sink.
 
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,13 +27,14 @@ use crate::jetstream::preflight::DestinationHistory;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{PayloadMode, Record, RecordContent};
 use crate::sinks::kit::bucket::{AccessKey, AccessKeyId, SecretAccessKey};
+use crate::sinks::kit::disk::{Owner, check_directory_for};
 use crate::sinks::kit::parquet::BUILTIN_COLUMNS;
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::kit::web;
 use crate::sinks::{
-    BatchDefaults, DestinationCheck, OpenError, Partition, ReadBack, ReadBackError, RowValue,
-    Shorthand, SinkSettings, TableOutline,
+    BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, Partition, ReadBack, ReadBackError,
+    RowValue, Shorthand, SinkSettings, TableOutline,
 };
 
 /// The default partitioning: by day and hour, in the form that DuckDB, Athena, Trino and Spark
@@ -55,19 +57,23 @@ const RECORD_FIELDS: [&str; 8] = [
     "payload",
 ];
 
-/// Writes batches of messages as objects in a bucket. See docs/guides/object-storage.md.
+/// Writes batches of messages as objects in a bucket, or as files in a local directory. See
+/// docs/guides/object-storage.md.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 // `remote` lets the implementations below wrap the derived code.
 #[serde(default, deny_unknown_fields, remote = "Self")]
 pub struct ObjectStoreSettings {
     /// The bucket and a directory in it: `s3://bucket/folder`, `gs://…` for Google Cloud Storage,
-    /// `az://…` for Azure. Required, unless `url_file`, `url_env` or `url_credential` is set. This
-    /// sink reads `url_file` only at startup. With `consumer.partitions`, `{partition}` in `url` is
-    /// the number of the partition. Example: `"s3://events/orders"`.
+    /// `az://…` for Azure. Required, unless `directory`, `url_file`, `url_env` or `url_credential` is
+    /// set. This sink reads `url_file` only at startup. With `consumer.partitions`, `{partition}`
+    /// in `url` is the number of the partition. Example: `"s3://events/orders"`.
     #[serde(skip_serializing_if = "Url::is_not_set")]
     pub url: Url,
     #[serde(flatten)]
     pub(super) url_source: UrlSource,
+    /// A local directory, instead of `url`. Only one daemon can write to it. The path can have
+    /// `{instance}` and `{partition}`, as in the file sink. Example: `"/var/lib/jetsink/orders"`.
+    pub(super) directory: Option<PathBuf>,
     /// The format of the objects, which is also their extension.
     pub format: Format,
     /// What is written for a message: the `full` record, or the `raw` bytes of the payload as a
@@ -132,6 +138,7 @@ impl Default for ObjectStoreSettings {
         Self {
             url: Url::default(),
             url_source: UrlSource::default(),
+            directory: None,
             format: Format::default(),
             record: RecordContent::Full,
             partition: Partition::parse(HOURLY_PARTITION).unwrap_or_default(),
@@ -166,6 +173,36 @@ impl ObjectStoreSettings {
             });
         }
         Ok(directory)
+    }
+
+    /// The pipeline as the owner of a local directory.
+    pub(super) fn owner(&self, source: &SourceNames) -> Owner {
+        Owner::of_objects(source, self.record)
+    }
+
+    fn refuse_bucket_keys(&self, checks: &mut Checks<'_>) {
+        let has_url = !self.url.is_not_set() || self.url_source.source().is_some();
+        for (key, is_set) in [
+            ("url", has_url),
+            ("endpoint", self.endpoint.is_some()),
+            ("region", self.region.is_some()),
+            ("access_key_id", self.access_key().has_id()),
+            ("proxy", self.proxy.is_some()),
+        ] {
+            if is_set {
+                let what = format!("cannot be combined with {key}, which is for a bucket");
+                checks.refuse("directory", what, "remove one of them");
+            }
+        }
+    }
+
+    /// Inspects a local directory, and creates nothing.
+    async fn check_directory(&self, path: &Path, source: &SourceNames) -> DestinationCheck {
+        let mut check = check_directory_for(path, &self.owner(source));
+        if let Ok(store) = Store::open_to_read(self) {
+            check.findings.extend(changed_types(&store).await);
+        }
+        check
     }
 
     fn check_record(&self, checks: &mut Checks<'_>) {
@@ -320,7 +357,10 @@ impl UrlSettings for ObjectStoreSettings {
             return checks.refuse(
                 "url",
                 "names no bucket",
-                format!("write it like \"{}\"", Self::EXAMPLE),
+                format!(
+                    "write it like \"{}\", or set directory instead for a local path",
+                    Self::EXAMPLE
+                ),
             );
         };
         let s3_only_keys = [
@@ -344,8 +384,17 @@ impl UrlSettings for ObjectStoreSettings {
 
 impl SinkSettings for ObjectStoreSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
-        self.replace_partition(checks);
-        self.check_url_keys(checks);
+        if let Some(directory) = &mut self.directory {
+            checks.path(
+                "directory",
+                directory,
+                "write the directory that the files go to",
+            );
+            self.refuse_bucket_keys(checks);
+        } else {
+            self.replace_partition(checks);
+            self.check_url_keys(checks);
+        }
         if let Some(endpoint) = &self.endpoint {
             web::check_url("endpoint", endpoint, "http://127.0.0.1:9000", checks);
         }
@@ -368,7 +417,14 @@ impl SinkSettings for ObjectStoreSettings {
     }
 
     fn destination(&self) -> String {
-        format!("into {}", self.shown_url())
+        match &self.directory {
+            Some(directory) => format!("below {}", directory.display()),
+            None => format!("into {}", self.shown_url()),
+        }
+    }
+
+    fn exclusive_use(&self, _durable: &str) -> Option<ExclusiveUse> {
+        self.directory.as_deref().map(ExclusiveUse::of_directory)
     }
 
     fn table_outline(&self) -> Option<TableOutline> {
@@ -426,13 +482,13 @@ impl SinkSettings for ObjectStoreSettings {
 
     fn check_destination<'a>(
         &'a self,
-        _source: &'a Arc<SourceNames>,
+        source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, DestinationCheck> {
         Box::pin(async move {
-            let store = match self
-                .with_current_url()
-                .and_then(|settings| Store::open(&settings))
-            {
+            if let Some(path) = &self.directory {
+                return self.check_directory(path, source).await;
+            }
+            let store = match Store::open_bucket(self) {
                 Ok(store) => store,
                 Err(error) => return DestinationCheck::refused(&error),
             };
@@ -472,10 +528,12 @@ impl SinkSettings for ObjectStoreSettings {
                     .into(),
             ));
         }
-        let store = self
-            .with_current_url()
-            .and_then(|settings| Store::open(&settings));
-        let store = store.map_err(ReadBackError::Refused)?;
+        if let Some(path) = &self.directory
+            && let Some(conflict) = self.owner(source).conflict_at(path)
+        {
+            return Err(ReadBackError::Refused(conflict.to_string()));
+        }
+        let store = Store::open_to_read(self)?;
         Ok(Box::new(BucketReader::new(store, &source.stream)))
     }
 
@@ -484,10 +542,7 @@ impl SinkSettings for ObjectStoreSettings {
         source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
         Box::pin(async move {
-            let store = self
-                .with_current_url()
-                .and_then(|settings| Store::open(&settings));
-            let store = store.map_err(|error| OpenError::Refused(error.into()))?;
+            let store = Store::open_to_write(self, source).await?;
             let bucket = Bucket::new(store, source);
             with_timeout(bucket.test_access())
                 .await

@@ -100,6 +100,6 @@ fn type_change(field: &ParquetField, footer: &ParquetMetaData, object: &Path) ->
              old and new objects can round its values or fail",
             field.name, field.kind
         ),
-        "give the column a new name, or change sink.object_store.url to a new directory",
+        "give the column a new name, or write to a new directory",
     ))
 }

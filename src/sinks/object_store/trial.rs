@@ -30,6 +30,10 @@ impl Access {
     /// Writes, reads and removes an object. A bucket with versions keeps each test object, so
     /// jetsink does this only at the start and after a failed upload.
     pub(super) async fn test_access(store: &Store) -> Result<Self, Fault> {
+        if let Some(local) = &store.local {
+            local.probe().await.map_err(|failure| failure.fault())?;
+            return Ok(Self::ReadAndWrite);
+        }
         let test_object = store.directory(TEST_OBJECT);
         store.put(&test_object, PutPayload::new()).await?;
         let client = store.client();

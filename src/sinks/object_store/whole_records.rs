@@ -40,10 +40,7 @@ enum Content {
 
 impl BucketArchive {
     pub(in crate::sinks) fn open(settings: &ObjectStoreSettings) -> Result<Self, ReadBackError> {
-        let store = settings
-            .with_current_url()
-            .and_then(|settings| Store::open(&settings));
-        let store = store.map_err(ReadBackError::Refused)?;
+        let store = Store::open_to_read(settings)?;
         Ok(Self { store })
     }
 

@@ -1,5 +1,6 @@
 //! The object_store sink with a real S3 server. DuckDB reads the objects as a table.
 
+mod local;
 mod mock;
 mod providers;
 mod requests;
