@@ -89,14 +89,14 @@ pub(crate) fn has_directories(sink: &str) -> bool {
     matches!(sink, "file" | "object_store")
 }
 
-/// The key that names the directory, table or index of one pipeline. A sink without such parts
-/// does not have the key.
-pub(crate) fn own_part_key(sink: &str) -> &'static str {
+/// The keys that can name the directory, table or index of one pipeline. A sink without such parts
+/// has none of them.
+pub(crate) fn own_part_keys(sink: &str) -> &'static [&'static str] {
     match sink {
-        "file" | "files" => "directory",
-        "object_store" => "url",
-        "elasticsearch" => "index",
-        _ => "table",
+        "file" | "files" => &["directory"],
+        "object_store" => &["url", "directory"],
+        "elasticsearch" => &["index"],
+        _ => &["table"],
     }
 }
 

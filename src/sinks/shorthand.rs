@@ -7,6 +7,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use super::SinkTable;
+use super::kit::disk::holds_objects;
 use crate::base::input::expand_home;
 use crate::base::value::InvalidValue;
 
@@ -172,6 +173,28 @@ impl<'a> Address<'a> {
             return Err(InvalidValue::new("has an unsupported URL scheme", remedy));
         };
         Ok((name, (shorthand.read)(self)?))
+    }
+
+    /// As [`resolve`](Self::resolve), with the value of `--format`. The file sink cannot write
+    /// Parquet, so such a directory goes to the object_store sink.
+    pub(crate) fn resolve_for(
+        &self,
+        format: Option<&str>,
+    ) -> Result<(&'static str, Destination), InvalidValue> {
+        match (format, self.as_path()) {
+            #[cfg(feature = "object_store")]
+            (Some("parquet"), Some(path)) => Ok((
+                "object_store",
+                super::object_store::shorthand::of_directory(path),
+            )),
+            _ => self.resolve(),
+        }
+    }
+
+    /// Whether the address is a local directory that the object_store sink has written.
+    pub(crate) fn holds_objects(&self) -> bool {
+        self.as_path()
+            .is_some_and(|path| holds_objects(Path::new(&path)))
     }
 
     /// The scheme, which is empty for a path. A mistyped URL or a connection string such as

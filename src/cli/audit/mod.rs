@@ -161,7 +161,7 @@ impl CommandError {
 }
 
 pub(super) fn run(arguments: &Arguments) -> Done {
-    let mut flags = arguments.flags.clone();
+    let mut flags = arguments.flags.with_stored_format();
     let request = AuditRequest {
         sequences: arguments.sequence.clone(),
         since: flags.take_since(),

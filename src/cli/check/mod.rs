@@ -81,7 +81,7 @@ impl Arguments {
 }
 
 pub(super) fn check(arguments: &Arguments) -> Done {
-    let settings = match arguments.flags.draft()? {
+    let settings = match arguments.flags.with_stored_format().draft()? {
         Some(draft) if arguments.connect => {
             arguments.flags.require_column_types(&draft)?;
             draft.settings()?

@@ -14,7 +14,7 @@ use crate::cli::output::to_stderr;
 use crate::cli::{EXIT_CONFIG, fail};
 use crate::config::Assignment;
 use crate::operations::arguments::WrittenTime;
-use crate::sinks::setting_flags::own_part_key;
+use crate::sinks::setting_flags::own_part_keys;
 use crate::sinks::{Address, Destination};
 
 /// How much of the digest the name of a durable has.
@@ -62,7 +62,9 @@ impl Draft {
         let table = flags.table.as_deref().unwrap_or(table);
         let refuse =
             |InvalidValue { what, remedy }| fail(EXIT_CONFIG, &format!("--to: {what}; {remedy}"));
-        let (sink, destination) = Address::new(to.expose(), table).resolve().map_err(refuse)?;
+        let (sink, destination) = Address::new(to.expose(), table)
+            .resolve_for(flags.format.as_deref())
+            .map_err(refuse)?;
         if flags.table.is_some() && !destination.keys().iter().any(|(key, _)| *key == "table") {
             let text = format!("--table: the {sink} sink has no tables; remove the flag");
             return Err(fail(EXIT_CONFIG, &text));
@@ -177,7 +179,8 @@ impl Draft {
 
     /// The directory, table or index. `None` if the sink has no such parts.
     pub(in crate::cli) fn own_part(&self) -> Option<String> {
-        self.sink_value(own_part_key(self.sink.as_ref()?.0))
+        let keys = own_part_keys(self.sink.as_ref()?.0);
+        keys.iter().find_map(|key| self.sink_value(key))
     }
 
     /// The configuration for this process, with the secrets of the flags.

@@ -126,7 +126,8 @@ impl PipelineFlags {
         let has_table_flags = !(self.column.is_empty() && self.key.is_empty());
         if has_table_flags && !config::is_key(&columns) {
             let text = format!(
-                "--column and --key are for tables, and the {sink} sink has none; for CSV, use jetsink export"
+                "--column and --key are for tables, and the {sink} sink has none; for Parquet files, \
+                 run and init take --format parquet; for CSV, use jetsink export"
             );
             return Err(fail(EXIT_CONFIG, &text));
         }

@@ -25,6 +25,19 @@ impl PipelineFlags {
         self.table.as_deref()
     }
 
+    /// The same flags with `--format parquet`, if the directory of `--to` was written with it. A
+    /// command needs this if its own `--format` is that of its report.
+    pub(in crate::cli) fn with_stored_format(&self) -> Self {
+        let is_parquet = self
+            .to
+            .as_ref()
+            .is_some_and(|to| Address::new(to.expose(), "").holds_objects());
+        Self {
+            format: is_parquet.then(|| "parquet".to_owned()),
+            ..self.clone()
+        }
+    }
+
     /// The pipeline of the flags with another stream.
     pub(in crate::cli) fn with_stream(&self, stream: &str) -> Result<Draft, ExitCode> {
         let flags = Self {

@@ -12,7 +12,7 @@ use toml::Value;
 use crate::base::input::{Input, SMALL_FILE};
 use crate::base::subject::SubjectPattern;
 use crate::cli::{EXIT_CONFIG, fail};
-use crate::sinks::setting_flags::own_part_key;
+use crate::sinks::setting_flags::own_part_keys;
 
 /// A `*.toml` or `*.off` file.
 pub(in crate::cli) struct ExistingFile {
@@ -91,7 +91,8 @@ impl ExistingFile {
 
     /// Its directory, table or index in a sink of this kind.
     pub(super) fn own_part(&self, sink: &str) -> Option<&str> {
-        self.text(&["sink", sink, own_part_key(sink)])
+        let keys = own_part_keys(sink);
+        keys.iter().find_map(|key| self.text(&["sink", sink, key]))
     }
 
     /// Whether it can remove the rows of its table.

@@ -15,7 +15,7 @@ use crate::config::{Loaded, Settings};
 use crate::operations::capacity::nats::connections_of;
 use crate::operations::dead_letters::pipelines::{KnownPipeline, KnownPipelines};
 use crate::pipeline::memory::{Peak, in_mebibytes};
-use crate::sinks::setting_flags::own_part_key;
+use crate::sinks::setting_flags::own_part_keys;
 
 /// Also the default name of the directory, and the last token of the dead letters' subject.
 pub(super) const CONTENTS: &str = "pipelines";
@@ -78,7 +78,7 @@ impl<'a> PipelineDirectory<'a> {
         let sink = pipelines.sink();
         pipelines.refuse_settings(
             &format!("sink.{sink}"),
-            &[own_part_key(sink), "tables", "ledger"],
+            &[own_part_keys(sink), &["tables", "ledger"]].concat(),
         )?;
         pipelines.known = pipelines
             .directory
