@@ -58,6 +58,21 @@ pub(crate) fn on_one_line(text: &str) -> String {
     line
 }
 
+/// As [`on_one_line`], but keeps line feeds and tabs. Bytes that are not UTF-8 are escaped too.
+pub(crate) fn lines_for_terminal(bytes: &[u8]) -> String {
+    const KEPT: [char; 2] = ['\n', '\t'];
+    let mut text = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        for part in chunk.valid().split_inclusive(KEPT) {
+            let (content, separator) = part.split_at(part.trim_end_matches(KEPT).len());
+            text.push_str(&on_one_line(content));
+            text.push_str(separator);
+        }
+        text.extend(chunk.invalid().escape_ascii().map(char::from));
+    }
+    text
+}
+
 /// Line breaks, characters that change the direction of the text, and those without width.
 const fn is_invisible(character: char) -> bool {
     matches!(

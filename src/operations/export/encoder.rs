@@ -1,15 +1,16 @@
 //! Writes records in the format of the export.
 
 use std::fs::File;
-use std::io;
+use std::io::{self, IsTerminal as _};
 
 use super::ExportError;
 use super::compression::TextFile;
 use super::csv::CsvEncoder;
 use super::layout::{ExportFormat, ExportLayout};
 use super::report::ExportCounts;
+use crate::base::text::{json_for_terminal, lines_for_terminal};
 use crate::disposition::Refusal;
-use crate::message::record::{Record, RecordEncoder};
+use crate::message::record::{Record, RecordContent, RecordEncoder};
 use crate::operations::arguments::ColumnFlag;
 #[cfg(feature = "object_store")]
 use crate::sinks::ParquetFile;
@@ -30,6 +31,27 @@ pub(super) struct LineOutput {
     format: LineFormat,
     buffer: Vec<u8>,
     file: TextFile,
+    escaping: Escaping,
+}
+
+/// How the characters are written with which a publisher could control a terminal.
+enum Escaping {
+    /// Pipes and files get the exact bytes.
+    None,
+    Json,
+    Text,
+}
+
+impl Escaping {
+    fn of(layout: &ExportLayout, file: &File) -> Self {
+        if !file.is_terminal() {
+            Self::None
+        } else if layout.format == ExportFormat::Csv || layout.record == RecordContent::Raw {
+            Self::Text
+        } else {
+            Self::Json
+        }
+    }
 }
 
 enum LineFormat {
@@ -45,6 +67,7 @@ impl ExportEncoder {
         table: Option<TableOutline>,
         file: File,
     ) -> Result<Self, ExportError> {
+        let escaping = Escaping::of(&layout, &file);
         let mut buffer = Vec::new();
         let format = match layout.format {
             ExportFormat::Ndjson | ExportFormat::Text => LineFormat::Ndjson(
@@ -70,6 +93,7 @@ impl ExportEncoder {
             format,
             buffer,
             file: TextFile::new(file, layout.compression)?,
+            escaping,
         })))
     }
 
@@ -122,7 +146,15 @@ impl LineOutput {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.file.write(&self.buffer)?;
+        let escaped = match self.escaping {
+            Escaping::None => None,
+            Escaping::Json => Some(json_for_terminal(&String::from_utf8_lossy(&self.buffer))),
+            Escaping::Text => Some(lines_for_terminal(&self.buffer)),
+        };
+        match escaped {
+            Some(text) => self.file.write(text.as_bytes())?,
+            None => self.file.write(&self.buffer)?,
+        }
         self.buffer.clear();
         Ok(())
     }
