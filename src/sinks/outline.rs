@@ -1,6 +1,9 @@
 //! What `jetsink columns` and `jetsink export` must know about the table of a sink.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use serde::Deserialize;
 
 use super::ReadBackError;
 use super::catalog::{ExistingTable, TableCatalog};
@@ -34,10 +37,37 @@ pub struct TableOutline {
     pub(crate) values: Vec<(String, RowExpression)>,
     /// The options of those columns that have any.
     #[cfg(feature = "object_store")]
-    pub(crate) options: std::collections::BTreeMap<String, super::kit::table::ColumnOptions>,
+    pub(crate) options: BTreeMap<String, super::kit::table::ColumnOptions>,
+}
+
+/// A column as `jetsink columns` writes it.
+#[derive(Deserialize)]
+struct WrittenColumn {
+    from: RowExpression,
+    #[cfg(feature = "object_store")]
+    #[serde(flatten)]
+    options: super::kit::table::ColumnOptions,
 }
 
 impl TableOutline {
+    /// A Parquet file with only its built-in columns.
+    #[cfg(feature = "object_store")]
+    pub(crate) fn of_parquet() -> Self {
+        super::kit::parquet::outline(&super::kit::table::DeclaredColumns::default())
+    }
+
+    /// Adds the columns of a proposal, which has one line of TOML for each, in their order.
+    pub(crate) fn add_proposed_columns(&mut self, proposal: &str) {
+        let lines = proposal
+            .lines()
+            .flat_map(toml::from_str::<BTreeMap<String, WrittenColumn>>);
+        for (name, column) in lines.flatten() {
+            #[cfg(feature = "object_store")]
+            self.options.insert(name.clone(), column.options);
+            self.values.push((name, column.from));
+        }
+    }
+
     /// Adds a column at the end.
     #[cfg_attr(
         not(feature = "object_store"),

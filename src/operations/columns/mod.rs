@@ -9,6 +9,7 @@
 mod existing;
 #[cfg(test)]
 mod existing_tests;
+mod export;
 mod lines;
 mod proposal;
 mod supply;
@@ -18,6 +19,7 @@ mod text;
 mod types;
 
 use self::existing::{IDENTITY_COLUMNS, TableFit, ledger_name};
+pub(crate) use self::export::ExportProposal;
 use self::proposal::{MAX_DEPTH, MessageSample};
 pub(crate) use self::text::{Proposal, ProposedSetting};
 pub(crate) use self::types::SampledType;

@@ -13,7 +13,7 @@ mod flaws;
 mod paths;
 mod settings;
 mod subjects;
-mod unmapped;
+pub(crate) mod unmapped;
 
 #[cfg(test)]
 mod tests;

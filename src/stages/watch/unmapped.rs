@@ -14,7 +14,7 @@ use crate::base::value::DataType;
 use crate::message::expression::{Operand, Outline};
 use crate::message::proposal::names::{RESERVED, is_system_column, numbered, snake_case, toml_key};
 use crate::message::proposal::shape::{Shape, declared_options};
-use crate::message::record::{PathStep, child_path};
+use crate::message::record::{FieldPath, PathStep, child_path};
 
 /// The most unmapped fields that are remembered.
 const MAX_FIELDS: usize = 500;
@@ -49,7 +49,7 @@ struct UnmappedField {
 
 /// Collects the fields without a column. It does nothing for a sink without `columns`.
 #[derive(Debug, Default)]
-pub(super) struct UnmappedFields {
+pub(crate) struct UnmappedFields {
     payload: MappedFields,
     item: MappedFields,
     columns: BTreeSet<String>,
@@ -107,8 +107,22 @@ impl UnmappedFields {
         fields
     }
 
+    /// For columns that each store one of these paths.
+    pub(crate) fn beside<'a>(paths: impl Iterator<Item = &'a FieldPath>) -> Self {
+        let mut fields = Self::default();
+        for path in paths.filter(|path| path.reads_body()) {
+            fields.payload.add(path.payload_steps().unwrap_or_default());
+        }
+        fields
+    }
+
+    /// The path of the unmapped field at this position, in the order in which they appeared.
+    pub(crate) fn path_at(&self, position: usize) -> Option<String> {
+        Some(self.found.lock().get(position)?.path.clone())
+    }
+
     /// Searches a payload, and the first items of the array that `rows` gives.
-    pub(super) fn examine(&self, payload: &str, rows: Option<&str>, stored_at: Timestamp) {
+    pub(crate) fn examine(&self, payload: &str, rows: Option<&str>, stored_at: Timestamp) {
         let mut search = UnmappedFieldSearch {
             found: &mut self.found.lock(),
             stored_at,

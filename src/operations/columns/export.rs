@@ -1,0 +1,59 @@
+//! Proposes columns for records that the caller reads itself, as `jetsink export` does.
+
+use super::proposal::MessageSample;
+use super::{ColumnProposer, UnsuitableConfiguration};
+use crate::config::Settings;
+use crate::dead_letter::Redaction;
+use crate::message::envelope::bucket_of;
+use crate::message::record::Record;
+use crate::sinks::TableOutline;
+
+/// Collects the fields of records.
+pub(crate) struct ExportProposal<'a> {
+    proposer: ColumnProposer,
+    pipeline: Option<&'a Settings>,
+    sample: MessageSample,
+}
+
+impl<'a> ExportProposal<'a> {
+    /// `table` has the columns that the file gets in any case.
+    pub(crate) fn new(
+        table: TableOutline,
+        pipeline: Option<&'a Settings>,
+    ) -> Result<Self, UnsuitableConfiguration> {
+        let proposer = match pipeline {
+            Some(settings) => ColumnProposer::for_table(table, settings)?,
+            None => ColumnProposer {
+                transform: None,
+                table,
+                secret_headers: Redaction::default(),
+                mirrors_buckets: false,
+            },
+        };
+        Ok(Self {
+            proposer,
+            pipeline,
+            sample: MessageSample::default(),
+        })
+    }
+
+    /// Adds a record that has passed the transform.
+    pub(crate) fn add(&mut self, record: &Record) {
+        self.proposer.add(record, &mut self.sample);
+    }
+
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.sample.messages() == 0
+    }
+
+    /// Returns the table with a column for each field.
+    pub(crate) fn finish(mut self, stream: &str) -> TableOutline {
+        if let Some(settings) = self.pipeline {
+            self.proposer.apply_schemas(settings, &mut self.sample);
+        }
+        let mut table = self.proposer.table;
+        let columns = self.sample.proposal(&table, bucket_of(stream).is_some());
+        table.add_proposed_columns(&columns);
+        table
+    }
+}
