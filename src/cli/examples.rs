@@ -18,6 +18,7 @@ const EXAMPLES: &[(&str, &[Example])] = &[
         ("One pipeline", "jetsink run -c orders.toml"),
         ("Each file of a directory as a pipeline", "jetsink run -c pipelines/"),
         ("Without a file", "jetsink run --stream ORDERS --to postgres://jetsink@db.example/shop"),
+        ("Parquet files, for DuckDB", "jetsink run --stream ORDERS --to lake --format parquet"),
         ("Store the last day, then exit", "jetsink run --stream ORDERS --to sqlite:orders.db --since 1d --until-end"),
     ]),
     ("jetsink init", &[
@@ -33,6 +34,7 @@ const EXAMPLES: &[(&str, &[Example])] = &[
         ("Search", "jetsink export --stream ORDERS --where 'payload.total > 100'"),
         ("The last two hours, compressed", "jetsink export --stream ORDERS --since 2h -o recent.ndjson.zst"),
         ("Some fields, for a spreadsheet", "jetsink export --stream ORDERS --column timestamp --column payload.total -o totals.csv"),
+        ("A column for each field", "jetsink export --stream ORDERS --propose-columns -o orders.csv"),
         ("With the filters, checks and transform of a pipeline", "jetsink export -c orders.toml -o orders.parquet"),
     ]),
     ("jetsink status", &[

@@ -5,7 +5,7 @@ mod range_flags;
 mod source;
 mod summary;
 
-use std::io;
+use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -96,7 +96,8 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         report: &exported,
         range: &range,
         subjects: &arguments.range.subject,
-        destination: &arguments.output.name(),
+        output: &arguments.output,
+        is_for_terminal: io::stderr().is_terminal(),
         elapsed: began.elapsed(),
     };
     to_stderr(&summary.text());
@@ -129,7 +130,7 @@ fn report(error: &ExportError) -> ExitCode {
     let code = match error {
         ExportError::Nats(error) if error.is_configuration() => EXIT_CONFIG,
         ExportError::Nats(_) => EXIT_UNAVAILABLE,
-        ExportError::Gate(_) | ExportError::RowsOfItems => EXIT_CONFIG,
+        ExportError::Gate(_) | ExportError::Proposal(_) | ExportError::RowsOfItems => EXIT_CONFIG,
         #[cfg(not(feature = "object_store"))]
         ExportError::NoParquet => EXIT_CONFIG,
         #[cfg(feature = "object_store")]

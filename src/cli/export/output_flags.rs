@@ -33,7 +33,7 @@ pub(super) struct OutputFlags {
     /// Replace the file if it exists
     #[arg(long, requires = "output", help_heading = heading::OUTPUT)]
     force: bool,
-    /// The format; by default it follows the file extension, or is ndjson, or csv with --column
+    /// The format; by default it follows the file extension, or is ndjson, or csv with columns
     #[arg(long, value_parser = one_of(ExportFormat::ALL, ExportFormat::as_str))]
     #[arg(help_heading = heading::OUTPUT)]
     format: Option<ExportFormat>,
@@ -42,6 +42,9 @@ pub(super) struct OutputFlags {
     #[arg(long, value_name = "COLUMN", value_parser = ColumnFlag::parse_without_items)]
     #[arg(help_heading = heading::OUTPUT)]
     column: Vec<ColumnFlag>,
+    /// For CSV and Parquet: a column for each field of the messages; reads the messages twice
+    #[arg(long, conflicts_with = "column", help_heading = heading::OUTPUT)]
+    propose_columns: bool,
     /// The full record (the default), only the payload as JSON, or its raw bytes as in --format text
     #[arg(long, value_parser = one_of(RecordContent::ALL, RecordContent::as_str))]
     #[arg(help_heading = heading::OUTPUT)]
@@ -69,8 +72,8 @@ enum UsageError {
     CompressedParquet,
     #[error("Parquet is binary, and standard output is a terminal; name a file by -o")]
     ParquetToTerminal,
-    #[error("--column is for CSV and Parquet; name such a file, or add --format csv")]
-    ColumnsInNdjson,
+    #[error("{0} is for CSV and Parquet; name such a file, or add --format csv")]
+    ColumnsInNdjson(&'static str),
     #[error("--record and --payload-mode are for NDJSON; for CSV and Parquet, use --column")]
     RecordsInTable,
     #[error("two columns have the name {0}; rename one, as in --column NAME=VALUE")]
@@ -79,7 +82,7 @@ enum UsageError {
 
 impl OutputFlags {
     /// `None` for standard output.
-    fn path(&self) -> Option<&Path> {
+    pub(super) fn path(&self) -> Option<&Path> {
         let is_standard = |path: &Path| path == Path::new("-") || path == Path::new("/dev/stdout");
         self.output.as_deref().filter(|path| !is_standard(path))
     }
@@ -125,7 +128,10 @@ impl OutputFlags {
         let has_record_flags = self.record.is_some() || self.payload_mode.is_some();
         match format {
             ExportFormat::Ndjson | ExportFormat::Text if !self.column.is_empty() => {
-                return Err(UsageError::ColumnsInNdjson);
+                return Err(UsageError::ColumnsInNdjson("--column"));
+            }
+            ExportFormat::Ndjson | ExportFormat::Text if self.propose_columns => {
+                return Err(UsageError::ColumnsInNdjson("--propose-columns"));
             }
             ExportFormat::Csv | ExportFormat::Parquet if has_record_flags => {
                 return Err(UsageError::RecordsInTable);
@@ -157,12 +163,13 @@ impl OutputFlags {
             }),
             payload_mode: self.payload_mode.unwrap_or_default(),
             columns: self.column.clone(),
+            proposes_columns: self.propose_columns,
         })
     }
 
     fn chosen_format(&self) -> Result<ExportFormat, UsageError> {
         let Some(path) = self.path() else {
-            let default = if self.column.is_empty() {
+            let default = if self.column.is_empty() && !self.propose_columns {
                 ExportFormat::Ndjson
             } else {
                 ExportFormat::Csv
@@ -235,7 +242,12 @@ mod tests {
             ("--column subject", Ok(ExportFormat::Csv)),
             (
                 "-o a.ndjson --column subject",
-                Err(UsageError::ColumnsInNdjson),
+                Err(UsageError::ColumnsInNdjson("--column")),
+            ),
+            ("--propose-columns", Ok(ExportFormat::Csv)),
+            (
+                "-o a.json --propose-columns",
+                Err(UsageError::ColumnsInNdjson("--propose-columns")),
             ),
             ("-o a.csv --record full", Err(UsageError::RecordsInTable)),
             (

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use super::output_flags::OutputFlags;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::subject::SubjectPattern;
+use crate::base::terminal::{self, USUAL_COLUMNS, wrap};
 use crate::base::text::{counted, on_one_line};
 use crate::jetstream::api::nanoseconds;
 use crate::nats::Removed;
@@ -14,7 +16,9 @@ pub(super) struct Summary<'a> {
     pub(super) report: &'a ExportReport,
     pub(super) range: &'a ExportRange,
     pub(super) subjects: &'a [SubjectPattern],
-    pub(super) destination: &'a str,
+    pub(super) output: &'a OutputFlags,
+    /// A terminal gets shorter lines, which are wrapped between words.
+    pub(super) is_for_terminal: bool,
     pub(super) elapsed: Duration,
 }
 
@@ -28,9 +32,17 @@ impl Summary<'_> {
             lines.extend(self.missing_start());
             lines.extend(self.missing_end());
             lines.extend(self.remarks_on_values());
+            lines.extend(self.json_lines());
         }
         lines.extend(self.rejections());
         lines.extend(self.removals());
+        if self.is_for_terminal {
+            let width = terminal::columns().unwrap_or(USUAL_COLUMNS);
+            lines = lines
+                .iter()
+                .flat_map(|line| wrap(line.split(' '), width))
+                .collect();
+        }
         lines.iter().map(|line| on_one_line(line) + "\n").collect()
     }
 
@@ -50,8 +62,12 @@ impl Summary<'_> {
                 sequences.end()
             ));
         }
-        let seconds = self.elapsed.as_secs_f64();
-        text.push_str(&format!(" to {} in {seconds:.1} s", self.destination));
+        if !self.is_for_terminal || self.output.path().is_some() {
+            text.push_str(&format!(" to {}", self.output.name()));
+        }
+        if !self.is_for_terminal {
+            text.push_str(&format!(" in {:.1} s", self.elapsed.as_secs_f64()));
+        }
         if written.skipped > 0 {
             text.push_str(&format!("; {} skipped", written.skipped));
         }
@@ -168,6 +184,17 @@ impl Summary<'_> {
             );
         }
         lines
+    }
+
+    /// The extension `.json` suggests one document, and a JSON parser stops at the second line.
+    fn json_lines(&self) -> Option<String> {
+        let name = self.output.path()?.to_string_lossy().to_lowercase();
+        let is_json = [".json", ".json.gz", ".json.zst"]
+            .iter()
+            .any(|extension| name.ends_with(extension));
+        (is_json && self.report.written.exported > 1).then(|| {
+            "Note: the file has a line of JSON for each message; jq -s makes one array.".to_owned()
+        })
     }
 
     fn rejections(&self) -> Option<String> {

@@ -17,6 +17,8 @@ pub(crate) struct ExportLayout {
     pub(crate) payload_mode: PayloadMode,
     /// For CSV and Parquet. They replace the columns of the configuration.
     pub(crate) columns: Vec<ColumnFlag>,
+    /// For CSV and Parquet: each field of the messages gets a column, instead of those.
+    pub(crate) proposes_columns: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

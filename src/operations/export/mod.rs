@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `range`, `subjects`, `latest`, `last` | which messages the request selects |
 //! | `reader` | reads those messages from the server |
+//! | `fields` | the columns of `--propose-columns` |
 //! | `writer` | the thread that runs `stages` and `encoder` on batches of messages |
 //! | `layout`, `encoder`, `csv`, `compression` | the formats |
 //! | `target` | the file, which appears whole or not at all |
@@ -11,6 +12,7 @@
 mod compression;
 mod csv;
 mod encoder;
+mod fields;
 mod last;
 mod latest;
 mod layout;
@@ -32,6 +34,8 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use self::encoder::ExportEncoder;
+use self::fields::NewFieldWatch;
+use self::latest::LatestSequences;
 pub(crate) use self::layout::{ExportCompression, ExportFormat, ExportLayout};
 pub(crate) use self::range::ExportRange;
 use self::reader::ExportReader;
@@ -40,12 +44,14 @@ use self::stages::MessageStages;
 use self::subjects::ExportSubjects;
 pub(crate) use self::target::ExportTarget;
 use self::writer::ExportWriter;
+use super::columns::UnsuitableConfiguration;
 use super::progress::ProgressReporter;
 use crate::base::subject::SubjectPattern;
 use crate::config::Settings;
 use crate::nats::{Connection, NatsError, Removed, StreamScanner};
 #[cfg(feature = "object_store")]
 use crate::sinks::ParquetFileError;
+use crate::sinks::TableOutline;
 use crate::stages::GateError;
 
 /// How long the reader of a pipe has for the last lines, after a signal has ended `--follow`.
@@ -69,6 +75,8 @@ pub(crate) enum ExportError {
     Nats(#[from] NatsError),
     #[error(transparent)]
     Gate(#[from] GateError),
+    #[error(transparent)]
+    Proposal(#[from] UnsuitableConfiguration),
     #[error("{} exists and is left as it is; name another file, or add --force", .0.display())]
     Exists(PathBuf),
     #[error("{} is a directory; name a file, such as orders.ndjson", .0.display())]
@@ -144,17 +152,28 @@ pub(crate) async fn export(
     let open_stages =
         || MessageStages::open(&scanner.stream().config, request.pipeline, subjects.clone());
     let stages = open_stages()?;
-    // The search for `--last` has its own stages, so that the report counts no message twice.
-    let search_stages = range.last.map(|_| open_stages()).transpose()?;
+    // The searches have their own stages, so that the report counts no message twice.
+    let searches = range.last.is_some() || request.layout.proposes_columns;
+    let search_stages = searches.then(open_stages).transpose()?;
     let (file, partial) = target.create()?;
-    let table = request
-        .pipeline
-        .and_then(|settings| settings.sink.chosen().table_outline());
-    let encoder = ExportEncoder::new(request.layout, table, file)?;
-    let mut writer =
-        ExportWriter::start(stages, encoder, partial.is_some(), Arc::clone(&progress))?;
+    let mut selected = Box::pin(select(&reader, &request, &mut sequences, search_stages)).await;
 
-    let copying = copy(&reader, range, &mut sequences, search_stages, &mut writer);
+    let proposed = selected
+        .as_mut()
+        .ok()
+        .and_then(|selection| selection.columns.take());
+    let new_fields = proposed.as_ref().map(NewFieldWatch::new);
+    let table = proposed.or_else(|| request.pipeline?.sink.chosen().table_outline());
+    let encoder = ExportEncoder::new(request.layout, table, file)?;
+    let mut writer = ExportWriter::start(
+        stages,
+        encoder,
+        new_fields,
+        partial.is_some(),
+        Arc::clone(&progress),
+    )?;
+
+    let copying = async { copy(&reader, range, &sequences, selected?, &mut writer).await };
     let copied = Box::pin(copying).await;
     let finished = finish(writer, copied, range.follows, stop).await;
     progress.end();
@@ -170,15 +189,23 @@ pub(crate) async fn export(
     })
 }
 
-/// Narrows `sequences` for `--last` and `--last-per-subject`, and sends the messages to the writer.
-/// Returns whether the stream removed selected messages before they were read.
-async fn copy(
+/// What the reads before the export have found.
+struct Selection {
+    /// For `--last-per-subject`.
+    latest: Option<LatestSequences>,
+    removed: Removed,
+    /// For `--propose-columns`.
+    columns: Option<TableOutline>,
+}
+
+/// Narrows `sequences` for `--last` and `--last-per-subject`, and finds the columns.
+async fn select(
     reader: &ExportReader<'_>,
-    range: &ExportRange,
+    request: &ExportRequest<'_>,
     sequences: &mut RangeInclusive<u64>,
     search_stages: Option<MessageStages>,
-    writer: &mut ExportWriter,
-) -> Result<Removed, ExportError> {
+) -> Result<Selection, ExportError> {
+    let range = &request.range;
     let mut latest = None;
     let mut removed = Removed::NoneSeen;
     if range.last_per_subject {
@@ -190,10 +217,36 @@ async fn copy(
         *sequences = *sequences.start()..=end;
         (latest, removed) = (Some(found), missed);
     }
-    if let Some((count, stages)) = range.last.zip(search_stages) {
+    if let Some((count, stages)) = range.last.zip(search_stages.as_ref()) {
         *sequences =
-            last::narrow(reader, sequences.clone(), latest.as_ref(), &stages, count).await?;
+            last::narrow(reader, sequences.clone(), latest.as_ref(), stages, count).await?;
     }
+    let mut columns = None;
+    if let Some(stages) = search_stages.filter(|_| request.layout.proposes_columns) {
+        columns =
+            fields::propose(reader, request, sequences.clone(), latest.as_ref(), &stages).await?;
+    }
+    Ok(Selection {
+        latest,
+        removed,
+        columns,
+    })
+}
+
+/// Sends the messages to the writer. Returns whether the stream removed selected messages before
+/// they were read.
+async fn copy(
+    reader: &ExportReader<'_>,
+    range: &ExportRange,
+    sequences: &RangeInclusive<u64>,
+    selection: Selection,
+    writer: &mut ExportWriter,
+) -> Result<Removed, ExportError> {
+    let Selection {
+        latest,
+        mut removed,
+        ..
+    } = selection;
     reader.progress.begin("exporting", Some(length(sequences)));
     let missed = reader
         .read(sequences.clone(), latest.as_ref(), writer)

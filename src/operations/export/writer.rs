@@ -9,6 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::ExportError;
 use super::encoder::ExportEncoder;
+use super::fields::NewFieldWatch;
 use super::reader::BatchReceiver;
 use super::report::ExportCounts;
 use super::stages::{MessageStages, NotExported};
@@ -36,6 +37,8 @@ enum WriterCommand {
 /// The state of the thread.
 struct ExportThread {
     stages: MessageStages,
+    /// `None` unless jetsink has chosen the columns.
+    new_fields: Option<NewFieldWatch>,
     progress: Arc<dyn ProgressReporter>,
     /// Whether to sync the output at the end, which a pipe does not need.
     syncs: bool,
@@ -47,6 +50,7 @@ impl ExportWriter {
     pub(super) fn start(
         stages: MessageStages,
         encoder: ExportEncoder,
+        new_fields: Option<NewFieldWatch>,
         syncs: bool,
         progress: Arc<dyn ProgressReporter>,
     ) -> io::Result<Self> {
@@ -54,6 +58,7 @@ impl ExportWriter {
         let (result_sender, result) = oneshot::channel();
         let worker = ExportThread {
             stages,
+            new_fields,
             progress,
             syncs,
             written: ExportCounts::default(),
@@ -142,6 +147,9 @@ impl ExportThread {
                 Ok(()) => {
                     self.written.exported += 1;
                     self.written.violations += u64::from(passed.violates_policy);
+                    if let Some(new_fields) = &mut self.new_fields {
+                        new_fields.examine(&passed.record, &*self.progress);
+                    }
                     if passed.record.ends_key() {
                         self.warn_of_unfiltered_delete();
                     }

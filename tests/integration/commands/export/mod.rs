@@ -1,11 +1,13 @@
 //! `jetsink export`.
 
 mod disturbed;
+mod fields;
 mod follow;
 mod formats;
 mod ranges;
 mod selection;
 mod storing;
+mod terminal;
 
 use crate::guides::blocks;
 use crate::support::CommandOutput;
