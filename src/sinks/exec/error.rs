@@ -9,6 +9,10 @@ use crate::base::secret::SecretError;
 use crate::base::value::duration;
 use crate::disposition::Fault;
 
+/// A program without a greeting is often a script that expects one message.
+const ORDINARY_COMMAND: &str = ". To run an ordinary command for each message, put python3 \
+    deploy/plugins/each_message.py before it (docs/guides/exec-sink.md)";
+
 /// The plug-in is not ready for a request. No record can be the cause.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum StartError {
@@ -31,11 +35,11 @@ pub(super) enum StartError {
     },
     #[error(
         "the plug-in printed no greeting within {}; it must flush standard output after each \
-         line, and a slow plug-in needs a longer start_timeout{stderr}",
+         line, and a slow plug-in needs a longer start_timeout{stderr}{ORDINARY_COMMAND}",
         duration::format(*timeout)
     )]
     Silent { timeout: Duration, stderr: String },
-    #[error("instead of its greeting, {cause}{stderr}")]
+    #[error("instead of its greeting, {cause}{stderr}{ORDINARY_COMMAND}")]
     NoGreeting { cause: PluginError, stderr: String },
     #[error("jetsink has killed the plug-in's previous process, which has not ended yet")]
     StillRunning,

@@ -2,6 +2,7 @@
 
 mod commands;
 mod conformance;
+mod each_message;
 mod faults;
 mod kills;
 
