@@ -126,9 +126,15 @@ async fn stdout() {
 
 #[tokio::test]
 async fn exec() {
-    let example = Example::new("exec-sink").await;
-    std::os::unix::fs::symlink(format!("{PROJECT}/deploy"), example.shell.path("deploy")).unwrap();
-    example.assert_output(example.block("sh")).await;
+    for link in [
+        "exec-sink#A command for each message",
+        "exec-sink#A plug-in for batches",
+    ] {
+        let example = Example::new(link).await;
+        std::os::unix::fs::symlink(format!("{PROJECT}/deploy"), example.shell.path("deploy"))
+            .unwrap();
+        example.assert_output(example.block("sh")).await;
+    }
 }
 
 #[tokio::test]
@@ -238,8 +244,14 @@ async fn sqlite() {
 }
 
 #[tokio::test]
+async fn parquet_in_a_local_directory() {
+    let example = Example::new("object-storage#A local directory").await;
+    example.assert_output(example.block("sh")).await;
+}
+
+#[tokio::test]
 async fn object_store_with_the_least_policy() {
-    let (example, bucket) = tokio::join!(Example::new("object-storage"), Bucket::start());
+    let (example, bucket) = tokio::join!(Example::new("object-storage#A bucket"), Bucket::start());
     let connection = format!(
         "[sink.object_store]\nendpoint = '{}'\naccess_key_id = 'guest'\n\
          secret_access_key_file = '{}'",
