@@ -70,6 +70,18 @@ pub(crate) fn wrap<'a>(words: impl IntoIterator<Item = &'a str>, width: usize) -
     lines
 }
 
+/// Leaves out the middle of a long name, because similar names differ at their ends.
+pub(crate) fn shortened(name: &str, width: usize) -> String {
+    let length = name.chars().count();
+    if length <= width {
+        return name.to_owned();
+    }
+    let end_length = width * 2 / 5;
+    let start = name.chars().take(width.saturating_sub(end_length + 1));
+    let end = name.chars().skip(length - end_length);
+    start.chain(['…']).chain(end).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

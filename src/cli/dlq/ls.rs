@@ -46,7 +46,7 @@ async fn run_on(arguments: &Arguments, target: Target) -> Result<(), Failure> {
     let mut session = target.open_with_keys(&terminal, &arguments.keys).await?;
     let selection = arguments.selection.selection();
     let layout = Layout::new(arguments.format);
-    terminal.print(layout.head())?;
+    terminal.print(&layout.head())?;
     let is_cut =
         layout != Layout::Json && arguments.limit.is_none() && std::io::stdout().is_terminal();
     let limit = if is_cut {

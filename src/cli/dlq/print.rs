@@ -3,13 +3,17 @@
 use serde_json::Value;
 
 use crate::base::reason::ReasonCode;
-use crate::base::terminal;
+use crate::base::terminal::{self, USUAL_COLUMNS, shortened};
 use crate::base::text::{json_for_terminal, on_one_line};
 use crate::cli::output::Format;
 use crate::operations::dead_letters::letter::Letter;
 
 /// Columns that the wide table needs, with a short subject.
-const WIDE_COLUMNS: usize = 136;
+const WIDE_COLUMNS: usize = 148;
+/// Room for the longest name that jetsink derives for a durable.
+const DURABLE_WIDTH: usize = 26;
+/// The narrow table shortens no durable or subject below this width.
+const MIN_WIDTH: usize = 11;
 /// How much of an application's reason the wide table shows.
 const MAX_ERROR_CHARACTERS: usize = 80;
 
@@ -17,7 +21,7 @@ const MAX_ERROR_CHARACTERS: usize = 80;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Layout {
     Wide,
-    Narrow,
+    Narrow { columns: usize },
     Json,
 }
 
@@ -25,21 +29,25 @@ impl Layout {
     pub(super) fn new(format: Format) -> Self {
         match (format, terminal::columns()) {
             (Format::Json, _) => Self::Json,
-            (Format::Text, Some(columns)) if columns < WIDE_COLUMNS => Self::Narrow,
+            (Format::Text, Some(columns)) if columns < WIDE_COLUMNS => Self::Narrow { columns },
             (Format::Text, _) => Self::Wide,
         }
     }
 
     /// The heading of the table.
-    pub(super) const fn head(self) -> &'static str {
+    pub(super) fn head(self) -> String {
         match self {
-            Self::Wide => {
-                "     SEQ  REJECTED (UTC)        STAGE         REASON                     BYTES  ORIGINAL              DURABLE         SUBJECT\n"
+            Self::Wide => format!(
+                "     SEQ  REJECTED (UTC)        STAGE         REASON                     BYTES  ORIGINAL              {:<DURABLE_WIDTH$}  SUBJECT\n",
+                "DURABLE"
+            ),
+            Self::Narrow { columns } => {
+                narrow_row(
+                    ["SEQ", "REJECTED (UTC)", "REASON", "DURABLE", "SUBJECT"],
+                    columns,
+                ) + "\n"
             }
-            Self::Narrow => {
-                "     SEQ  REJECTED (UTC)        REASON                  DURABLE     SUBJECT\n"
-            }
-            Self::Json => "",
+            Self::Json => String::new(),
         }
     }
 
@@ -62,10 +70,19 @@ impl Layout {
                     _ => "-".to_owned(),
                 };
                 format!(
-                    "{sequence:>8}  {at}  {stage:<12}  {reason:<22}  {bytes:>8}  {original:<20}  {durable:<14}  {subject}"
+                    "{sequence:>8}  {at}  {stage:<12}  {reason:<22}  {bytes:>8}  {original:<20}  {durable:<DURABLE_WIDTH$}  {subject}"
                 )
             }
-            Self::Narrow => format!("{sequence:>8}  {at}  {reason:<22}  {durable:<10}  {subject}"),
+            Self::Narrow { columns } => {
+                let minute = letter
+                    .rejected_at()
+                    .strftime("%Y-%m-%d %H:%M")
+                    .unwrap_or(at);
+                narrow_row(
+                    [&sequence.to_string(), &minute, &reason, &durable, &subject],
+                    columns,
+                )
+            }
             Self::Json => return json_line(letter.facts()),
         };
         if letter.is_incomplete() {
@@ -86,6 +103,15 @@ impl Layout {
         line.push('\n');
         line
     }
+}
+
+/// Fits a row into the terminal, by shortening the durable and the subject.
+fn narrow_row([sequence, at, reason, durable, subject]: [&str; 5], columns: usize) -> String {
+    let width = (MIN_WIDTH + columns.saturating_sub(USUAL_COLUMNS) / 2).min(DURABLE_WIDTH);
+    let durable = shortened(durable, width);
+    let start = format!("{sequence:>6}  {at:<16}  {reason:<22}  {durable:<width$}  ");
+    let room = columns.saturating_sub(start.chars().count());
+    start + &shortened(subject, room.max(MIN_WIDTH))
 }
 
 /// One line of JSON.

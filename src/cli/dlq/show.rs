@@ -1,7 +1,7 @@
 //! `jetsink dlq show SEQ`.
 
 use std::fmt::Write as _;
-use std::io::Write as _;
+use std::io::{IsTerminal as _, Write as _};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::Args;
@@ -11,7 +11,7 @@ use super::print::json_line;
 use super::target::Target;
 use super::{Failure, Terminal, close};
 use crate::base::json::strict;
-use crate::base::text::{counted, on_one_line};
+use crate::base::text::{counted, lines_for_terminal, on_one_line};
 use crate::cli::decrypt::Keys;
 use crate::cli::output::Format;
 use crate::dead_letter::Recovered;
@@ -38,6 +38,17 @@ const FACT_ORDER: [&str; 12] = [
     "failed_at",
     "stage",
 ];
+/// The facts that a terminal leaves out, because they are for programs or repeat another line.
+const DETAILS: [&str; 8] = [
+    "dead_letter_stored_at",
+    "error_position",
+    "error_type",
+    "form",
+    "idempotency_key",
+    "payload_bytes",
+    "sink",
+    "stage",
+];
 
 #[derive(Debug, Args)]
 #[command(mut_arg("keys", Keys::with_short_name))]
@@ -49,7 +60,7 @@ pub(in crate::cli) struct Arguments {
     /// Write only the payload of the original, byte for byte
     #[arg(long)]
     raw: bool,
-    /// The output format; json has the fields of dlq ls, and the payload in base64 if it can be read
+    /// The output format; json has all fields, as in dlq ls, and the payload in base64 if it can be read
     #[arg(long, value_enum, default_value_t = Format::Text, conflicts_with = "raw")]
     format: Format,
     #[command(flatten)]
@@ -106,6 +117,11 @@ fn json(letter: &Letter, original: Result<Recovered, KeepReason>) -> String {
 fn pretty(letter: &Letter, original: &Result<Recovered, KeepReason>) -> String {
     let mut text = String::new();
     let mut facts: Vec<_> = letter.facts().into_iter().collect();
+    // Without a reason or a payload, the details are all that the dead letter says.
+    if std::io::stdout().is_terminal() && letter.summary.reason.is_some() && letter.summary.has_body
+    {
+        facts.retain(|(name, _)| !DETAILS.contains(&name.as_str()));
+    }
     facts.sort_by_key(|(name, _)| {
         FACT_ORDER
             .iter()
@@ -196,16 +212,8 @@ fn beginning(text: &str) -> String {
         .find(|end| text.is_char_boundary(*end))
         .unwrap_or(0);
     let (text, rest) = text.split_at(end);
-    let lines: Vec<_> = text
-        .split_terminator('\n')
-        .map(|line| {
-            line.split('\t')
-                .map(on_one_line)
-                .collect::<Vec<_>>()
-                .join("\t")
-        })
-        .collect();
-    let mut text = lines.join("\n") + "\n";
+    let lines = text.strip_suffix('\n').unwrap_or(text);
+    let mut text = lines_for_terminal(lines.as_bytes()) + "\n";
     if !rest.is_empty() {
         text.push_str(&format!(
             "… {} more; --raw writes them all\n",

@@ -49,7 +49,7 @@ async fn run_on(arguments: &Arguments, target: Target) -> Result<(), Failure> {
     let mut session = target.open_with_keys(&terminal, &arguments.keys).await?;
     let selection = arguments.selection.selection();
     let layout = Layout::new(arguments.format);
-    terminal.print(layout.head())?;
+    terminal.print(&layout.head())?;
     let mut last = Vec::new();
     let existing = if arguments.new { 0 } else { arguments.last };
     let tally = newest_first(&mut session, &selection, existing, |letter| {

@@ -3,6 +3,7 @@
 use super::client::Report;
 use crate::admin::Status;
 use crate::admin::human::{self, count};
+use crate::base::terminal::{self, shortened};
 use crate::cli::output::on_one_line;
 use crate::diagnostics::Warning;
 
@@ -11,6 +12,8 @@ const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█']
 /// The width of a chart.
 const CHART_WIDTH: usize = 40;
 const MAX_CHANGES: usize = 10;
+/// The last column of the table is not shortened below this width.
+const MIN_SUMMARY_WIDTH: usize = 16;
 
 /// The headings of the table of pipelines. The columns of [`NUMBER_COLUMNS`] are aligned to the right.
 const HEADINGS: [&str; 7] = [
@@ -102,8 +105,9 @@ fn of_directory(verdict: &str, pipelines: &[(&str, &Status)]) -> Vec<String> {
     let rows = rows(pipelines);
     let widths = widths(&rows, pipelines);
     let mut lines = vec![verdict.to_owned(), String::new()];
-    for row in [headings(pipelines)].iter().chain(&rows) {
-        let cells = row.iter().zip(widths).enumerate();
+    let columns = terminal::columns().unwrap_or(usize::MAX);
+    for [figures @ .., summary] in [headings(pipelines)].iter().chain(&rows) {
+        let cells = figures.iter().zip(widths).enumerate();
         let cells = cells.map(|(column, (cell, width))| {
             if NUMBER_COLUMNS.contains(&column) {
                 format!("{cell:>width$}  ")
@@ -111,7 +115,17 @@ fn of_directory(verdict: &str, pipelines: &[(&str, &Status)]) -> Vec<String> {
                 format!("{cell:<width$}  ")
             }
         });
-        lines.push(cells.collect::<String>().trim_end().to_owned());
+        let mut line: String = cells.collect();
+        let room = columns.saturating_sub(line.chars().count());
+        line.push_str(&shortened(summary, room.max(MIN_SUMMARY_WIDTH)));
+        lines.push(line.trim_end().to_owned());
+    }
+    if pipelines.iter().any(|(_, status)| {
+        status.dead_letters.depth.is_some() && status.dead_letters.published > Some(0)
+    }) {
+        lines.push(
+            "DEAD LETTERS is counted periodically, so it can lag behind REJECTED.".to_owned(),
+        );
     }
     for (name, status) in pipelines {
         if let Some((_, problem)) = status.problems().first() {

@@ -47,7 +47,7 @@ const EXPECTED: [(&str, &str); 5] = [
 /// `cargo` gives the demo the binary under test, so that the demo builds nothing. `terminal` runs a command on a terminal
 /// that gets no live count.
 const FUNCTIONS: &str = r#"set -m; trap 'kill $(jobs -p) 2>/dev/null' EXIT
-    plain() { sed -E 's/[0-9-]{10}T[0-9:.]+Z|(file|sqlite)-[0-9a-f]{12}|\/[^ ]*\/orders.db|in [0-9.]+ s\.//g' <<<"$1" | tr -d ' \r\n'; }
+    plain() { sed -E 's/[0-9-]{10}T[0-9:.]+Z|[0-9-]{10} [0-9:]{5}|file-.…[0-9a-f]{4}|(file|sqlite)-[0-9a-f]{12}|\/[^ ]*\/orders.db|in [0-9.]+ s\.//g' <<<"$1" | tr -d ' \r\n'; }
     soon() {
         for _ in $(seq 120); do
             output=$(bash -c "$1" 2>&1) && [[ $(plain "$output") == *"$(plain "$2")"* ]] && return
@@ -93,6 +93,11 @@ fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
 
+/// Whether a page shows what only a terminal gets: the progress of a run, or a shortened name.
+fn is_from_terminal(command: &str, shown: &str) -> bool {
+    command.starts_with("jetsink run --stream") || shown.contains('…')
+}
+
 /// The line of the script that runs a command. `shown` is the output that the page shows for it.
 fn step(command: &str, shown: Option<&str>) -> String {
     let is_for_the_shell =
@@ -109,7 +114,7 @@ fn step(command: &str, shown: Option<&str>) -> String {
         format!("daemon {}", quoted(command))
     } else if command == "deploy/quickstart.sh" {
         format!("(export -f cargo; \"$PROJECT\"/{command}) || exit 1")
-    } else if let Some(shown) = shown.filter(|_| command.starts_with("jetsink run --stream")) {
+    } else if let Some(shown) = shown.filter(|shown| is_from_terminal(command, shown)) {
         return format!(
             "soon {} {}",
             quoted(&format!("terminal {command}")),

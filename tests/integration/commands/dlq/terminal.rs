@@ -9,7 +9,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::timeout;
 
 use super::lock::{delete_lock, hold_lock};
-use crate::support::{DEADLINE, Rig, Terminal, ensure, eventually, letter, start_dlq};
+use crate::support::shell::Shell;
+use crate::support::{DEADLINE, Rig, ServerKind, Terminal, ensure, eventually, letter, start_dlq};
 
 async fn letters(rig: &Rig, numbers: RangeInclusive<u64>) {
     let own = |number| {
@@ -104,6 +105,31 @@ async fn a_terminal_gets_what_fits_on_it() {
         lines[1].trim_start().starts_with("101 ") && lines[1].contains("payload_too_large"),
         "{text}"
     );
+}
+
+#[tokio::test]
+async fn a_terminal_gets_shortened_names_and_no_details_while_a_pipe_gets_all() {
+    let shell = Shell::new(ServerKind::New).await;
+    shell.publish("orders.europe.germany.berlin.new", 1).await;
+    let reject = "jetsink init --stream ORDERS --to sqlite:a.db --column id:uuid=payload.order \
+        && jetsink run --until-end --dlq-init";
+    shell.run(reject).await.assert_success();
+    let commands = "jetsink dlq ls && jetsink dlq show 1";
+    let terminal = shell.on_terminal(commands);
+    terminal.shows(r#"{"order":1}"#).await;
+    let shown = terminal.text();
+    let piped = shell.run(commands).await.text();
+    for (text, is_whole) in [(shown, false), (piped, true)] {
+        let line_with = |word| text.lines().find(|line| line.contains(word)).unwrap();
+        let column = |word| line_with(word).split(word).next().unwrap().chars().count();
+        assert_eq!(column("SUBJECT"), column("orders."), "{text}");
+        assert_eq!(
+            line_with("orders.").chars().count() > 80,
+            is_whole,
+            "{text}"
+        );
+        assert_eq!(text.contains("idempotency_key"), is_whole, "{text}");
+    }
 }
 
 #[tokio::test]
