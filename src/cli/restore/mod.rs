@@ -2,6 +2,7 @@
 
 mod preview;
 
+use std::io::{self, IsTerminal as _};
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -282,7 +283,11 @@ async fn publish(
     );
     let printed = output::to_stdout(&result);
     if let Some(continuation) = plan.continuation(&connection, published).await {
-        preview::show(&preview::of_continuation(continuation, stream));
+        preview::show(&if io::stderr().is_terminal() {
+            preview::of_continuation_briefly(continuation)
+        } else {
+            preview::of_continuation(continuation, stream)
+        });
     }
     Ok(conclude(printed, is_complete))
 }

@@ -61,6 +61,22 @@ pub(super) fn of_continuation(continuation: Continuation, stream: &str) -> Vec<S
     lines
 }
 
+/// As [`of_continuation`], for a terminal. The stream may be a test copy that has no pipelines.
+pub(super) fn of_continuation_briefly(continuation: Continuation) -> Vec<String> {
+    let start = match continuation {
+        Continuation::At(start) => {
+            format!("if a pipeline wrote this archive, continue it with --from-sequence {start};")
+        }
+        Continuation::Mixed { .. } => {
+            "the stream has other messages too, so no start is known to be safe;".to_owned()
+        }
+    };
+    vec![
+        start,
+        "before you start any pipeline, see docs/guides/restore.md".to_owned(),
+    ]
+}
+
 pub(super) fn of_pipeline(plan: &PipelinePlan) -> Vec<String> {
     with_warnings(of_archive(plan.summary()), &plan.warnings)
 }

@@ -11,7 +11,7 @@ use super::contents::SelectedMessages;
 use super::{RestoreError, RestoreObstacle, RestoreSummary};
 use crate::base::clock::Timestamp;
 use crate::base::subject::SubjectPattern;
-use crate::base::text::counted;
+use crate::base::text::{counted, shell_word};
 use crate::jetstream::api::{ConsumerInfo, StreamInfo, limit};
 use crate::jetstream::preflight::FetchResult;
 use crate::message::envelope::bucket_of;
@@ -23,7 +23,14 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) async fn read(connection: &Connection, name: &str) -> Result<StreamInfo, RestoreError> {
     match connection.stream(name).await {
-        Err(ApiError::StreamNotFound) => Err(NatsError::no_stream(name).into()),
+        Err(ApiError::StreamNotFound) => {
+            let text = format!(
+                "stream {name} does not exist; correct the name, or create it for the subjects of \
+                 the restored messages: nats stream add {}",
+                shell_word(name)
+            );
+            Err(NatsError::Missing(text).into())
+        }
         found => Ok(found?),
     }
 }
