@@ -1,4 +1,4 @@
-//! The layout of the help. `-h` is short; `--help` has every flag in full, and all examples.
+//! The layout of the help. `-h` has the common flags; `--help` has all flags and examples.
 
 use clap::{Arg, Command};
 
@@ -15,6 +15,28 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ("Configure", &["explain", "test", "show-config", "permissions", "config"]),
     ("Sign and encrypt", &["keygen", "sign", "verify", "decrypt"]),
     ("Other", &["plugin", "component-template", "completions"]),
+];
+
+/// The flags that `-h` shows, for the commands that have many.
+#[rustfmt::skip]
+const COMMON_FLAGS: &[(&str, &str)] = &[
+    ("jetsink run", "config stream to table subject where column format since until-end dlq-init set server"),
+    ("jetsink init", "stream to table subject format propose-columns watch admin output set server"),
+    ("jetsink columns", "config stream to table messages server"),
+    ("jetsink check", "config connect verbose format stream to server"),
+    ("jetsink export", "stream subject since where last follow output format column propose-columns server"),
+    ("jetsink audit", "config stream to since repair format server"),
+    ("jetsink restore", "from config stream to through-pipeline since until subject dry-run yes server"),
+    ("jetsink explain", "config subject header payload message format"),
+    ("jetsink sign", "config algorithm key-file key-id subject header payload format"),
+    ("jetsink verify", "config subject header payload stream dead-letter-stream sequence format"),
+    ("jetsink dlq ls", "config stream server reason subject since where limit format"),
+    ("jetsink dlq stats", "config stream server reason subject since where top format"),
+    ("jetsink dlq tail", "config stream server reason subject where last new format"),
+    ("jetsink dlq redrive", "config stream server reason subject since all through-pipeline dry-run yes format"),
+    ("jetsink dlq discard", "config stream server reason subject until all because yes"),
+    ("jetsink dlq export", "config stream server reason subject since where all output"),
+    ("jetsink dlq init", "config stream server subject replicas max-age max-bytes print"),
 ];
 
 /// clap has one heading for all commands, so the lists come after its own parts.
@@ -53,7 +75,10 @@ fn add_below(parent: &str, command: Command) -> Command {
     let examples = examples::of(&path);
     let command = command
         .mut_subcommands(|below| add_below(&path, below))
-        .mut_args(shorten);
+        .mut_args(|flag| {
+            let is_rare = is_rare(&path, &flag);
+            shorten(flag).hide_short_help(is_rare)
+        });
     if examples.is_empty() {
         return command;
     }
@@ -62,11 +87,19 @@ fn add_below(parent: &str, command: Command) -> Command {
     command.after_help(short).after_long_help(long)
 }
 
-/// `-h` shows the text of a flag up to its first semicolon or full stop, and only `--server` of the
-/// flags for the connection.
-fn shorten(flag: Arg) -> Arg {
+/// Whether only `--help` shows this flag of the command at `path`. Of the flags for the connection,
+/// only `--server` is common.
+fn is_rare(path: &str, flag: &Arg) -> bool {
+    let common = COMMON_FLAGS.iter().find(|(command, _)| *command == path);
+    if let Some(((_, common), name)) = common.zip(flag.get_long()) {
+        return !common.split(' ').any(|listed| listed == name);
+    }
     let id = flag.get_id().as_str();
-    let is_rare = id != "server" && (ConnectionFlags::IDS.contains(&id) || id == "password_file");
+    id != "server" && (ConnectionFlags::IDS.contains(&id) || id == "password_file")
+}
+
+/// `-h` shows the text of a flag up to its first semicolon or full stop.
+fn shorten(flag: Arg) -> Arg {
     let Some(whole) = flag.get_help().map(ToString::to_string) else {
         return flag;
     };
@@ -78,7 +111,6 @@ fn shorten(flag: Arg) -> Arg {
     let long = flag.get_long_help().cloned();
     flag.help(short.to_owned())
         .long_help(long.unwrap_or_else(|| whole.into()))
-        .hide_short_help(is_rare)
 }
 
 fn heading(command: &Command, text: &str) -> String {
@@ -144,6 +176,21 @@ mod tests {
         names.sort_unstable();
         grouped.sort_unstable();
         assert_eq!(names, grouped);
+    }
+
+    #[test]
+    fn each_common_flag_exists() {
+        let top = crate::cli::command();
+        for (path, flags) in COMMON_FLAGS {
+            let mut command = &top;
+            for name in path.split(' ').skip(1) {
+                command = command.find_subcommand(name).unwrap();
+            }
+            let known: Vec<_> = command.get_arguments().filter_map(Arg::get_long).collect();
+            for flag in flags.split(' ') {
+                assert!(known.contains(&flag), "{path} --{flag}");
+            }
+        }
     }
 
     #[test]
