@@ -174,7 +174,7 @@ impl Draft {
             .sink
             .as_ref()
             .and_then(|(sink, _)| flags.assignments_for(sink).ok());
-        assignments.is_some_and(|assignments| self.for_run().is_valid_with(assignments))
+        assignments.is_some_and(|assignments| self.for_run().parses_with(assignments))
     }
 
     /// The directory, table or index. `None` if the sink has no such parts.

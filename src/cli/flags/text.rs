@@ -293,7 +293,7 @@ impl Text {
     }
 
     /// Whether it is a complete configuration with these settings of flags.
-    pub(super) fn is_valid_with(mut self, flags: Vec<Assignment>) -> bool {
+    pub(super) fn parses_with(mut self, flags: Vec<Assignment>) -> bool {
         self.environment.flags = flags;
         config::parse(&self.toml(), Path::new(NAME), &self.environment).is_ok()
     }
