@@ -27,11 +27,12 @@ pub(super) async fn diagnose(settings: &Settings, cause: &str) -> Option<SetupPr
 
 async fn inspect(settings: &Settings, cause: &str) -> Option<SetupProblem> {
     let outline = settings.sink.chosen().table_outline()?;
-    let Ok(table) = outline.existing_table().await else {
-        let server = outline.connections?.server;
-        let is_refused = server.refuses_login().await;
-        return is_refused.then_some(SetupProblem { advice: None });
-    };
+    let table = outline.existing_table().await;
+    let server = &outline.connections.as_ref()?.server;
+    if !matches!(table, Ok(Some(_))) && server.lacks_database_or_login().await {
+        return Some(SetupProblem { advice: None });
+    }
+    let table = table.ok()?;
     // With a ledger, the check also reports a lock or a lost connection as a problem of the table.
     let has_ledger = settings.sink.chosen().has_ledger();
     if has_ledger

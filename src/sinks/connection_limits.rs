@@ -23,7 +23,7 @@ pub(crate) trait LimitedServer: Send + Sync + fmt::Debug {
     fn limits(&self) -> BoxFuture<'_, Result<ServerLimits, Fault>>;
 
     /// Whether the server responds, and does not know the database, the user or the password.
-    fn refuses_login(&self) -> BoxFuture<'_, bool>;
+    fn lacks_database_or_login(&self) -> BoxFuture<'_, bool>;
 }
 
 /// The connections that a running sink holds.

@@ -23,6 +23,8 @@ enum Origin {
     Value,
     /// A materialized view, during an insert.
     View,
+    /// ClickHouse, which does not know the database, the user or the password.
+    Login,
     /// ClickHouse, at another step.
     Server,
 }
@@ -106,7 +108,11 @@ impl Failure {
             Self {
                 line,
                 fault,
-                origin: Origin::Server,
+                origin: if [UNKNOWN_DATABASE, AUTHENTICATION_FAILED].contains(&code) {
+                    Origin::Login
+                } else {
+                    Origin::Server
+                },
             }
         }
     }
@@ -127,6 +133,10 @@ impl Failure {
     /// Whether an insert has failed in a view, perhaps after the table had stored its rows.
     pub(super) fn reached_views(&self) -> bool {
         self.origin == Origin::View
+    }
+
+    pub(super) fn is_of_login(&self) -> bool {
+        self.origin == Origin::Login
     }
 
     /// Whether the same request can succeed later, without anybody changing something.
@@ -165,6 +175,7 @@ fn is_of_old_server(text: &str) -> bool {
 
 const VIOLATED_CONSTRAINT: u32 = 469;
 const ACCESS_DENIED: u32 = 497;
+const UNKNOWN_DATABASE: u32 = 81;
 const AUTHENTICATION_FAILED: u32 = 516;
 
 /// Errors about values. Other rows can be stored.
@@ -182,7 +193,7 @@ const DOWN_CODES: [u32; 15] = [
     16,
     47,
     60,
-    81,
+    UNKNOWN_DATABASE,
     115,
     164,
     192,
@@ -200,7 +211,7 @@ fn meaning(code: u32) -> &'static str {
     match code {
         16 | 47 => "the table has no such column",
         60 => "the table does not exist",
-        81 => "the database does not exist",
+        UNKNOWN_DATABASE => "the database does not exist",
         115 => "the server does not know a setting: it is too old, or the URL has a misspelt one",
         164 => "the user may only read",
         242 => "the table is read-only",

@@ -18,6 +18,7 @@ use crate::disposition::Fault;
 use crate::sinks::kit::table::ledger::ConnectionPurpose;
 use crate::sinks::kit::table::{
     AuditConnection, Database, Dialect, SqlSettings, SqlSinkProfile, TableSettings, lifecycle,
+    qualified,
 };
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
@@ -160,6 +161,16 @@ impl SqlSettings for ClickhouseSettings {
         let database = self.database_in_url().filter(|_| !table.contains('.'));
         let database = database.map(|name| format!("{name}.")).unwrap_or_default();
         format!("{database}{table} of {}", self.shown_url())
+    }
+
+    async fn lacks_database_or_login(&self) -> bool {
+        let Ok(server) = self.client().and_then(|client| Server::new(self, client)) else {
+            return false;
+        };
+        let response = server
+            .query(format!("DESCRIBE {}", qualified(&self.table.table)))
+            .await;
+        response.is_err_and(|failure| failure.is_of_login())
     }
 
     async fn check_table(&self, stream: &str) -> Result<DestinationCheck, Fault> {

@@ -151,7 +151,7 @@ impl SqlSettings for MysqlSettings {
         Ok(Box::new(MysqlAudit::connect(self, purpose).await?))
     }
 
-    async fn refuses_login(&self) -> bool {
+    async fn lacks_database_or_login(&self) -> bool {
         super::connect::is_login_refused(self).await
     }
 

@@ -146,7 +146,7 @@ impl SqlSettings for PostgresSettings {
         Ok(Box::new(PostgresAudit::connect(self).await?))
     }
 
-    async fn refuses_login(&self) -> bool {
+    async fn lacks_database_or_login(&self) -> bool {
         super::connect::is_login_refused(self).await
     }
 

@@ -97,6 +97,15 @@ impl SqlSettings for SqliteSettings {
         self.path.display().to_string()
     }
 
+    /// jetsink never creates the directory, and with a ledger not the file either.
+    async fn lacks_database_or_login(&self) -> bool {
+        let needed = match self.table.ledger() {
+            Some(_) => self.path.clone(),
+            None => self.path.with_file_name("."),
+        };
+        needed.try_exists().is_ok_and(|exists| !exists)
+    }
+
     async fn check_table(&self, stream: &str) -> Result<DestinationCheck, Fault> {
         super::inspection::inspect(self.clone(), stream.to_owned()).await
     }

@@ -91,8 +91,8 @@ impl LimitedServer for SqlCatalog {
         self.0.connection_limits()
     }
 
-    fn refuses_login(&self) -> BoxFuture<'_, bool> {
-        self.0.refuses_login()
+    fn lacks_database_or_login(&self) -> BoxFuture<'_, bool> {
+        self.0.lacks_database_or_login()
     }
 }
 

@@ -91,7 +91,7 @@ pub(in crate::sinks) trait SqlSettings:
     }
 
     /// Returns whether the server responds, and does not know the database, the user or the password.
-    async fn refuses_login(&self) -> bool {
+    async fn lacks_database_or_login(&self) -> bool {
         false
     }
 

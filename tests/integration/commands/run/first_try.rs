@@ -4,7 +4,7 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use crate::guides::table_recipes::database::Database;
-use crate::servers::{Mysql, Postgres};
+use crate::servers::{Clickhouse, Mysql, Postgres};
 use crate::support::ServerKind;
 use crate::support::shell::{Shell, assert_ended};
 
@@ -153,6 +153,26 @@ async fn advice_leads_to_rows_in_mysql() {
 #[tokio::test]
 async fn advice_leads_to_rows_in_sqlite() {
     advice_leads_to_rows(&Database::sqlite(), "timestamp").await;
+}
+
+#[tokio::test]
+async fn a_missing_database_of_clickhouse_or_sqlite_ends_the_backfill() {
+    let shell = shell_with_orders().await;
+    let server = Clickhouse::start().await;
+    let address = server.url().replace("http://", "clickhouse://");
+    let address = address.trim_end_matches('/');
+    for (to, cause) in [
+        (format!("{address}/shpo"), "code 81"),
+        (format!("{address} --table shpo.orders"), "code 81"),
+        (
+            "sqlite:absent/shop.db".to_owned(),
+            "does its directory exist",
+        ),
+    ] {
+        let line = format!("jetsink run --stream ORDERS --until-end --to {to}");
+        let screen = screen_of(&shell, &line, 78).await;
+        assert!(screen.contains(cause), "{screen}");
+    }
 }
 
 fn execute(shell: &Shell, sql: &str) {

@@ -61,7 +61,7 @@ impl SqlSetting {
 
 impl TableSettings {
     /// Returns the name of the ledger, if there is one.
-    pub(in crate::sinks::kit::table) const fn ledger(&self) -> Option<&String> {
+    pub(in crate::sinks) const fn ledger(&self) -> Option<&String> {
         self.mapping.ledger.name.as_ref()
     }
 
