@@ -16,9 +16,9 @@ use crate::message::record::ValueType;
 use crate::operations::arguments::ColumnFlag;
 use crate::operations::columns::{ColumnProposer, SampledType};
 use crate::pipeline::proposal_advice;
-use crate::sinks::TableOutline;
 use crate::sinks::catalog::{ColumnContent, ExistingTable};
 use crate::sinks::table_repair::TableRepair;
+use crate::sinks::{ReadBackError, TableOutline};
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -65,6 +65,10 @@ impl PipelineFlags {
         match block_on(outline.existing_table())? {
             Ok(None) => review.for_new_table(),
             Ok(Some(table)) => review.for_existing_table(&outline, &table),
+            // A sink without a catalog, such as Parquet, would store untyped columns as text.
+            Err(ReadBackError::Unsupported) if !review.reserved.is_empty() => {
+                review.conclude(&review.sample(false)?, Vec::new())
+            }
             Err(_) => review.conclude(&[], Vec::new()),
         }
     }

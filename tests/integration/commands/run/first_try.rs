@@ -284,3 +284,12 @@ async fn a_proposed_command_has_no_password_of_the_server() {
         assert!(screen.contains("\"$"), "{screen}");
     }
 }
+
+#[tokio::test]
+async fn a_command_that_is_proposed_for_parquet_has_types() {
+    let shell = shell_with_orders().await;
+    let line = "jetsink run --stream ORDERS --to lake --format parquet --column payload.timestamp --until-end";
+    let screen = screen_of(&shell, line, 78).await;
+    assert!(screen.contains("payload_timestamp:timestamp="), "{screen}");
+    follow_advice(&shell, line).await;
+}
