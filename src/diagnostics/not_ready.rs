@@ -109,7 +109,8 @@ conditions! {
             title: "NATS refuses the pulls",
             part: Consumer,
             remedy: "Check the durable's limits for pulls with nats consumer info, and raise the \
-                limit that is exceeded.",
+                limit that is exceeded. NATS cannot change max_waiting, so for that limit stop \
+                other clients or create a new durable.",
         },
         /// jetsink is searching for a [malformed
         /// message](docs/reference/delivery.md#messages-that-break-the-connection).

@@ -387,7 +387,9 @@ fn check_pulls(plan: &Plan, config: &ConsumerConfig, largest: usize, findings: &
             "max_waiting of the durable is {max_waiting}: the server may refuse further open pulls of this daemon or of other \
              daemons"
         );
-        findings.push(warning(seen, "raise max_waiting"));
+        let remedy = "create a new durable with a higher max_waiting, because NATS cannot change \
+            that limit";
+        findings.push(warning(seen, remedy));
     }
     if config.max_expires > 0 && Duration::from_nanos(config.max_expires) < *expires {
         let maximum = time(config.max_expires);

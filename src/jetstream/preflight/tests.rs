@@ -556,6 +556,8 @@ fn waits_and_limits_of_the_durable() {
         .filter(|finding| finding.code == Code::PullLimit)
         .count();
     assert_eq!(count, 4, "{pulls:#?}");
+    let waiting = after(|_, _, durable, _| durable.config.max_waiting = 1);
+    says(&waiting, Code::PullLimit, Level::Warning, &["new durable"]);
     let tiny = after(|_, _, durable, _| durable.config.max_bytes = 100);
     says(&tiny, Code::PullLimit, Level::Refusal, &["100 bytes"]);
     let fitting = after(|_, stream, durable, _| {
