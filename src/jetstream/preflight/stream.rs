@@ -8,7 +8,7 @@ use crate::base::text::counted;
 use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::{StreamInfo, StreamSource, limit, nanoseconds};
 
-/// The names of the MQTT gateway's own streams begin with this (docs/internals/architecture.md#mqtt-gateway).
+/// The names of the MQTT gateway's own streams begin with this.
 const MQTT_STREAM_PREFIX: &str = "$MQTT_";
 /// The name of a key-value bucket's stream begins with this.
 const BUCKET_STREAM_PREFIX: &str = "KV_";

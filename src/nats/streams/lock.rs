@@ -1,5 +1,13 @@
 //! A consumer that serves as the lock of a stream. It delivers nothing, and the server deletes it
-//! when its owner stops pulling (docs/internals/architecture.md#a-consumer-as-a-lock).
+//! when its owner stops pulling. The lock allows for this behaviour of the server:
+//!
+//! - A second creation of a named consumer succeeds as an update on server 2.9, unless it has
+//!   another start sequence.
+//! - A 2.9 cluster can confirm two simultaneous creations, of which the later one remains. After a
+//!   consumer has expired, it also deletes each successor, until it finds none in a check that it
+//!   repeats every second.
+//! - Pulls restart the `inactive_threshold`, even if they get no message. `CONSUMER.INFO` and
+//!   updates do not.
 
 use std::time::Duration;
 
