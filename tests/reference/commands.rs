@@ -1,6 +1,6 @@
-//! Renders docs/reference/commands.md from the help of each command.
+//! Renders docs/reference/commands.md, an index of the commands and their flags, from the help.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
 use regex::Regex;
 
@@ -10,115 +10,81 @@ const INTRODUCTION: &str = "# Commands
 
 <!-- This page is generated from the help of the commands: see tests/reference/main.rs. -->
 
-This is the output of `--help` for each command, without its examples. A flag that several commands share is described
-only once. Every command also takes `-h` for a summary, `--help`, and `-V` or `--version`. Wherever `--format`
-takes `json`, `--json` means the same.
+This page lists each command with its flags. **`jetsink COMMAND --help` explains the flags**, and so do the man pages of the
+packages; `-h` shows only the common flags. Wherever `--format` takes `json`, `--json` means the same.
 ";
 
-/// The flags that the introduction describes.
+/// The flags that the page does not repeat for each command.
 const UNIVERSAL_FLAGS: [&str; 3] = ["--help", "--version", "--json"];
 
-/// The width to which the help is wrapped.
-const WIDTH: usize = 100;
+/// A shorter group of flags is easier to read again than to look up.
+const MIN_FLAGS_FOR_A_LINK: usize = 10;
 
 #[derive(Default)]
-struct Page {
+struct CommandIndex {
     text: String,
-    /// For the help of each flag and of each group of flags, the first command that has it.
-    shown: HashMap<String, String>,
+    /// For each long group of flags, the first command that has the group.
+    first_commands: HashMap<Vec<String>, String>,
 }
 
 pub(crate) fn render() -> String {
-    let mut page = Page::default();
-    page.add_with_subcommands("");
-    format!("{INTRODUCTION}{}", page.text)
+    let mut index = CommandIndex::default();
+    index.add_with_subcommands("");
+    format!("{INTRODUCTION}{}", index.text)
 }
 
-impl Page {
-    /// `arguments` is empty, or has a space before each word.
-    fn add_with_subcommands(&mut self, arguments: &str) {
-        let output = Jetsink::line(arguments).arg("--help").run_blocking();
+impl CommandIndex {
+    /// `command` is empty for the program itself.
+    fn add_with_subcommands(&mut self, command: &str) {
+        let output = Jetsink::line(command).arg("--help").run_blocking();
         let help = output.assert_success().text();
         // Without the blank lines between flags, each group of flags is one paragraph.
         let help = Regex::new(r"\n *\n ").unwrap().replace_all(&help, "\n ");
         let usage = help.lines().find(|line| line.starts_with("Usage:"));
-        let has_subcommands = usage.unwrap().ends_with("<COMMAND>");
-        // A command such as `dlq` would only list the sections that follow it.
-        if arguments.is_empty() || !has_subcommands {
-            self.add_section(arguments, &help);
-        }
-        if !has_subcommands {
-            return;
+        if !usage.unwrap().ends_with("<COMMAND>") {
+            return self.add_section(command, &help);
         }
         let subcommands = Regex::new(r"(?m)^  ([a-z][a-z-]*)  ").unwrap();
         for found in subcommands.captures_iter(&help) {
             if &found[1] != "help" {
-                self.add_with_subcommands(&format!("{arguments} {}", &found[1]));
+                self.add_with_subcommands(format!("{command} {}", &found[1]).trim_start());
             }
         }
     }
 
-    fn add_section(&mut self, arguments: &str, help: &str) {
-        let paragraphs: Vec<_> = help
-            .trim_end()
-            .split("\n\n")
-            .take_while(|paragraph| !paragraph.starts_with("Examples:"))
-            .filter_map(|paragraph| self.without_repeats(paragraph, arguments.trim_start()))
-            .collect();
-        self.text += &format!(
-            "\n## jetsink{arguments}\n\n```text\n{}\n```\n",
-            paragraphs.join("\n\n")
-        );
-    }
-
-    /// Replaces the flags that an earlier command has with a reference to that command. Returns
-    /// `None` for a group that has only universal flags.
-    fn without_repeats(&mut self, paragraph: &str, command: &str) -> Option<String> {
-        let flag = Regex::new(r"\n  (?:-\w, | {4})(--[a-z0-9-]+).*(?:\n {10}.*)*").unwrap();
-        if !flag.is_match(paragraph) {
-            return Some(paragraph.to_owned());
-        }
-        let heading = flag.replace_all(paragraph, "");
-        let group: String = flag
-            .find_iter(paragraph)
-            .map(|found| found.as_str())
-            .collect();
-        if let Some(first) = self.shown.get(&group) {
-            return Some(format!("{heading} as in `{first}`"));
-        }
-        let mut text = String::new();
-        let mut repeated: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-        for found in flag.captures_iter(paragraph) {
-            let (help, [name]) = found.extract();
-            if let Some(first) = self.shown.get(help) {
-                repeated.entry(first.clone()).or_default().push(name);
-            } else if !UNIVERSAL_FLAGS.contains(&name) {
-                self.shown.insert(help.to_owned(), command.to_owned());
-                text += help;
+    fn add_section(&mut self, command: &str, help: &str) {
+        let mut paragraphs = help.split("\n\n");
+        let summary = paragraphs.next().unwrap().replace('\n', " ");
+        self.text += &format!("\n## jetsink {command}\n\n{summary}.\n\n");
+        for group in paragraphs.take_while(|paragraph| !paragraph.starts_with("Examples:")) {
+            let flags = flags_and_arguments(group);
+            if !flags.is_empty() {
+                let (heading, _) = group.split_once([' ', ':']).unwrap();
+                let list = self.list_or_link(flags, command);
+                self.text += &format!("- {heading}: {list}\n");
             }
         }
-        for (first, names) in repeated {
-            text += &reference_to(&first, &names);
+    }
+
+    /// Lists the flags, or links to an earlier command that has the same flags.
+    fn list_or_link(&mut self, flags: Vec<String>, command: &str) -> String {
+        if let Some(first) = self.first_commands.get(&flags) {
+            return format!("as in [`{first}`](#jetsink-{})", first.replace(' ', "-"));
         }
-        if text.is_empty() {
-            return None;
+        let list = format!("`{}`", flags.join("`, `"));
+        if flags.len() >= MIN_FLAGS_FOR_A_LINK {
+            self.first_commands.insert(flags, command.to_owned());
         }
-        self.shown.insert(group, command.to_owned());
-        Some(format!("{heading}{text}"))
+        list
     }
 }
 
-/// An entry in the layout of the help, which lists flags and names the command that describes them.
-fn reference_to(command: &str, flags: &[&str]) -> String {
-    const INDENT: &str = "     ";
-    let mut text = String::new();
-    let mut line = INDENT.to_owned();
-    for word in flags.join(", ").split(' ') {
-        if line.len() + 1 + word.len() > WIDTH {
-            text += &format!("\n{line}");
-            line.truncate(INDENT.len());
-        }
-        line += &format!(" {word}");
-    }
-    format!("{text}\n{line}\n          As in `{command}`")
+/// The names in one group of the help, such as `--stream` or `[FILE]`.
+fn flags_and_arguments(group: &str) -> Vec<String> {
+    let name = Regex::new(r"(?m)^  (?:(?:-\w, | {4})(--[a-z0-9-]+)|([<\[]\S+))").unwrap();
+    name.captures_iter(group)
+        .map(|found| found.extract::<1>().1[0])
+        .filter(|name| !UNIVERSAL_FLAGS.contains(name))
+        .map(str::to_owned)
+        .collect()
 }
