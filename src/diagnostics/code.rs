@@ -29,29 +29,27 @@ codes! {
     /// endpoint's response to HEAD is inconclusive.
     SinkDown = "sink_down", "warning or info";
     /// The user may not use a subject that jetsink [needs](docs/guides/connecting.md#permissions).
-    /// Grant what `jetsink permissions` prints.
     PermissionMissing = "permission_missing", "refusal; warning if optional; info for account limits";
     /// A key is unusable on this machine, or the sink cannot start, for example because its
     /// directory or its ledger belongs to another pipeline. Without `--connect`, an unusable key is
     /// only a warning.
     CannotStart = "cannot_start", "refusal";
-    /// JetStream is off, on the server or for the account. Enable it there.
+    /// JetStream is off, on the server or for the account.
     JetStreamOff = "jetstream_off", "refusal";
     /// JetStream does not respond: it is off, its servers are down, or `nats.domain` or
     /// `nats.api_prefix` is wrong.
     JetStreamSilent = "jetstream_silent", "refusal";
     /// The [imported JetStream API](docs/guides/connecting.md#jetstream-of-another-account) allows
-    /// only one response per request. Set `response: Stream` on the export.
+    /// only one response per request.
     AnsweredOnce = "answered_once", "refusal";
-    /// The account has used 80 % of a limit. Raise the account's limit, or delete unused data,
-    /// streams or consumers.
+    /// The account has used 80 % of a limit.
     AccountNearlyFull = "account_nearly_full", "warning";
     /// The account's limits and usage.
     AccountState = "account_state", "info";
-    /// `consumer.stream` does not exist. Create the stream, or correct the name.
+    /// `consumer.stream` does not exist.
     StreamMissing = "stream_missing", "refusal; warning for a watcher";
     /// A file-backed stream's sequences reach 2^63. The server confirms such messages and delivers
-    /// none. Create the stream again with a lower `first_seq`.
+    /// none.
     SequenceTooHigh = "sequence_too_high", "refusal";
     /// The durable does not exist and jetsink [may not create
     /// it](docs/guides/consumers.md#when-the-daemon-starts), or it [has
@@ -65,12 +63,10 @@ codes! {
     DurableToBeCreated = "durable_to_be_created", "info";
     /// The daemon will change the durable at startup (`consumer.apply`).
     DurableToBeChanged = "durable_to_be_changed", "info";
-    /// The server would refuse the durable, ignore part of it, or delete it when idle. Change the
-    /// setting or limit that the finding names, or upgrade the server.
+    /// The server would refuse the durable, ignore part of it, or delete it when idle.
     DurableRefused = "durable_refused", "refusal";
     /// Another [domain](docs/guides/connecting.md#domains-and-leaf-nodes) has a stream and a
-    /// durable of the same names, and acknowledgements would settle its messages. Give one of the
-    /// two durables another name.
+    /// durable of the same names, and acknowledgements would settle its messages.
     DurableNamesake = "durable_namesake", "refusal";
     /// The durable [differs from the
     /// configuration](docs/guides/consumers.md#changing-the-settings), or jetsink cannot use it: a
@@ -78,8 +74,7 @@ codes! {
     /// differences.
     DurableDiffers = "durable_differs", "refusal";
     /// With this server, stream or durable, [`ack_policy =
-    /// "all"`](docs/guides/consumers.md#less-work-for-the-server) could lose messages. Remove the
-    /// cause, or create another durable with `ack_policy = "explicit"`.
+    /// "all"`](docs/guides/consumers.md#less-work-for-the-server) could lose messages.
     AckAllRefused = "ack_all_refused", "refusal";
     /// The stream is fed by a stream of the MQTT gateway. Use a [stream of your
     /// own](docs/guides/mqtt.md).
@@ -106,92 +101,74 @@ codes! {
     /// After [`count` was lowered](docs/guides/scaling.md#choose-and-change-the-numbers), a
     /// leftover durable has messages that no daemon stores.
     PartitionLeftOver = "partition_left_over", "warning";
-    /// The interest stream has no consumer, so it discards published messages. Create the durable
-    /// before anything is published.
+    /// The interest stream has no consumer, so it discards published messages.
     InterestWithoutConsumer = "interest_without_consumer", "warning";
     /// The durable is the interest stream's only consumer. Never delete it while there are
     /// producers.
     InterestSoleConsumer = "interest_sole_consumer", "info";
-    /// The durable is new, so it has missed the earlier messages of the interest stream. If you
-    /// need them, publish them again.
+    /// The durable is new, so it has missed the earlier messages of the interest stream.
     InterestNewDurable = "interest_new_durable", "warning";
-    /// The interest stream discards the messages that match no consumer's filter. Widen a filter,
-    /// or narrow the stream's subjects.
+    /// The interest stream discards the messages that match no consumer's filter.
     InterestSubjectUnwanted = "interest_subject_unwanted", "warning; info if it may be intended";
     /// The interest stream still holds messages that exceeded `max_deliver` and will not be
-    /// delivered again. The finding says how to recover them.
+    /// delivered again.
     InterestExhausted = "interest_exhausted", "warning";
     /// Another consumer does not settle its messages, so the interest stream cannot delete them.
-    /// Check that consumer's client.
     StalledConsumer = "stalled_consumer", "warning";
-    /// Messages that exceed `max_deliver` will stay on the work queue forever. Set `max_deliver` to
-    /// -1.
+    /// Messages that exceed `max_deliver` will stay on the work queue forever.
     WorkQueueMaxDeliver = "work_queue_max_deliver", "warning";
     /// The work queue still holds messages that exceeded `max_deliver` and will not be delivered
-    /// again. The finding says how to recover them.
+    /// again.
     WorkQueueExhausted = "work_queue_exhausted", "warning";
-    /// Messages that match no consumer's filter stay on the work queue forever. Widen a filter, or
-    /// narrow the stream's subjects.
+    /// Messages that match no consumer's filter stay on the work queue forever.
     WorkQueueSubjectUnwanted = "work_queue_subject_unwanted", "warning; info if it may be intended";
     /// Another consumer has an overlapping filter, which a [work
     /// queue](docs/guides/pipelines.md#work-queues) does not allow.
     WorkQueueOverlap = "work_queue_overlap", "refusal";
     /// The durable would acknowledge [schedules](docs/guides/consumers.md#streams-with-schedules),
-    /// and the stream would delete them before they fire. Leave their subjects out of
-    /// `consumer.filter_subjects`.
+    /// and the stream would delete them before they fire.
     ScheduleRemoved = "schedule_removed", "refusal";
-    /// The stream has used 80 % of a limit. When it is full, it refuses publishes. Raise the limit,
-    /// or remove messages.
+    /// The stream has used 80 % of a limit. When it is full, it refuses publishes.
     LimitNearlyFull = "limit_nearly_full", "warning";
-    /// A limit of the stream can delete unread messages. Raise or remove the limit, or set
-    /// `discard: new` for a limit on size. With limits retention, a limit on size is reported once
-    /// unread messages fill half of it.
+    /// A limit of the stream can delete unread messages. With limits retention, a limit on size is
+    /// reported once unread messages fill half of it.
     UnreadAtRisk = "unread_at_risk", "warning";
-    /// The stream is in memory. A restart of its servers loses unread messages. Use a stream with
-    /// file storage.
+    /// The stream is in memory. A restart of its servers loses unread messages.
     StreamVolatile = "stream_volatile", "warning";
     /// On a stream with limits retention, messages between the first and the last were deleted.
     DeletedGaps = "deleted_gaps", "info";
-    /// The stream is sealed and accepts no messages. Store its remaining messages, and then read
-    /// another stream.
+    /// The stream is sealed and accepts no messages.
     StreamSealed = "stream_sealed", "warning";
-    /// The `backoff` of the durable replaces its ack wait. Remove the backoff, since jetsink has
-    /// its own retry delays.
+    /// The `backoff` of the durable replaces its ack wait.
     BackoffReplacesAckWait = "backoff_replaces_ack_wait", "warning";
     /// The ack wait is below a second, or a write can outlast it while `delivery.in_progress` is
-    /// off. Raise the ack wait.
+    /// off.
     AckWaitTooShort = "ack_wait_too_short", "refusal or warning";
     /// The ack wait is below 100 ms, as in a Consumer resource of NACK without `ackWait`. The
     /// daemon pulls nothing and is not ready until you raise the ack wait.
     AckWaitUnusable = "ack_wait_unusable", "refusal";
     /// Full batches and parked messages do not fit into `max_ack_pending`, so jetsink uses fewer or
-    /// smaller batches. Raise `max_ack_pending`.
+    /// smaller batches.
     MaxAckPendingTooSmall = "max_ack_pending_too_small", "warning; info if only defaults are affected";
-    /// `max_ack_pending` is reached, so the server delivers nothing new. Find the client that does
-    /// not settle its messages.
+    /// `max_ack_pending` is reached, so the server delivers nothing new.
     AckPendingAtLimit = "ack_pending_at_limit", "warning";
-    /// The server may give up on a message before jetsink publishes its dead letter. Set
-    /// `max_deliver` to -1.
+    /// The server may give up on a message before jetsink publishes its dead letter.
     MaxDeliverTooSmall = "max_deliver_too_small", "warning";
     /// The durable has a `max_deliver`, and no stream captures its advisories, so jetsink does not
-    /// learn when the server gives up on a message. Set `max_deliver` to -1, or run `jetsink dlq
-    /// init`.
+    /// learn when the server gives up on a message.
     MaxDeliverUnwatched = "max_deliver_unwatched", "warning";
     /// The advisory stream or its durable is missing, so messages that exceed `max_deliver` get no
-    /// dead letter. Run `jetsink dlq init`.
+    /// dead letter.
     AdvisoriesUnread = "advisories_unread", "warning; refusal for a watcher";
     /// The durable's `max_bytes`, `max_batch`, `max_waiting` or `max_expires` is below what pulls
     /// need. Messages above `max_bytes` become dead letters with the reason `message_too_large`.
-    /// Raise the limit that the finding names.
     PullLimit = "pull_limit", "refusal or warning; info if only defaults are affected";
     /// The configured `delivery.batch_bytes` is smaller than the server's largest message. Such a
     /// message is pulled alone, which is slower.
     BatchBytesTooSmall = "batch_bytes_too_small", "info";
-    /// The durable delivers stored messages as slowly as they were published. Create another
-    /// durable with the replay policy `instant`.
+    /// The durable delivers stored messages as slowly as they were published.
     ReplayOriginal = "replay_original", "warning";
     /// The durable keeps its position in memory, and a restart of its servers loses the position.
-    /// Create another durable with `consumer.storage = "file"`.
     DurableVolatile = "durable_volatile", "warning";
     /// The durable delivers no payloads, as `consumer.headers_only` expects.
     HeadersOnly = "headers_only", "info";
@@ -199,10 +176,9 @@ codes! {
     /// pulls for that long. `jetsink consumer apply` removes the threshold, unless the stream's
     /// `consumer_limits` impose it.
     InactiveThreshold = "inactive_threshold", "warning";
-    /// A filter matches none of the stream's subjects. Correct the filter or the stream's subjects.
+    /// A filter matches none of the stream's subjects.
     FilterOutsideStream = "filter_outside_stream", "warning";
-    /// A filter matches no stored message, and the durable has delivered nothing. Correct the
-    /// filter, unless its first message is still to come.
+    /// A filter matches no stored message, and the durable has delivered nothing.
     FilterUnmatched = "filter_unmatched", "warning";
     /// The subject of a rule is outside the stream's subjects or the durable's filters. Info for a
     /// rule of a shared file that can be [meant for other
@@ -212,7 +188,7 @@ codes! {
     /// subjects that match no transform rule. Such messages are stored unchanged. To cover them,
     /// add a last rule without `subject` and `when`.
     SubjectUnmasked = "subject_unmasked", "info";
-    /// A field path names a field that the Protobuf schema lacks. Correct the path.
+    /// A field path names a field that the Protobuf schema lacks.
     PathNotInSchema = "path_not_in_schema", "warning";
     /// An expression compares a value with a literal of another type, or an enum with a name that
     /// it lacks. Correct the [expression](docs/reference/expressions.md).
@@ -231,15 +207,14 @@ codes! {
     /// No message could be read, so rules and paths were not tried. Publish a message, or grant the
     /// permission to read the stream.
     SampleMissing = "sample_missing", "info";
-    /// The durable is paused. Run `nats consumer resume`.
+    /// The durable is paused.
     DurablePaused = "durable_paused", "warning";
     /// The durable is [ahead of its
     /// stream](docs/guides/troubleshooting.md#the-durable-is-ahead-of-its-stream), so the server
     /// skips new messages. The daemon runs, but is not ready.
     DurableAhead = "durable_ahead", "warning";
     /// The table, index or topic is new, but the durable has already settled messages and will not
-    /// deliver them again. Names from a template are not checked. To store the earlier messages,
-    /// use a new durable.
+    /// deliver them again. Names from a template are not checked.
     DestinationNew = "destination_new", "warning";
     /// The durable has settled messages, but the directory never held any, so [its
     /// disk](docs/guides/file-sink.md#a-disk-of-its-own) may not be mounted. Only the daemon
@@ -270,11 +245,11 @@ codes! {
     SinkGuarantee = "sink_guarantee", "warning or info";
     /// A message can be redelivered after the [duplicate
     /// window](docs/guides/nats-sink.md#each-message-once) of the sink's stream has ended, and is
-    /// then stored twice. Raise the duplicate window.
+    /// then stored twice.
     SinkForgetsSoon = "sink_forgets_soon", "warning";
     /// The stream's leader has a [retention
     /// bug](docs/internals/architecture.md#versions-that-lose-or-keep-messages-wrongly) that
-    /// affects this stream. Upgrade the servers.
+    /// affects this stream.
     ServerRetentionBug = "server_retention_bug", "warning";
     /// jetsink cannot [watch](docs/guides/watcher.md) the durable: its ack policy is not `explicit`,
     /// or it belongs to a pipeline of jetsink.
@@ -289,43 +264,38 @@ codes! {
     /// Rejected messages stay on the stream. To change that, set up [dead
     /// letters](docs/guides/dead-letters.md).
     DeadLetterNotConfigured = "dead_letter_not_configured", "info";
-    /// No stream captures the dead-letter subject, or `dead_letter.stream` does not exist. Correct
-    /// the setting, or run `jetsink dlq init`.
+    /// No stream captures the dead-letter subject, or `dead_letter.stream` does not exist.
     DeadLetterStreamMissing = "dead_letter_stream_missing", "refusal";
     /// The dead-letter stream would not confirm or keep dead letters, is not the expected one, or
-    /// delivers them back to jetsink. Change the setting that the finding names.
+    /// delivers them back to jetsink.
     DeadLetterStreamRefused = "dead_letter_stream_refused", "refusal";
     /// The stream deletes settled messages, and dead letters omit the payload (a refusal), the
-    /// headers, or a signature that a redrive needs. Change `include_payload`, `include_headers` or
-    /// `redact_headers` in `[dead_letter]`.
+    /// headers, or a signature that a redrive needs.
     DeadLetterOnlyCopy = "dead_letter_only_copy", "refusal or warning";
     /// The transform skips messages with `keep` or `where`, and the stream deletes settled messages
-    /// or cannot be read. Remove the condition, or accept the loss with
-    /// `transform.allow_skip_loss`.
+    /// or cannot be read.
     SkipOnlyCopy = "skip_only_copy", "refusal";
-    /// The limits of the dead-letter stream can delete dead letters. Set its discard policy to
-    /// `new`, and remove `max_msgs_per_subject`.
+    /// The limits of the dead-letter stream can delete dead letters.
     DeadLetterDiscarded = "dead_letter_discarded", "warning";
-    /// The dead-letter stream is a work queue: acknowledging a dead letter deletes it. Use limits
-    /// retention.
+    /// The dead-letter stream is a work queue: acknowledging a dead letter deletes it.
     DeadLetterWorkQueue = "dead_letter_work_queue", "warning";
     /// The dead-letter stream is in memory, or flushes asynchronously, so a crash of its server can
-    /// lose dead letters. Use file storage with the default `persist_mode`.
+    /// lose dead letters.
     DeadLetterVolatile = "dead_letter_volatile", "warning";
     /// The dead-letter stream has fewer replicas than the source stream, so a lost disk can lose
-    /// dead letters. Give both streams the same number.
+    /// dead letters.
     DeadLetterReplicas = "dead_letter_replicas", "warning";
     /// `max_msg_size` of the dead-letter stream is below the server's `max_payload`, so a large
-    /// dead letter is split or loses its payload. Raise `max_msg_size`.
+    /// dead letter is split or loses its payload.
     DeadLetterTooLarge = "dead_letter_too_large", "warning";
     /// The duplicate window is below twice the ack wait plus 30 s, so a crash can store a dead
-    /// letter twice. Raise the duplicate window of the dead-letter stream.
+    /// letter twice.
     DeadLetterDuplicateWindow = "dead_letter_duplicate_window", "warning";
     /// The dead-letter stream has used 80 % of a limit. Redrive or discard [dead
     /// letters](docs/guides/dead-letters.md), or raise the limit.
     DeadLetterNearlyFull = "dead_letter_nearly_full", "warning";
     /// The [connections](docs/guides/pipelines.md#connections) that a directory needs. It is a
-    /// warning if none would stay free. Raise the limit, or use a pooler or a leaf node.
+    /// warning if none would stay free.
     ConnectionLimit = "connection_limit", "warning or info";
     /// Streams or subjects have no file in a directory that `jetsink init` has written. To store
     /// them, [run it again](docs/guides/all-at-once.md#a-second-run).

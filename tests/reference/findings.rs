@@ -20,9 +20,9 @@ daemon runs most of these checks at startup and logs the same codes. Each findin
 - A **warning** means that the pipeline starts, but can lose or repeat messages, or stall.
 - An **info** does not affect the start. In a terminal, `check` shows the routine ones only with `--verbose`.
 
-The printed finding names the settings and figures of your case.
+Each refusal and warning is printed with its remedy, and with the settings and figures of your case.
 
-| code | level | meaning and remedy |
+| code | level | meaning |
 |---|---|---|
 ";
 
