@@ -189,6 +189,12 @@ class Browser:
         self.evaluate(f"document.querySelector({selector!r}).click()")
         self.wait_for(until)
 
+    def remove_text(self, text: str) -> None:
+        self.evaluate(f"""{{
+            const nodes = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
+            while (nodes.nextNode()) nodes.currentNode.data = nodes.currentNode.data.replaceAll({json.dumps(text)}, "");
+        }}""")
+
     def save(self, path: Path, width: int, scheme: str, max_height: int) -> None:
         size = {"width": width, "deviceScaleFactor": 1, "mobile": False}
         self.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": scheme}])
@@ -278,6 +284,8 @@ def main() -> None:
                     for scheme in ("light", "dark"):
                         browser.save(output / f"{name}-{width}-{scheme}.png", width, scheme, 2000)
             elif name in ("status", "console", "console-letter"):
+                # A remedy names the configuration file, whose temporary directory means nothing to a reader.
+                browser.remove_text(f"{folder}/")
                 browser.save(output / f"{name}.png", 1240, "light", 900)
             # Only the status page needs messages in flight.
             stop.set()
