@@ -105,7 +105,8 @@ async fn a_full_disk_acknowledges_nothing_and_tears_nothing() {
             let seen = daemon.readiness().await?;
             let info = rig.client.consumer_info("SRC", "w").await;
             let acked = info["ack_floor"]["stream_seq"].as_u64().unwrap();
-            let written = stored(&mount);
+            // A retried write can be in the middle of a line. The last assertion checks for torn lines.
+            let written = sequences(&mount.path().join("sink"));
             let proven = (1..=acked).all(|sequence| written.contains(&sequence));
             ensure(
                 !seen.ready && proven && acked < 200,
