@@ -20,7 +20,7 @@ daemon runs most of these checks at startup and logs the same codes. Each findin
 - A **warning** means that the pipeline starts, but can lose or repeat messages, or stall.
 - An **info** does not affect the start. In a terminal, `check` shows the routine ones only with `--verbose`.
 
-Each refusal and warning is printed with its remedy, and with the settings and figures of your case.
+The printed finding has the settings and figures of your case, and usually a remedy.
 
 | code | level | meaning |
 |---|---|---|
