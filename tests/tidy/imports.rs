@@ -38,6 +38,7 @@ fn may_import(layer: &str) -> Option<&'static [&'static str]> {
             "disposition",
             "jetstream::preflight",
             "message::expression",
+            "message::proposal",
             "message::record",
             "nats",
         ],

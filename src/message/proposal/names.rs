@@ -74,6 +74,11 @@ pub(crate) fn snake_case(name: &str) -> String {
         .join("_")
 }
 
+/// Normalizes a name, so that `AlbumId`, `album_id` and `albumid` are equal.
+pub(crate) fn letters_of(name: &str) -> String {
+    snake_case(name).replace('_', "")
+}
+
 /// The combining marks of many scripts are not alphanumeric. MySQL allows no character beyond U+FFFF
 /// in a name.
 fn is_part_of_word(sign: char) -> bool {

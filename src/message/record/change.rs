@@ -1,13 +1,34 @@
 //! What a transform knows about a message as the change of a row.
 
+#![cfg_attr(
+    not(feature = "_table"),
+    allow(dead_code, reason = "only tables ask for the details")
+)]
+
+use std::fmt;
+
 use crate::base::value::DataType;
 
 /// It stays with the record beside its body, so that no step of a rule can remove it.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Change {
-    /// The message ends the row of its key. Its body only serves to find that key.
-    pub(crate) is_delete: bool,
+    pub(crate) kind: ChangeKind,
     pub(crate) spelling: Spelling,
+    /// The top-level fields whose `null` in the body does not stand for SQL's NULL.
+    pub(crate) special_nulls: Vec<(String, SpecialNull)>,
+}
+
+/// What a message does to the rows of a table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ChangeKind {
+    /// The body is the new row of its key.
+    Row,
+    /// The body is a row from a snapshot of the whole source table.
+    SnapshotRow,
+    /// The message ends the row of its key. Its body only serves to find that key.
+    Delete,
+    /// The message ends all rows. Only a sink with `follow_source` gets such a message.
+    Truncate,
 }
 
 /// How the values of the body are written.
@@ -21,7 +42,35 @@ pub(crate) enum Spelling {
     Unconverted,
 }
 
+/// What the source has in a field that is `null` in the body.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SpecialNull {
+    /// The JSON document `null`.
+    JsonNull,
+    /// A long value that the update has not changed, and that the event therefore lacks. Only a
+    /// sink with `follow_source` gets such a field.
+    Unchanged,
+}
+
+/// The name of a column of the source, cut and escaped for an error or the log.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct FieldName(String);
+
 impl Change {
+    /// A change whose body has no special values.
+    pub(crate) const fn plain(kind: ChangeKind) -> Self {
+        Self {
+            kind,
+            spelling: Spelling::Plain,
+            special_nulls: Vec::new(),
+        }
+    }
+
+    /// Whether the message removes rows, so that its body is not a row.
+    pub(crate) const fn is_delete(&self) -> bool {
+        matches!(self.kind, ChangeKind::Delete | ChangeKind::Truncate)
+    }
+
     /// The type of a top-level field, if the event has a schema. Bytes are written in base64.
     pub(crate) fn field_type(&self, name: &str) -> Option<&DataType> {
         let Spelling::Converted(types) = &self.spelling else {
@@ -29,5 +78,47 @@ impl Change {
         };
         let (_, data_type) = types.iter().find(|(field, _)| field == name)?;
         Some(data_type)
+    }
+
+    pub(crate) fn special_null(&self, name: &str) -> Option<SpecialNull> {
+        let (_, meaning) = self.special_nulls.iter().find(|(field, _)| field == name)?;
+        Some(*meaning)
+    }
+
+    /// The fields for which Debezium has sent its placeholder.
+    pub(crate) fn unchanged_fields(&self) -> impl Iterator<Item = &str> {
+        let nulls = self.special_nulls.iter();
+        nulls
+            .filter(|(_, meaning)| *meaning == SpecialNull::Unchanged)
+            .map(|(name, _)| name.as_str())
+    }
+
+    /// Notes that the field `target` now has the value of the field `source` of `original`.
+    pub(crate) fn note_copy(&mut self, target: &str, original: &Self, source: &str) {
+        let meaning = original.special_null(source);
+        self.special_nulls.retain(|(field, _)| field != target);
+        self.special_nulls
+            .extend(meaning.map(|meaning| (target.to_owned(), meaning)));
+        if let Spelling::Converted(types) = &mut self.spelling {
+            let data_type = original.field_type(source).cloned();
+            types.retain(|(field, _)| field != target);
+            types.extend(data_type.map(|data_type| (target.to_owned(), data_type)));
+        }
+    }
+}
+
+impl FieldName {
+    /// The longest name of a column in MySQL, and one more than in PostgreSQL.
+    const MAX_CHARACTERS: usize = 64;
+
+    pub(crate) fn new(name: &str) -> Self {
+        let shown = name.chars().take(Self::MAX_CHARACTERS);
+        Self(shown.flat_map(char::escape_debug).collect())
+    }
+}
+
+impl fmt::Display for FieldName {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.0)
     }
 }

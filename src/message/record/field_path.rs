@@ -220,6 +220,27 @@ impl FieldPath {
         Some(steps)
     }
 
+    /// The name of the top-level field of the payload, if this is that field as a whole.
+    pub(crate) fn as_top_level_field(&self) -> Option<&str> {
+        match self.payload_steps()? {
+            [Step::Field(name)] => Some(name),
+            _ => None,
+        }
+    }
+
+    /// The name of the top-level field of the payload that has this value, at any depth.
+    pub(crate) fn enclosing_field(&self) -> Option<&str> {
+        match self.payload_steps()?.first()? {
+            Step::Field(name) => Some(name),
+            Step::Item(_) => None,
+        }
+    }
+
+    /// Whether the value depends on this top-level field of the payload.
+    pub(crate) fn depends_on_field(&self, name: &str) -> bool {
+        matches!(self.target, Target::Body) || self.enclosing_field() == Some(name)
+    }
+
     /// Whether some messages have no value here.
     pub(crate) const fn can_be_missing(&self) -> bool {
         !matches!(

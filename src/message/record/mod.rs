@@ -28,7 +28,7 @@ pub use payload::{PayloadMode, RecordContent};
 pub use template::{Missing, Template, TemplateError};
 
 pub(crate) use body::JsonBody;
-pub(crate) use change::{Change, Spelling};
+pub(crate) use change::{Change, ChangeKind, FieldName, SpecialNull, Spelling};
 pub(crate) use field_path::{
     Absent, PathValue, Step as PathStep, TextType, child_path, follow, step as parse_step,
 };
@@ -115,7 +115,14 @@ impl Record {
 
     /// Whether the transform has found or decided that the message ends the row of its key.
     pub(crate) fn ends_key(&self) -> bool {
-        self.change().is_some_and(|change| change.is_delete)
+        self.change().is_some_and(Change::is_delete)
+    }
+
+    /// Whether the message says that the source has emptied its table.
+    #[cfg(feature = "_table")]
+    pub(crate) fn is_truncate(&self) -> bool {
+        self.change()
+            .is_some_and(|change| change.kind == ChangeKind::Truncate)
     }
 
     /// Takes the new content, and leaves the parts that it replaces in `content`.

@@ -10,7 +10,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::decode::DecodeSettings;
-use super::settings::{RuleSettings, TransformSettings};
+use super::settings::{FieldAssignment, RuleSettings, TransformSettings};
 use crate::base::subject::SubjectPattern;
 use crate::message::envelope::Envelope;
 use crate::message::expression::{Expression, Operand};
@@ -65,6 +65,27 @@ impl RuleSettings {
             .as_ref()
             .is_some_and(DecodeSettings::is_debezium)
     }
+
+    /// Whether a step after `decode` computes with this top-level field, or writes into it. A plain
+    /// copy to another field does neither.
+    pub(super) fn needs_value_of(&self, field: &str) -> bool {
+        let assignments = self
+            .set
+            .iter()
+            .filter(|assignment| assignment.as_copy().is_none());
+        let is_target = |assignment: &FieldAssignment| {
+            assignment.names.first().is_some_and(|name| name == field)
+        };
+        let values = assignments.clone().map(|assignment| &assignment.value);
+        let headers = self.set_headers.iter().map(|header| &header.value);
+        let mut expressions = self.keep.iter().chain(values).chain(headers);
+        assignments.clone().any(is_target)
+            || expressions.any(|expression| depends_on_field(expression, field))
+    }
+}
+
+pub(super) fn depends_on_field(expression: &Expression, field: &str) -> bool {
+    expression.paths().any(|path| path.depends_on_field(field))
 }
 
 /// Whether the condition can hold for a message of a key, and not for a later message of that key.

@@ -27,7 +27,7 @@ use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 pub(crate) use self::changes::UNFILTERED_DELETE_WARNING;
-pub(crate) use self::decode::{DebeziumKind, DebeziumOrigin, NotInSchema};
+pub(crate) use self::decode::{DebeziumKind, DebeziumOrigin, NotInSchema, ReplicaEvents};
 pub(crate) use self::filter::WHERE_KEY;
 pub use self::hash::HashKeyError;
 pub(crate) use self::outline::BodySchema;
@@ -106,6 +106,7 @@ impl Transform {
                 filter,
                 max_payload_bytes,
                 signature_headers: settings.signature_headers,
+                replica_events: settings.replica_events,
                 has_unfiltered_delete: AtomicBool::new(false),
             },
         })

@@ -10,7 +10,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::changes::Otherwise;
-use super::decode::{DecodeSettings, Encoding, ProtobufSettings};
+use super::decode::{DecodeSettings, Encoding, ProtobufSettings, ReplicaEvents};
 use super::edit::EditStep;
 use super::filter::WHERE_KEY;
 use super::headers::HeaderAssignment;
@@ -144,6 +144,8 @@ pub struct TransformSettings {
     pub(super) signature_headers: Vec<String>,
     hash_key: Option<SecretSource>,
     allow_skip_loss: bool,
+    /// The events of Debezium that the sink can apply besides ordinary changes.
+    pub(crate) replica_events: ReplicaEvents,
 }
 
 /// One validated rule. [`RuleTable`] describes the fields.
@@ -240,6 +242,7 @@ impl TransformTable {
             signature_headers: signature.names(),
             hash_key: self.hash_key.source(),
             allow_skip_loss: self.allow_skip_loss,
+            replica_events: ReplicaEvents::default(),
         };
         settings.warn_of_dropped_masks(checks);
         if settings.hashes() && settings.hash_key.is_none() {
@@ -347,6 +350,15 @@ impl FieldAssignment {
             is_optional: optional_path.is_some(),
             value: value.clone(),
         })
+    }
+
+    /// Returns the names of the target and the source, if the assignment only copies one top-level
+    /// field to another.
+    pub(super) fn as_copy(&self) -> Option<(&str, &str)> {
+        let [target] = self.names.as_slice() else {
+            return None;
+        };
+        Some((target, self.value.as_path()?.as_top_level_field()?))
     }
 
     /// Returns the field paths that the assignment reads. An optional target (`path?`) counts as

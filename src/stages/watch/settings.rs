@@ -14,12 +14,17 @@ pub struct RuleContext {
     pub(super) sink_values: Vec<(String, Outline)>,
     /// The sink's setting `rows`, which selects an array with one item for each table row.
     pub(super) rows: Option<RowExpression>,
-    /// The sink writes into a database.
+    /// The sink writes into a database, and stores only the fields that its settings name.
     pub(super) has_table: bool,
     inherited_sections: Vec<String>,
 }
 
 impl RuleContext {
+    /// Notes that the sink finds the column of each field itself.
+    pub(crate) const fn note_all_fields_stored(&mut self) {
+        self.has_table = false;
+    }
+
     /// Notes the field paths that the sink setting `key` reads. `text` is the setting's value, and
     /// `form` says whether that value is a template, an expression or something else.
     pub(crate) fn add_sink_text(&mut self, key: &str, text: &str, form: Form) {

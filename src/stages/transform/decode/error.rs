@@ -37,6 +37,11 @@ pub(crate) enum DecodeError {
 }
 
 impl DecodeError {
+    /// The error for a field of a Debezium event that has the placeholder instead of its value.
+    pub(crate) fn unavailable(field: &str) -> Self {
+        Self::Event(EventError::unavailable(field))
+    }
+
     /// Where decoding stopped, in the input of the step that failed.
     pub(crate) const fn position(&self) -> Option<Position> {
         match self {

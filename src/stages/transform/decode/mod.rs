@@ -23,7 +23,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 use self::debezium::EventError;
-pub(crate) use self::debezium::{DebeziumEvent, DebeziumKind, DebeziumOrigin};
+pub(crate) use self::debezium::{DebeziumEvent, DebeziumKind, DebeziumOrigin, ReplicaEvents};
 pub(crate) use self::error::DecodeError;
 use self::error::DecodeFailure;
 pub(crate) use self::protobuf::{MessageType, NotInSchema, SchemaError, UnknownFields};
@@ -110,15 +110,19 @@ impl PayloadDecoder {
 
     /// Decompresses and parses a Debezium event. Returns `None` if the rule has another format; the
     /// caller then uses [`decode`](Self::decode).
-    pub(crate) fn event(&self, body: &[u8]) -> Result<Option<DebeziumEvent>, DecodeError> {
+    pub(crate) fn event(
+        &self,
+        body: &[u8],
+        accepted: ReplicaEvents,
+    ) -> Result<Option<DebeziumEvent>, DecodeError> {
         if !self.has_events {
             return Ok(None);
         }
         // A tombstone is not compressed.
         let event = if self.steps.is_empty() || body.is_empty() {
-            debezium::read(body, self.limit)
+            debezium::read(body, self.limit, accepted)
         } else {
-            debezium::read(&self.decode(body)?.body, self.limit)
+            debezium::read(&self.decode(body)?.body, self.limit, accepted)
         };
         match event {
             Ok(event) => Ok(Some(event)),

@@ -9,7 +9,7 @@ use super::{MessageDraft, RuleRun};
 use crate::base::reason::ReasonCode;
 use crate::delivery::Rejection;
 use crate::stages::transform::changes;
-use crate::stages::transform::decode::{DebeziumEvent, DecodeError, PayloadDecoder};
+use crate::stages::transform::decode::{DebeziumEvent, DecodeError, PayloadDecoder, ReplicaEvents};
 use crate::stages::transform::edit::EditError;
 
 impl RuleRun<'_> {
@@ -29,7 +29,12 @@ impl RuleRun<'_> {
                 .note("decode", decoder, "nothing: a delete has no payload");
             return Ok(Some(0));
         }
-        let event = decoder.event(&draft.record.payload);
+        // The step `payload` builds a new row, of which the sink could not keep or delete a part.
+        let accepted = match self.rule.settings.payload {
+            Some(_) => ReplicaEvents::default(),
+            None => self.context.replica_events,
+        };
+        let event = decoder.event(&draft.record.payload, accepted);
         if let Some(event) = event.map_err(|error| self.decode_rejection(&error))? {
             let has_row = self.take_row(decoder, event, draft)?;
             return Ok(has_row.then_some(0));
@@ -74,6 +79,12 @@ impl RuleRun<'_> {
         if json.len() > self.context.max_payload_bytes {
             return Err(self.edit_rejection("decode", EditError::TooLarge));
         }
+        if let Some(field) = change
+            .unchanged_fields()
+            .find(|field| self.needs_value_of(field))
+        {
+            return Err(self.decode_rejection(&DecodeError::unavailable(field)));
+        }
         let row = str::from_utf8(&json).unwrap_or_default();
         self.trace
             .note("decode", decoder, format_args!("op {operation}: {row}"));
@@ -81,6 +92,13 @@ impl RuleRun<'_> {
         draft.replace_body(json.into_boxed_slice().into());
         self.change = Some(Box::new(change));
         Ok(true)
+    }
+
+    /// Whether `where` or the rule would take this field's `null` for its value.
+    fn needs_value_of(&self, field: &str) -> bool {
+        let mut filter = self.context.filter.iter();
+        self.rule.settings.needs_value_of(field)
+            || filter.any(|filter| changes::depends_on_field(filter.condition(), field))
     }
 
     fn decode_rejection(&self, error: &DecodeError) -> Box<Rejection> {

@@ -24,7 +24,7 @@ use self::reshaping::expects_deletes;
 use super::TransformError;
 use super::changes::{self, Otherwise};
 use super::counters::RuleCounters;
-use super::decode::PayloadDecoder;
+use super::decode::{PayloadDecoder, ReplicaEvents};
 use super::edit::{self, EditError};
 use super::filter::WhereFilter;
 use super::hash::HashKey;
@@ -34,7 +34,7 @@ use crate::base::subject::SubjectPattern;
 use crate::delivery::{Effect, Rejection};
 use crate::message::envelope::Envelope;
 use crate::message::expression::{Expression, Failure};
-use crate::message::record::{Change, Content, PathStep, Record, Spelling, follow};
+use crate::message::record::{Change, ChangeKind, Content, PathStep, Record, follow};
 use crate::stages::watch::{PathCounters, SampleWeight};
 
 /// The settings and the key that all rules share.
@@ -45,6 +45,7 @@ pub(super) struct TransformContext {
     pub(super) filter: Option<WhereFilter>,
     pub(super) max_payload_bytes: usize,
     pub(super) signature_headers: Vec<String>,
+    pub(super) replica_events: ReplicaEvents,
     /// A delete has left the transform with values that `where` or `keep` would have skipped.
     pub(super) has_unfiltered_delete: AtomicBool,
 }
@@ -224,7 +225,9 @@ struct RuleRun<'a> {
 impl RuleRun<'_> {
     /// Whether `decode` or `keep` has made the message a delete, whose body only gives its key.
     fn has_made_delete(&self) -> bool {
-        self.change.as_ref().is_some_and(|change| change.is_delete)
+        self.change
+            .as_ref()
+            .is_some_and(|change| change.is_delete())
     }
 
     /// Whether the decoded message is a delete whose own values do not satisfy `where` and `keep`.
@@ -241,11 +244,10 @@ impl RuleRun<'_> {
             "delete",
             "the message deletes the row of its key",
         );
-        let spelling = self.change.take().map(|change| change.spelling);
-        self.change = Some(Box::new(Change {
-            is_delete: true,
-            spelling: spelling.unwrap_or(Spelling::Plain),
-        }));
+        match &mut self.change {
+            Some(change) => change.kind = ChangeKind::Delete,
+            None => self.change = Some(Box::new(Change::plain(ChangeKind::Delete))),
+        }
     }
 
     /// Evaluates `keep`, and returns whether the message is kept.
@@ -303,10 +305,7 @@ impl RuleRun<'_> {
         self.trace.note("payload", expression, &json);
         // With a body, nothing else would show that the message is a delete.
         if is_delete {
-            self.change = Some(Box::new(Change {
-                is_delete: true,
-                spelling: Spelling::Plain,
-            }));
+            self.change = Some(Box::new(Change::plain(ChangeKind::Delete)));
         }
         let body = into_bytes(json.into_owned());
         draft.replace_body(body);
@@ -322,6 +321,11 @@ impl RuleRun<'_> {
         }
         self.count_matches(&self.rule.counters.set_paths, record);
         let mut edited: Option<String> = None;
+        // Only a sink with `follow_source` chooses its options by the fields, so only such a sink
+        // learns what a copied field holds.
+        let tracks_copies =
+            self.context.replica_events.placeholders && !self.rule.settings.set.is_empty();
+        let original = tracks_copies.then(|| self.change.clone()).flatten();
         for assignment in &self.rule.settings.set {
             let step = format_args!("set.{}", assignment.key);
             if assignment.is_optional && !self.has_value_to_replace(step, assignment, record)? {
@@ -356,6 +360,11 @@ impl RuleRun<'_> {
                 self.context.max_payload_bytes,
             );
             edited = Some(json.map_err(|error| self.edit_rejection(step, error))?);
+            if let (Some(change), Some(original), Some((target, source))) =
+                (&mut self.change, &original, assignment.as_copy())
+            {
+                change.note_copy(target, original, source);
+            }
             self.trace.note(
                 "set",
                 format_args!("{} = {}", assignment.key, assignment.value),

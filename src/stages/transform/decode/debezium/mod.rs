@@ -13,21 +13,29 @@ mod values;
 mod tests;
 
 use std::borrow::Cow;
-use std::fmt;
 
 pub(crate) use self::kind::{DebeziumKind, DebeziumOrigin};
-use self::schema::ConnectSchema;
+use self::schema::{ConnectLogicalType, ConnectSchema};
 use super::error::DecodeCause;
 use super::writer::BoundedJsonWriter;
 use crate::base::json::{self, Members};
-use crate::message::record::{Change, Spelling, unavailable};
+use crate::message::record::{Change, ChangeKind, FieldName, SpecialNull, Spelling, unavailable};
+
+/// The events that only a replica with `follow_source` can apply. Without its flag, such an event
+/// is an error.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ReplicaEvents {
+    /// An update with the placeholder for an unchanged long value.
+    pub(crate) placeholders: bool,
+    pub(crate) truncates: bool,
+}
 
 /// A message on a subject of Debezium.
 pub(crate) enum DebeziumEvent {
     /// An empty message that follows a delete, for the log compaction of Kafka.
     Tombstone,
     Row {
-        /// The row after the change, or before a delete.
+        /// The row after the change, or before a delete. It is empty for a truncate.
         json: Vec<u8>,
         /// Debezium's `op`.
         operation: &'static str,
@@ -47,7 +55,8 @@ pub(crate) enum EventError {
     NoChange,
     #[error(
         "the source table was truncated, and jetsink cannot tell which rows to delete; remove the \
-         rows that the source no longer has, see docs/guides/table-recipes.md#debezium"
+         rows that the source no longer has. A replica with follow_source does that itself, if its \
+         durable has one subject and no partitions; see docs/guides/replica.md#truncate"
     )]
     Truncated,
     #[error(
@@ -83,6 +92,12 @@ pub(crate) enum ColumnValueError {
     TooLarge,
 }
 
+impl EventError {
+    pub(super) fn unavailable(field: &str) -> Self {
+        Self::Unavailable(FieldName::new(field))
+    }
+}
+
 // Writing a row can fail only at the size limit.
 impl From<DecodeCause> for EventError {
     fn from(_: DecodeCause) -> Self {
@@ -90,28 +105,12 @@ impl From<DecodeCause> for EventError {
     }
 }
 
-/// The name of a column of the source, cut and escaped for an error.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct FieldName(String);
-
-impl FieldName {
-    /// The longest name of a column in MySQL, and one more than in PostgreSQL.
-    const MAX_CHARACTERS: usize = 64;
-
-    fn new(name: &str) -> Self {
-        let shown = name.chars().take(Self::MAX_CHARACTERS);
-        Self(shown.flat_map(char::escape_debug).collect())
-    }
-}
-
-impl fmt::Display for FieldName {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.0)
-    }
-}
-
 /// Reads an event, with or without its schema. `limit` is the most bytes of the row.
-pub(super) fn read(body: &[u8], limit: usize) -> Result<DebeziumEvent, EventError> {
+pub(super) fn read(
+    body: &[u8],
+    limit: usize,
+    accepted: ReplicaEvents,
+) -> Result<DebeziumEvent, EventError> {
     if body.is_empty() {
         return Ok(DebeziumEvent::Tombstone);
     }
@@ -123,16 +122,24 @@ pub(super) fn read(body: &[u8], limit: usize) -> Result<DebeziumEvent, EventErro
     if event == "null" {
         return Ok(DebeziumEvent::Tombstone);
     }
-    let [operation, before, after] = members(event, ["op", "before", "after"]);
-    let operation = match operation.and_then(json::string).as_deref() {
-        Some("c") => "c",
-        Some("r") => "r",
-        Some("u") => "u",
-        Some("d") => "d",
+    let [operation, before, after, source] = members(event, ["op", "before", "after", "source"]);
+    let (operation, kind) = match operation.and_then(json::string).as_deref() {
+        Some("c") => ("c", ChangeKind::Row),
+        Some("r") if source.is_some_and(is_incremental) => ("r", ChangeKind::Row),
+        Some("r") => ("r", ChangeKind::SnapshotRow),
+        Some("u") => ("u", ChangeKind::Row),
+        Some("d") => ("d", ChangeKind::Delete),
+        Some("t") if accepted.truncates => {
+            return Ok(DebeziumEvent::Row {
+                json: b"{}".into(),
+                operation: "t",
+                change: Change::plain(ChangeKind::Truncate),
+            });
+        }
         Some("t") => return Err(EventError::Truncated),
         Some(_) | None => return Err(EventError::NoChange),
     };
-    let is_delete = operation == "d";
+    let is_delete = kind == ChangeKind::Delete;
     let (side, row) = if is_delete {
         ("before", before)
     } else {
@@ -142,16 +149,23 @@ pub(super) fn read(body: &[u8], limit: usize) -> Result<DebeziumEvent, EventErro
     let row = row.ok_or(EventError::NoRow(side))?;
     let schema = schema.map(|json| ConnectSchema::of_row(json, side).ok_or(EventError::NoSchema));
     let schema = schema.transpose()?;
+    let mut change = Change::plain(kind);
+    let keeps_placeholders = accepted.placeholders && operation == "u";
+    let json = write_row(row, schema.as_ref(), &mut change, keeps_placeholders, limit)?;
+    change.spelling = schema.map_or(Spelling::Unconverted, |schema| {
+        Spelling::Converted(schema.field_types())
+    });
     Ok(DebeziumEvent::Row {
-        json: write_row(row, schema.as_ref(), is_delete, limit)?,
+        json,
         operation,
-        change: Change {
-            is_delete,
-            spelling: schema.map_or(Spelling::Unconverted, |schema| {
-                Spelling::Converted(schema.field_types())
-            }),
-        },
+        change,
     })
+}
+
+/// Whether the field `source` of an event names an incremental snapshot, which runs beside the
+/// changes and so leaves no gap.
+fn is_incremental(source: &str) -> bool {
+    members(source, ["snapshot"]) == [Some("\"incremental\"")]
 }
 
 /// Returns the JSON text of each named field of `object`, in the order of `names`.
@@ -168,11 +182,13 @@ fn members<'a, const N: usize>(object: &'a str, names: [&str; N]) -> [Option<&'a
     values
 }
 
-/// Converts each column of `row`, and returns the new JSON object.
+/// Converts each column of `row`, and returns the new JSON object. Notes its special nulls in
+/// `change`.
 fn write_row(
     row: &str,
     schema: Option<&ConnectSchema>,
-    is_delete: bool,
+    change: &mut Change,
+    keeps_placeholders: bool,
     limit: usize,
 ) -> Result<Vec<u8>, EventError> {
     let mut out = BoundedJsonWriter::new(limit);
@@ -184,10 +200,29 @@ fn write_row(
         let field = field.transpose()?;
         let value = convert(member.value, field, limit);
         match value {
-            Ok(Some(json)) => out.raw(&json)?,
+            Ok(Some(json)) => {
+                let is_json_null = json == "null"
+                    && member.value != "null"
+                    && matches!(
+                        field.map(ConnectSchema::logical_type),
+                        Some(ConnectLogicalType::Json)
+                    );
+                if is_json_null {
+                    change
+                        .special_nulls
+                        .push((name.into(), SpecialNull::JsonNull));
+                }
+                out.raw(&json)?;
+            }
             // A delete needs only its key, and the sink refuses it if that is null.
-            Ok(None) | Err(_) if is_delete => out.raw("null")?,
-            Ok(None) => return Err(EventError::Unavailable(FieldName::new(&name))),
+            Ok(None) | Err(_) if change.is_delete() => out.raw("null")?,
+            Ok(None) if keeps_placeholders => {
+                change
+                    .special_nulls
+                    .push((name.into(), SpecialNull::Unchanged));
+                out.raw("null")?;
+            }
+            Ok(None) => return Err(EventError::unavailable(&name)),
             Err(ColumnValueError::TooLarge) => return Err(EventError::TooLarge),
             Err(cause) => {
                 let field = FieldName::new(&name);

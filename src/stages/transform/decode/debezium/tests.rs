@@ -18,7 +18,7 @@ fn event(operation: &str, mut schema: Value, value: Value) -> Value {
 
 /// The row, `tombstone`, or the error.
 fn outcome(body: &str) -> String {
-    match read(body.as_bytes(), LIMIT) {
+    match read(body.as_bytes(), LIMIT, ReplicaEvents::default()) {
         Ok(DebeziumEvent::Row { json, .. }) => String::from_utf8(json).unwrap(),
         Ok(DebeziumEvent::Tombstone) => "tombstone".to_owned(),
         Err(error) => error.to_string(),
@@ -69,7 +69,9 @@ fn values_are_converted_by_the_schema_which_also_gives_their_types() {
     for (schema, value, expected, data_type) in cases {
         let body = event("c", schema, value).to_string();
         assert_eq!(outcome(&body), format!("{{\"v\":{expected}}}"));
-        let Ok(DebeziumEvent::Row { change, .. }) = read(body.as_bytes(), LIMIT) else {
+        let Ok(DebeziumEvent::Row { change, .. }) =
+            read(body.as_bytes(), LIMIT, ReplicaEvents::default())
+        else {
             panic!("{body}")
         };
         assert_eq!(change.field_type("v").unwrap().to_string(), data_type);
@@ -142,5 +144,42 @@ proptest! {
         let number = number >> shift;
         let base64 = BASE64_STANDARD.encode(number.to_be_bytes());
         prop_assert_eq!(decimal::to_json(&base64, 0), Ok(number.to_string()));
+    }
+}
+
+/// The change of an event for a sink with `follow_source`.
+fn change_for_replica(event: &Value) -> Option<Change> {
+    let accepted = ReplicaEvents {
+        placeholders: true,
+        truncates: true,
+    };
+    match read(event.to_string().as_bytes(), LIMIT, accepted).ok()? {
+        DebeziumEvent::Row { change, .. } => Some(change),
+        DebeziumEvent::Tombstone => None,
+    }
+}
+
+#[test]
+fn a_replica_learns_what_a_null_stands_for() {
+    for (operation, value, expected) in [
+        ("u", json!(null), Some(None)),
+        ("u", json!("null"), Some(Some(SpecialNull::JsonNull))),
+        ("u", json!(PLACEHOLDER), Some(Some(SpecialNull::Unchanged))),
+        ("c", json!(PLACEHOLDER), None),
+    ] {
+        let change = change_for_replica(&event(operation, logical("data.Json"), value));
+        assert_eq!(change.map(|change| change.special_null("v")), expected);
+    }
+}
+
+#[test]
+fn a_replica_tells_truncates_and_whole_snapshots_from_other_events() {
+    let snapshot = |kind| json!({ "op": "r", "after": {}, "source": { "snapshot": kind } });
+    for (event, kind) in [
+        (json!({ "op": "t" }), ChangeKind::Truncate),
+        (snapshot("true"), ChangeKind::SnapshotRow),
+        (snapshot("incremental"), ChangeKind::Row),
+    ] {
+        assert_eq!(change_for_replica(&event).unwrap().kind, kind);
     }
 }
