@@ -6,8 +6,15 @@ use std::collections::BTreeSet;
 
 use crate::base::subject::SubjectPattern;
 use crate::base::value::Checks;
+use crate::nats::ConsumerSettings;
+use crate::runner::DeliverySettings;
 use crate::sinks::RecordKey;
+use crate::stages::RuleContext;
 use crate::stages::transform::TransformSettings;
+
+/// Each restart during the wait for a migration delivers the waiting event again, and that must
+/// never make it a dead letter.
+const CRASH_LIMIT_OF_FOLLOWER: u64 = 1_000_000;
 
 const ONE_SOURCE_TABLE: &str = "name the subject of one table in consumer.filter_subjects, such as \
     [\"shop.public.customers\"], or let a column of the key read the subject";
@@ -50,6 +57,22 @@ pub(super) fn check(
     if !key.separates_subjects {
         check_source_tables(transform, filters, key, checks);
     }
+}
+
+/// Adapts the other settings of a pipeline whose sink has `follow_source`.
+pub(super) fn follow_source(
+    consumer: &ConsumerSettings,
+    delivery: &mut DeliverySettings,
+    transform: &mut TransformSettings,
+    rule_context: &mut RuleContext,
+) {
+    let has_one_subject =
+        count_subjects(&[&SubjectPattern::everything()], &consumer.filter_subjects) == Some(1);
+    transform.replica_events.placeholders = true;
+    // Otherwise the table also has the rows of other source tables or other durables.
+    transform.replica_events.truncates = has_one_subject && consumer.partitions.count.is_none();
+    delivery.crash_limit = delivery.crash_limit.max(CRASH_LIMIT_OF_FOLLOWER);
+    rule_context.note_all_fields_stored();
 }
 
 /// Debezium gives each table a subject, and equal keys of two tables would share a row.

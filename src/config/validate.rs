@@ -61,7 +61,7 @@ pub(super) fn validate(
     let policy = validator.section("pre_sink_policy", |checks| {
         sections.pre_sink_policy.read(checks)
     });
-    let transform = validator.section("transform", |checks| {
+    let mut transform = validator.section("transform", |checks| {
         let signature = &sections.message_authenticity.headers;
         sections.transform.read(signature, checks)
     });
@@ -141,6 +141,11 @@ pub(super) fn validate(
     if places.contains_key("delivery.max_attempts") && delivery.give_up_after.is_none() {
         delivery.partial_outages.looks_like_bad_messages = false;
     }
+    let mut rule_context = std::mem::take(&mut validator.findings.rule_context);
+    let outline = sink.chosen().table_outline();
+    if outline.is_some_and(|table| table.follows_source) {
+        mirrors::follow_source(&consumer, &mut delivery, &mut transform, &mut rule_context);
+    }
     let metadata = MetadataSettings {
         security_labels,
         ..message_metadata
@@ -162,7 +167,7 @@ pub(super) fn validate(
             encryption,
         },
         sink,
-        rule_context: std::mem::take(&mut validator.findings.rule_context),
+        rule_context,
         has_sink_per_instance,
         admin,
         logging,

@@ -64,6 +64,7 @@ use crate::config::Settings;
 use crate::nats::{NatsError, OnGone, OwnPulls, PollGroups, SharedPolls, apply_context};
 use crate::runner::Turns;
 use crate::stages::encryption::{EncryptionError, EncryptionSettings};
+use crate::stages::transform::ReplicaEvents;
 use crate::stages::{Gate, GateError};
 use crate::telemetry::{Health, Metrics, Spans};
 
@@ -108,6 +109,8 @@ pub struct Pipeline {
     /// The configuration keys that make the sink read payloads. No reload changes them.
     keys_reading_body: Vec<String>,
     deletes: Deletes,
+    /// The events that the open sink can apply, whatever a reloaded file says about the sink.
+    replica_events: ReplicaEvents,
     dead_letter_sequences: watch::Sender<Vec<u64>>,
     reloads: watch::Sender<()>,
     state: watch::Sender<State>,
@@ -153,6 +156,7 @@ impl Pipeline {
         let filter_subjects = settings.consumer.published_filters();
         let keys_reading_body = settings.sink.keys_reading_body();
         let deletes = Deletes::of(&settings);
+        let replica_events = settings.gate.transform.replica_events;
         let dead_letter_sequences =
             watch::Sender::new(settings.delivery.dead_letter_sequences.clone());
         let reloads = watch::Sender::new(());
@@ -181,6 +185,7 @@ impl Pipeline {
             filter_subjects,
             keys_reading_body,
             deletes,
+            replica_events,
             dead_letter_sequences,
             reloads,
             state,
@@ -300,7 +305,8 @@ impl Pipeline {
     ///
     /// # Errors
     /// The new checks cannot be used. Nothing has changed.
-    pub(crate) fn reload(&self, settings: Settings) -> Result<(), GateError> {
+    pub(crate) fn reload(&self, mut settings: Settings) -> Result<(), GateError> {
+        settings.gate.transform.replica_events = self.replica_events;
         let encryption = settings.gate.encryption.clone();
         check_encryption(&encryption, &self.keys_reading_body, &self.filter_subjects)?;
         self.deletes.check_reload(&settings.gate.transform)?;

@@ -72,12 +72,24 @@ impl ExistingTable {
     pub(crate) fn column(&self, name: &str) -> Option<&ExistingColumn> {
         self.columns.iter().find(|column| column.name == name)
     }
+
+    /// The columns of the table's only unique index, if they are all `NOT NULL`.
+    pub(crate) fn only_unique_key(&self) -> Option<&[String]> {
+        let mut indexes = self.unique_indexes.iter().filter(|index| !index.is_empty());
+        let index = indexes.next()?;
+        let is_required =
+            |name: &String| self.column(name).is_some_and(|column| !column.is_nullable);
+        (indexes.all(|other| other == index) && index.iter().all(is_required)).then_some(index)
+    }
 }
 
 #[derive(Clone, Debug)]
 pub(crate) struct ExistingColumn {
     pub(crate) name: String,
+    /// Its type, as the database names it.
+    pub(crate) type_name: String,
     pub(crate) content: ColumnContent,
+    pub(crate) is_nullable: bool,
     pub(crate) fallback: ColumnFallback,
 }
 
@@ -91,6 +103,38 @@ pub(crate) enum ColumnContent {
     /// A point in time, or a date.
     Time,
     Other,
+}
+
+impl ColumnContent {
+    /// Whether an empty string can only stand for NULL.
+    pub(crate) const fn refuses_empty_string(self) -> bool {
+        matches!(self, Self::Time | Self::Uuid | Self::Other)
+    }
+}
+
+/// A type of column that cannot read its values as Debezium sends them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SpecialType {
+    Bits,
+    Hstore,
+    /// A geometric type of PostgreSQL, PostGIS or MySQL.
+    Spatial,
+}
+
+impl SpecialType {
+    /// Classifies a type by its name in the database. An array counts as its elements.
+    pub(crate) fn of(type_name: &str) -> Option<Self> {
+        let qualified = type_name.split(['(', ' ', '[']).next()?;
+        // A type of an extension has the name of its schema, unless that is on the `search_path`.
+        match qualified.rsplit('.').next()? {
+            "bit" => Some(Self::Bits),
+            "hstore" => Some(Self::Hstore),
+            "box" | "circle" | "geography" | "geomcollection" | "geometry"
+            | "geometrycollection" | "line" | "linestring" | "lseg" | "multilinestring"
+            | "multipoint" | "multipolygon" | "path" | "point" | "polygon" => Some(Self::Spatial),
+            _ => None,
+        }
+    }
 }
 
 /// What a column gets if an insert does not name it.

@@ -122,6 +122,8 @@ pub struct StoredRecord {
     pub items: u64,
     /// Whether one of the items has several rows.
     pub has_duplicates: bool,
+    /// The message has emptied the table, and so supersedes all older messages.
+    pub(crate) is_truncate: bool,
 }
 
 impl StoredRecord {
@@ -133,6 +135,7 @@ impl StoredRecord {
             stored_at,
             items: 1,
             has_duplicates: false,
+            is_truncate: false,
         }
     }
 }

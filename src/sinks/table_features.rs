@@ -23,6 +23,9 @@ pub(crate) struct TableFeatures {
     pub(crate) deferrable_constraints: Vec<String>,
     /// The `GRANT` without which the user cannot see the table.
     pub(crate) missing_grant: Option<String>,
+    /// PostgreSQL: other tables can inherit from it, so a `DELETE` needs `ONLY` to spare their rows.
+    /// That is not so for a partitioned table, which has no rows of its own.
+    pub(super) is_inheritable: bool,
     is_view: bool,
     /// The rules and triggers that can store a row elsewhere, with the SQL that turns them off.
     routers: TableObjects,
@@ -31,7 +34,7 @@ pub(crate) struct TableFeatures {
     /// The `BEFORE INSERT` triggers, with the SQL that lets them fire for a replica too.
     filling_triggers: TableObjects,
     /// The `NOT NULL` columns that neither a default nor a trigger fills for a replica.
-    required_columns: Vec<String>,
+    pub(super) required_columns: Vec<String>,
 }
 
 /// Triggers or rules, and a statement for each.
@@ -81,6 +84,7 @@ impl TableFeatures {
                 "trigger" => features.triggers.push(name),
                 "deferrable" => features.deferrable_constraints.push(name),
                 "grant" => features.missing_grant = Some(sql),
+                "inheritable" => features.is_inheritable = true,
                 "view" => features.is_view = true,
                 "router" => features.routers.add(name, sql),
                 "unavoidable" => features.unavoidable_triggers.add(name, sql),
@@ -92,12 +96,8 @@ impl TableFeatures {
         features
     }
 
-    /// Fails if a replica that writes these columns could not store its rows in the table.
-    pub(crate) fn check_replica(
-        &self,
-        table: &str,
-        written_columns: &[&str],
-    ) -> Result<(), ReplicaObstacle> {
+    /// Fails if a replica's rows would not arrive in the table, whatever their columns are.
+    pub(super) fn check_stores_rows(&self, table: &str) -> Result<(), ReplicaObstacle> {
         let table = table.to_owned();
         if self.is_view {
             return Err(ReplicaObstacle::View(table));
@@ -109,6 +109,16 @@ impl TableFeatures {
                 sql: self.routers.statements.join(" "),
             });
         }
+        Ok(())
+    }
+
+    /// Fails if a replica that writes these columns could not store its rows in the table.
+    pub(crate) fn check_replica(
+        &self,
+        table: &str,
+        written_columns: &[&str],
+    ) -> Result<(), ReplicaObstacle> {
+        self.check_stores_rows(table)?;
         let mut unfilled = self.required_columns.clone();
         unfilled.retain(|column| !written_columns.contains(&column.as_str()));
         if unfilled.is_empty() {
@@ -122,7 +132,7 @@ impl TableFeatures {
             ),
         };
         Err(ReplicaObstacle::UnfilledColumns {
-            table,
+            table: table.to_owned(),
             columns: unfilled.join(", "),
             remedy,
         })

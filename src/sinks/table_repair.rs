@@ -109,7 +109,9 @@ mod tests {
     fn repair(existing: &str, configured: &str) -> Option<TableRepair> {
         let column = |name: &str| ExistingColumn {
             name: name.to_owned(),
+            type_name: String::new(),
             content: ColumnContent::Other,
+            is_nullable: false,
             fallback: ColumnFallback::Error,
         };
         let value = |name: &str| (name.to_owned(), RowExpression::parse("payload.a").unwrap());

@@ -9,6 +9,7 @@ use crate::keys::{Key, Kind};
 pub(crate) const REFUSED: &[&str] = &[
     "clickhouse.apply_pruned",
     "clickhouse.columns.NAME.insert_only",
+    "clickhouse.follow_source",
     "clickhouse.ledger",
     "clickhouse.replica",
     "clickhouse.sql",

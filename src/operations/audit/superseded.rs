@@ -48,6 +48,8 @@ pub(super) struct NewerRows {
     newest_unknown: u64,
     /// The sequences of the rows whose messages `jetsink restore` published from an archive.
     restored: RoaringTreemap,
+    /// The record of the last message that has emptied the table.
+    truncate: Option<StoredRecord>,
 }
 
 impl NewerRows {
@@ -106,6 +108,11 @@ impl NewerRows {
         if self.sequences.contains(version) {
             return RowEvidence::Stored;
         }
+        if self.truncate.is_some_and(|truncate| {
+            truncate.sequence > version && self.sequences.contains(truncate.sequence)
+        }) {
+            return RowEvidence::Superseded;
+        }
         // Find the newest row that could have the key, unless a row certainly has it.
         let newest_possible = match key {
             HashedRowKey::None => 0,
@@ -133,6 +140,9 @@ impl RecordVisitor for NewerRows {
     fn record(&mut self, record: StoredRecord) {
         self.sequences.insert(record.sequence);
         self.have_times |= record.stored_at != RecordTime::Unrecorded;
+        if record.is_truncate {
+            self.truncate = Some(record);
+        }
     }
 
     /// Ignores the warning, because the audit's first read of the table has already reported it.
@@ -204,6 +214,10 @@ async fn read_keys(auditor: &Auditor<'_>, rows: &mut NewerRows) -> Result<(), Au
         if auditor.snapshot.before_restores(&message).is_some() {
             rows.restored.insert(message.sequence);
         }
+        // A server that has lost a message assigns its sequence again.
+        rows.truncate.take_if(|truncate| {
+            truncate.sequence == message.sequence && !truncate.stored_at.fits(message.stored_at)
+        });
         let identity = Identity {
             sequence: message.sequence,
             stored_at: message.stored_at,
@@ -265,6 +279,18 @@ mod tests {
         assert_eq!(evidence(KEY, 3, KEY), RowEvidence::None);
         assert_eq!(evidence(KEY, 7, OTHER_KEY), RowEvidence::None);
         assert_eq!(evidence(HashedRowKey::None, 7, KEY), RowEvidence::None);
+    }
+
+    #[test]
+    fn a_truncate_supersedes_only_older_messages() {
+        let mut rows = NewerRows::default();
+        rows.record(StoredRecord {
+            is_truncate: true,
+            ..identity(7).into()
+        });
+        assert_eq!(rows.evidence_for_sequence(6, KEY), RowEvidence::Superseded);
+        assert_eq!(rows.evidence_for_sequence(7, KEY), RowEvidence::Stored);
+        assert_eq!(rows.evidence_for_sequence(8, KEY), RowEvidence::None);
     }
 
     #[test]

@@ -18,6 +18,7 @@ use crate::operations::preview::{
     PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
 };
 use crate::stages::GateError;
+use crate::stages::transform::ReplicaEvents;
 use crate::stages::watch::MatchKind;
 
 /// The filters, and the stages of the configuration if there is one.
@@ -56,8 +57,11 @@ impl MessageStages {
     ) -> Result<Self, GateError> {
         let consumer = pipeline.map(|settings| &settings.consumer);
         let durable = consumer.map_or("", |consumer| consumer.durable.as_str());
-        let previewer = pipeline
-            .map(|settings| Previewer::open(settings, PreviewStages::All, PreviewKeys::All));
+        let previewer = pipeline.cloned().map(|mut settings| {
+            // A file has no stored values to keep, and no rows to remove.
+            settings.gate.transform.replica_events = ReplicaEvents::default();
+            Previewer::open(&settings, PreviewStages::All, PreviewKeys::All)
+        });
         Ok(Self {
             subjects,
             source: SourceNames::shared(&stream.name, durable),

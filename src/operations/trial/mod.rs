@@ -161,11 +161,13 @@ impl SampleTrial {
             PreviewOutcome::Stored(stored) => {
                 for row in stored.rows.unwrap_or_default().rows {
                     self.rows += 1;
-                    if self.nulls.is_empty() {
-                        self.nulls = row.iter().map(|cell| (cell.column.clone(), 0)).collect();
-                    }
-                    for (cell, (_, nulls)) in row.iter().zip(&mut self.nulls) {
-                        *nulls += u64::from(cell.value.is_none());
+                    // With `follow_source`, the rows can have different columns.
+                    for cell in row {
+                        let is_null = u64::from(cell.value.is_none());
+                        match self.nulls.iter_mut().find(|(name, _)| *name == cell.column) {
+                            Some((_, nulls)) => *nulls += is_null,
+                            None => self.nulls.push((cell.column, is_null)),
+                        }
                     }
                 }
             }

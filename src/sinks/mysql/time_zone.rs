@@ -54,10 +54,10 @@ pub(super) async fn warning(
     layout: &TableLayout,
 ) -> Option<Finding> {
     let is_local_time = |column: &&Column| {
-        let is_written = layout
-            .names()
-            .find(|written| written.eq_ignore_ascii_case(&column.name))
-            .is_some_and(|written| !layout.uses_default(written));
+        let uses_default = layout.names().any(|written| {
+            written.eq_ignore_ascii_case(&column.name) && layout.uses_default(written)
+        });
+        let is_written = layout.can_write(&column.name) && !uses_default;
         let family = TypeName::parse(&column.type_name).family;
         column.reads_clock && !is_written && ["datetime", "date", "time"].contains(&family)
     };
@@ -83,6 +83,9 @@ pub(super) async fn warning(
 }
 
 fn written_timestamp<'a>(schema: &'a Schema, layout: &TableLayout) -> Option<&'a Column> {
-    let mut written = layout.names().filter_map(|name| schema.column(name));
+    let mut written = schema
+        .columns
+        .iter()
+        .filter(|column| layout.can_write(&column.name));
     written.find(|column| TypeName::parse(&column.type_name).family == "timestamp")
 }

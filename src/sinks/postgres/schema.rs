@@ -28,8 +28,6 @@ pub(super) struct Schema {
     is_view_or_foreign: bool,
     /// The table, or those of its partitions, that a crash empties.
     unlogged: Vec<String>,
-    /// The columns that are `GENERATED ALWAYS AS IDENTITY`.
-    identity_columns: Vec<String>,
     /// The SQL that gives the user the privileges that it lacks.
     grants: Vec<String>,
     /// The SQL that lets the user create the table; empty if it may do so.
@@ -107,7 +105,11 @@ impl Schema {
                     let forms = &mut schema.table.get_or_insert_default().normal_forms;
                     forms.extend(NormalForm::marked_in(&name));
                 }
-                "identity" => schema.identity_columns.push(name),
+                "identity" => schema
+                    .table
+                    .get_or_insert_default()
+                    .identity_columns
+                    .push(name),
                 "generated" => schema
                     .table
                     .get_or_insert_default()
@@ -253,7 +255,8 @@ impl Schema {
             ));
         }
         // An insert can override an identity column, but an update cannot.
-        let column = written(&self.identity_columns).filter(|_| !layout.key.is_empty())?;
+        let column =
+            written(&self.table.as_ref()?.identity_columns).filter(|_| !layout.key.is_empty())?;
         Some(TableProblem {
             description: format!(
                 "column {column} of table {name} is GENERATED ALWAYS, so jetsink cannot replace its rows"

@@ -357,6 +357,11 @@ pub(super) fn read_table(
     if table.columns.is_empty() {
         return Ok(None);
     }
+    // The values 2 and 3 stand for virtual and stored generated columns.
+    table.generated_columns = connection
+        .prepare("SELECT name FROM pragma_table_xinfo(?1) WHERE hidden IN (2, 3)")?
+        .query_map([name], |row| row.get(0))?
+        .collect::<rusqlite::Result<_>>()?;
     let definition: String = connection.query_row(
         "SELECT coalesce(group_concat(sql), '') FROM sqlite_schema WHERE tbl_name = ?1 COLLATE NOCASE",
         [name],

@@ -116,8 +116,11 @@ impl OpenFile {
             let statement =
                 statement.ok_or_else(|| Fault::sink_down("a statement is not prepared"))?;
             let mut failure = match self.execute(statement, values) {
-                Ok(false) if statement.must_match() => SavepointFailure::no_match(index),
-                Ok(_) => continue,
+                Ok(true) => continue,
+                Ok(false) => match statement.failure_without_row(index) {
+                    Some(failure) => failure,
+                    None => continue,
+                },
                 Err(error) => failure_of_execution(index, error),
             };
             // This fails if RAISE(ROLLBACK) has ended the whole transaction.

@@ -99,18 +99,37 @@ impl LimitedServer for SqlCatalog {
 fn summarize(name: &str, table: TableSchema) -> ExistingTable {
     let columns = table.columns.iter().map(|column| ExistingColumn {
         name: column.name.clone(),
-        content: content(column.column_type.innermost(), &column.type_name),
+        type_name: column.type_name.clone(),
+        content: column.content(),
+        is_nullable: table.nullable.contains(&column.name),
         fallback: fallback(column, &table),
+    });
+    let unlisted = table
+        .generated_columns
+        .iter()
+        .filter(|name| table.column(name).is_none());
+    let unlisted = unlisted.map(|name| ExistingColumn {
+        name: name.clone(),
+        type_name: String::new(),
+        content: ColumnContent::Other,
+        is_nullable: true,
+        fallback: ColumnFallback::Computed,
     });
     ExistingTable {
         name: name.to_owned(),
-        columns: columns.collect(),
+        columns: columns.chain(unlisted).collect(),
         primary_key: table.primary_key,
         unique_indexes: table.unique,
     }
 }
 
-/// Returns the broad kind of value that a column holds.
+impl TableColumn {
+    /// Returns the broad kind of value that the column holds.
+    pub(super) fn content(&self) -> ColumnContent {
+        content(self.column_type.innermost(), &self.type_name)
+    }
+}
+
 fn content(column_type: &ColumnType, type_name: &str) -> ColumnContent {
     // SQLite has no type for times, so only the declared name shows the purpose of such a column.
     let is_named_time = ["datetime", "timestamp"].contains(&type_name.to_lowercase().as_str());

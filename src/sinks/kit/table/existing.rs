@@ -19,8 +19,11 @@ pub(in crate::sinks) struct TableSchema {
     pub(in crate::sinks) unique: Vec<Vec<String>>,
     /// Empty if the table has no primary key.
     pub(in crate::sinks) primary_key: Vec<String>,
-    /// The columns whose values the database computes from others.
+    /// The columns whose values the database computes from others. In SQLite, `columns` lacks them.
     pub(in crate::sinks) generated_columns: Vec<String>,
+    /// The columns that are `GENERATED ALWAYS AS IDENTITY`. An insert can supply their values, but
+    /// an update cannot.
+    pub(in crate::sinks) identity_columns: Vec<String>,
     /// The columns in which a NULL makes a row different from all others for a unique index.
     pub(in crate::sinks) nullable: Vec<String>,
     /// The columns that each unique index must have, because they decide about the partition. An

@@ -55,6 +55,8 @@ pub(in crate::sinks) struct TableLayout {
     pub(super) delete_when: Option<RowExpression>,
     /// The stream is a key-value bucket.
     pub(super) is_of_bucket: bool,
+    /// The setting `follow_source`: the fields of each message add further columns.
+    pub(super) follows_source: bool,
     /// With the setting `parent_key`: the layout of a second table, which has a row for each parent
     /// of items, such as the order of order lines.
     pub(super) parents: Option<Box<Self>>,
@@ -107,9 +109,23 @@ impl ColumnSource {
     }
 
     /// Returns whether the value is configured, and reads a field path for which `test` holds.
-    pub(super) fn reads(&self, test: fn(&FieldPath) -> bool) -> bool {
+    pub(super) fn reads(&self, test: impl Fn(&FieldPath) -> bool) -> bool {
         matches!(self, Self::Path(path) if test(path))
             || matches!(self, Self::Computed(value) if value.reads(test))
+    }
+
+    /// Returns the path, if the value is a field path and nothing else.
+    pub(super) const fn as_path(&self) -> Option<&FieldPath> {
+        if let Self::Path(path) = self {
+            Some(path)
+        } else {
+            None
+        }
+    }
+
+    /// Returns the name of the top-level field of the payload, if the value is that field.
+    pub(super) fn as_field(&self) -> Option<&str> {
+        self.as_path()?.as_top_level_field()
     }
 
     /// Returns whether the value comes from the payload, or from an item.
@@ -239,6 +255,7 @@ impl TableLayout {
             has_deletes: false,
             delete_when: mapping.delete_when.clone(),
             is_of_bucket: mapping.is_bucket,
+            follows_source: settings.follows_source(),
             parents: None,
             ledger: None,
         };
@@ -345,6 +362,23 @@ impl TableLayout {
     /// Returns the names of the columns.
     pub(in crate::sinks) fn names(&self) -> impl Iterator<Item = &str> {
         self.columns.iter().map(|column| column.name.as_str())
+    }
+
+    /// Returns whether messages can supply the values of this column of the table.
+    pub(in crate::sinks) fn can_write(&self, column: &str) -> bool {
+        self.follows_source || self.names().any(|name| name.eq_ignore_ascii_case(column))
+    }
+
+    /// Returns whether a column or `delete_when` names this top-level field of the payload.
+    pub(super) fn names_field(&self, field: &str) -> bool {
+        let is_in_field = |path: &FieldPath| path.enclosing_field() == Some(field);
+        self.columns
+            .iter()
+            .any(|column| column.source.reads(is_in_field))
+            || self
+                .delete_when
+                .iter()
+                .any(|condition| condition.reads(is_in_field))
     }
 
     /// Returns the name of the column with this source. If there are several, it is the first in

@@ -59,6 +59,14 @@ impl ColumnOptions {
         Self { data_type, ..self }
     }
 
+    /// Returns the options of a column whose bytes come in base64.
+    pub(super) fn base64() -> Self {
+        Self {
+            format: Some(BASE64.to_owned()),
+            ..Self::default()
+        }
+    }
+
     /// Returns whether bytes come in base64.
     pub(super) fn is_base64(&self) -> bool {
         self.format.as_deref() == Some(BASE64)

@@ -1,12 +1,15 @@
 //! The rows that a message would give, for `jetsink explain` and `jetsink test`. Without a
 //! connection only the declared types are known.
 
+use std::borrow::Cow;
+
 use super::column_type::ColumnType;
 use super::convert::{ColumnValue, RowConverter};
 use super::dialect::Dialect;
 use super::existing::{TableColumn, TableSchema};
 use super::layout::{ColumnSource, TableLayout};
 use super::settings::TableSettings;
+use crate::base::json;
 use crate::disposition::Refusal;
 use crate::message::record::Record;
 use crate::sinks::{RowValue, TableRows};
@@ -59,6 +62,7 @@ impl Dialect<'_> {
         let name = settings.table_of(record)?;
         let layout = TableLayout::new(&settings.for_stream(&record.source.stream));
         let rows = settings.rows(&layout, record)?;
+        let row_count = if record.is_truncate() { 0 } else { rows.len() };
         let layout = layout.into_parameters();
         let table = self.declared_table(&layout);
         let converter = RowConverter::new(&layout, &table, self.text);
@@ -75,15 +79,44 @@ impl Dialect<'_> {
                 column_type: Some(existing.type_name.clone())
                     .filter(|type_name| !type_name.is_empty()),
             });
-            Ok(row.collect())
+            Ok(row.chain(followed_fields(&layout, record)).collect())
         };
         Ok(TableRows {
             table: Some(name.clone()),
-            rows: (0..rows.len())
+            rows: (0..row_count)
                 .map(preview)
                 .collect::<Result<_, Refusal>>()?,
         })
     }
+}
+
+/// With `follow_source`: returns the fields that go into the columns of their names, unconverted.
+fn followed_fields(layout: &TableLayout, record: &Record) -> Vec<RowValue> {
+    let row = record
+        .json()
+        .filter(|_| layout.follows_source && !record.ends_key());
+    let is_unchanged = |name: &str| {
+        record
+            .change()
+            .is_some_and(|change| change.unchanged_fields().any(|field| field == name))
+    };
+    let fields = row.and_then(json::fields).unwrap_or_default().into_iter();
+    fields
+        .filter(|(name, _)| {
+            !layout.names().any(|column| column == name)
+                && !layout.names_field(name)
+                && !is_unchanged(name)
+        })
+        .map(|(name, value)| RowValue {
+            column: name.into_owned(),
+            value: (value != "null").then(|| {
+                json::string(value)
+                    .unwrap_or(Cow::Borrowed(value))
+                    .into_owned()
+            }),
+            ..RowValue::default()
+        })
+        .collect()
 }
 
 /// Formats a value for the user. Returns `None` for NULL.

@@ -12,6 +12,7 @@ use tokio::time::timeout;
 use super::dialect::Dialect;
 use super::epochs::{Epoch, EpochQuery, MAX_STEPS, StepBack};
 use super::layout::{ColumnSource, TableLayout};
+use super::ledger::TRUNCATE_KEY;
 use super::row_key::KeyMaker;
 use super::settings::TableSettings;
 use super::sql::{literal, quoted};
@@ -28,7 +29,7 @@ use crate::sinks::{
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A row of the query: sequence, timestamp in microseconds, number of items, number of rows.
-/// `None` is NULL, or a value that is not an integer.
+/// `None` is NULL, or a value that is not an integer. The ledger's entry of a `TRUNCATE` has no rows.
 pub(in crate::sinks) type IntegerRow = [Option<i64>; 4];
 
 /// Reads the tables of a sink.
@@ -116,7 +117,12 @@ impl TableReader {
                 || "NULL".to_owned(),
                 |time| (self.dialect.microseconds)(&time),
             );
-            return format!("{select}, {time}, 1, 1 {in_scope} AND {is_current}");
+            let row_count = if self.is_ledger() {
+                format!("CASE key_hash WHEN '{TRUNCATE_KEY:032x}' THEN 0 ELSE 1 END")
+            } else {
+                "1".to_owned()
+            };
+            return format!("{select}, {time}, 1, {row_count} {in_scope} AND {is_current}");
         }
         let time = self.column(&ColumnSource::Timestamp).unwrap_or_default();
         let select = format!("{select}, {}", (self.dialect.microseconds)(&time));
@@ -233,6 +239,7 @@ fn record_of([sequence, time, items, rows]: IntegerRow, has_key: bool) -> Option
         stored_at,
         items: items?.try_into().ok()?,
         has_duplicates: rows > items,
+        is_truncate: rows == Some(0),
     })
 }
 

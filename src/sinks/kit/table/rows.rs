@@ -11,6 +11,7 @@ use std::ops::Range;
 use super::layout::{ColumnSource, TableLayout, time_text};
 use crate::base::clock::Timestamp;
 use crate::disposition::{Fault, Refusal};
+use crate::message::record::Record;
 
 /// The size limit for the result of [`BatchRows::as_test_row`].
 const MAX_TEST_ROW_BYTES: usize = 64 << 10;
@@ -37,6 +38,8 @@ pub(in crate::sinks) struct BatchRows {
     debezium: Vec<(usize, DebeziumRow)>,
     /// With `parent_key`: the row of each message for the table of parents.
     pub(super) parents: Option<Box<Self>>,
+    /// In a test row with `follow_source`: its message, which has the values of the other columns.
+    pub(super) message: Option<Box<Record>>,
 }
 
 /// Says how far the values of a row from a Debezium change event are decoded.
@@ -101,6 +104,7 @@ impl BatchRows {
             may_be_stored: false,
             is_strict: false,
             debezium: Vec::new(),
+            message: None,
             parents: layout.parents.as_deref().map(|parents| {
                 Box::new(Self {
                     message_ends: Some(Vec::new()),
@@ -240,9 +244,20 @@ impl BatchRows {
     }
 
     /// Returns a copy of one row with an unused sequence, to test whether the table still accepts
-    /// rows. `None` if the row is large.
-    pub(super) fn as_test_row(&self, number: usize, layout: &TableLayout) -> Option<Self> {
+    /// rows. `record` is the message of that row. `None` if the row is large.
+    pub(super) fn as_test_row(
+        &self,
+        number: usize,
+        layout: &TableLayout,
+        record: &Record,
+    ) -> Option<Self> {
         let mut test_row = Self::new(layout);
+        if layout.follows_source {
+            if record.payload.len() > MAX_TEST_ROW_BYTES {
+                return None;
+            }
+            test_row.message = Some(Box::new(record.clone()));
+        }
         for ((kind, bytes), column) in self.cells(number).zip(&layout.columns) {
             let is_sequence = column.source == ColumnSource::StreamSequence;
             test_row
@@ -339,6 +354,7 @@ impl BatchRows {
             is_strict: self.is_strict,
             debezium: Vec::new(),
             parents: None,
+            message: None,
         }
     }
 

@@ -110,6 +110,11 @@ struct TableKeys {
     /// key and, except in MySQL, fire no trigger. `delivery.strict` is then on by default.
     /// See docs/reference/ledger.md#replicas.
     replica: bool,
+    /// With `replica`: each top-level field goes into the table's column of its name, and the
+    /// pipeline waits if the table has no such column. `columns` then needs only the key. Debezium's
+    /// `TRUNCATE` and its placeholder for an unchanged value are applied.
+    /// See docs/guides/replica.md.
+    follow_source: bool,
 }
 
 impl From<TableKeys> for TableSettings {
@@ -129,6 +134,7 @@ impl From<TableKeys> for TableSettings {
                     sql: keys.sql,
                     apply_pruned: keys.apply_pruned,
                     is_replica: keys.replica,
+                    follows_source: keys.follow_source,
                     ..LedgerKeys::default()
                 },
                 ..RowMapping::default()
@@ -176,6 +182,7 @@ impl From<TableSettings> for TableKeys {
             sql: settings.mapping.ledger.sql,
             apply_pruned: settings.mapping.ledger.apply_pruned,
             replica: settings.mapping.ledger.is_replica,
+            follow_source: settings.mapping.ledger.follows_source,
         }
     }
 }

@@ -183,6 +183,7 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
             connections: Some(connections(settings)),
             supports_ledger: self.dialect().ledger.is_some()
                 && self.table().mapping.tables.is_empty(),
+            follows_source: self.table().follows_source(),
             adds_columns: self.table().add_columns,
             rows: self.table().mapping.rows.clone(),
             supports_rows: self.table().ledger().is_none(),

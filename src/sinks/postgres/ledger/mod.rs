@@ -127,11 +127,8 @@ impl PostgresLedger {
         layout: &TableLayout,
     ) -> Result<Vec<Finding>, Error> {
         let sql = format!(
-            "SELECT attname, seqrelid::regclass FROM pg_sequence \
-             JOIN pg_depend ON classid = 'pg_class'::regclass AND objid = seqrelid AND refclassid = classid \
-             JOIN pg_attribute ON attrelid = refobjid AND attnum = refobjsubid \
-             WHERE attrelid = to_regclass({}) AND seqstart = 1",
-            text_literal(&qualified(name))
+            "SELECT attname, seqrelid::regclass {} AND seqstart = 1",
+            from_sequences(name)
         );
         let mut sequences = rows::<2>(&self.client, &sql).await?;
         sequences.retain(|[column, _]| layout.names().any(|written| written == column));
@@ -179,7 +176,13 @@ impl PostgresLedger {
                     .map_err(|error| SavepointFailure::new(index, own_fault(&error)))?;
             }
             let rows = response.await.map_err(|error| {
-                with_long_text(failure_of_execution(index, &error), &error, execution)
+                let failure =
+                    with_long_text(failure_of_execution(index, &error), &error, execution);
+                if self.is_replica {
+                    replica::with_unreadable_column(failure, &error, execution)
+                } else {
+                    failure
+                }
             })?;
             execution.check_rows(index, rows, previous_rows)?;
             previous_rows = rows;
@@ -242,11 +245,12 @@ impl LedgerConnection for PostgresLedger {
         if let Some(missing) = schema.namespace {
             return Err(Fault::sink_down(missing.finding("run").text()));
         }
-        warnings.extend(
-            self.bypassed_sequences(name, layout)
-                .await
-                .map_err(|error| own_fault(&error))?,
-        );
+        let sequences = if self.is_replica {
+            replica::unadvanced_sequences(&self.client, name, layout).await
+        } else {
+            self.bypassed_sequences(name, layout).await
+        };
+        warnings.extend(sequences.map_err(|error| own_fault(&error))?);
         let row_security = self.query(&select_row_security(name)).await?;
         Ok(TableDescription {
             has_row_security: !row_security.is_empty(),
@@ -338,6 +342,17 @@ impl LedgerConnection for PostgresLedger {
     }
 
     async fn close(self: Box<Self>) {}
+}
+
+/// The `FROM` and `WHERE` clauses for the sequences of a table's serial and identity columns.
+fn from_sequences(name: &str) -> String {
+    format!(
+        "FROM pg_sequence \
+         JOIN pg_depend ON classid = 'pg_class'::regclass AND objid = seqrelid AND refclassid = classid \
+         JOIN pg_attribute ON attrelid = refobjid AND attnum = refobjsubid \
+         WHERE attrelid = to_regclass({})",
+        text_literal(&qualified(name))
+    )
 }
 
 /// A query that has a row if row-level security applies to the user in this table.

@@ -1,13 +1,16 @@
-//! The setting `replica`: the replication role, and the query for what that role turns off.
+//! The setting `replica`: the replication role, the query for what that role turns off, and the
+//! texts that differ for a copy.
 
-use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
+use tokio_postgres::{Client, Error};
 
-use super::own_fault;
-use crate::disposition::Fault;
-use crate::sinks::kit::table::qualified;
+use super::{from_sequences, own_fault};
+use crate::diagnostics::{Code, Finding};
+use crate::disposition::{Fault, Refusal};
+use crate::sinks::kit::table::ledger::{Execution, SavepointFailure};
+use crate::sinks::kit::table::{TableLayout, qualified};
 use crate::sinks::postgres::copy_text::text_literal;
-use crate::sinks::postgres::query::Responses;
+use crate::sinks::postgres::query::{Responses, rows};
 
 /// Sets the role until the transaction ends, so a pooler passes it on to nobody. A user who has the
 /// role by default needs no privilege.
@@ -39,6 +42,60 @@ pub(super) async fn verify_privilege(client: &Client) -> Result<(), Fault> {
     }
 }
 
+/// Returns a note for each sequence whose column the messages supply, with the statement that
+/// advances the sequence.
+pub(super) async fn unadvanced_sequences(
+    client: &Client,
+    name: &str,
+    layout: &TableLayout,
+) -> Result<Vec<Finding>, Error> {
+    let sql = format!(
+        "SELECT attname, format('SELECT setval(%L, max(%I)) FROM %s;', seqrelid::regclass, attname, attrelid::regclass) {}",
+        from_sequences(name)
+    );
+    let mut sequences = rows::<2>(client, &sql).await?;
+    sequences.retain(|[column, _]| layout.can_write(column));
+    let note = |[column, statement]: [String; 2]| Finding {
+        remedy: format!("before an application writes to the copy, run: {statement}"),
+        ..Finding::info(
+            Code::SinkTable,
+            format!("a replica does not advance the sequence of column {column} of table {name}"),
+        )
+    };
+    Ok(sequences.into_iter().map(note).collect())
+}
+
+/// Turns the failure into a refusal that names the column, if the column's type cannot read a
+/// value. Some types report that as a syntax error or an internal error.
+pub(super) fn with_unreadable_column(
+    mut failure: SavepointFailure,
+    error: &Error,
+    execution: &Execution<'_>,
+) -> SavepointFailure {
+    if let Some(error) = error.as_db_error()
+        && (failure.fault.is_refusal()
+            || matches!(error.code().code(), "0A000" | "42601" | "XX000"))
+        && let Some(index) = error.where_().and_then(unreadable_parameter)
+        && let Some((parameter, _)) = execution.arguments.get(index)
+    {
+        failure.fault = Fault::Refused(Refusal::by_sink(format!(
+            "column {} ({}): the server cannot read the value (SQLSTATE {})",
+            parameter.column.name,
+            parameter.column.type_name,
+            error.code().code()
+        )));
+    }
+    failure
+}
+
+/// Returns the index of the parameter whose value the server was reading. The context then ends
+/// with a line such as `unnamed portal parameter $2 = '...'`, in any language.
+fn unreadable_parameter(context: &str) -> Option<usize> {
+    let (_, remainder) = context.lines().last()?.split_once(" $")?;
+    let (number, _) = remainder.split_once(' ').unwrap_or((remainder, ""));
+    number.parse::<usize>().ok()?.checked_sub(1)
+}
+
 /// A trigger counts as routing if other tables inherit from its table, or if its function inserts
 /// rows and only returns NULL.
 pub(in crate::sinks::postgres) fn select_features(name: &str) -> String {
@@ -48,6 +105,7 @@ pub(in crate::sinks::postgres) fn select_features(name: &str) -> String {
     format!(
         "SELECT 'name', oid::regclass FROM pg_class WHERE oid = {table};
          SELECT 'view' FROM pg_class WHERE oid = {table} AND relkind = 'v';
+         SELECT 'inheritable' FROM pg_class WHERE oid = {table} AND relkind = 'r';
          SELECT 'grant', '', format('GRANT USAGE, CREATE ON SCHEMA %s TO %I;', relnamespace::regnamespace, current_user)
             FROM pg_class WHERE oid = {table} AND NOT has_schema_privilege(relnamespace, 'USAGE');
          SELECT 'reference', confrelid::regclass FROM pg_constraint WHERE conrelid = {table} AND contype = 'f';

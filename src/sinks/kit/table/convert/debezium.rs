@@ -46,16 +46,25 @@ impl RowConverter {
             return Ok(());
         };
         for (field, column) in rows.row(row).zip(&self.columns) {
-            if let Some(ambiguity) = column.ambiguity(field, origin) {
-                let detail = format!("column {} ({}): {ambiguity}", column.name, column.type_name);
-                return Err(rows.refusal_of(row, Refusal::by_sink(detail)));
-            }
+            column
+                .check_decoded(field, origin)
+                .map_err(|refusal| rows.refusal_of(row, refusal))?;
         }
         Ok(())
     }
 }
 
 impl ColumnConverter {
+    /// Refuses a value that looks encoded.
+    pub(super) fn check_decoded(
+        &self,
+        field: MessageValue<'_>,
+        origin: DebeziumRow,
+    ) -> Result<(), Refusal> {
+        self.ambiguity(field, origin)
+            .map_or(Ok(()), |ambiguity| Err(self.refusal(&ambiguity)))
+    }
+
     /// Returns the encoding that the value may still have. `origin` says how far its event was
     /// decoded.
     fn ambiguity(&self, field: MessageValue<'_>, origin: DebeziumRow) -> Option<Ambiguity> {

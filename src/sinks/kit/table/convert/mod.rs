@@ -11,6 +11,9 @@ pub(super) mod time;
 mod time_risk;
 mod value;
 
+use std::borrow::Cow;
+use std::fmt::Display;
+
 pub(in crate::sinks) use time_risk::WarnedColumns;
 use tracing::warn;
 pub(in crate::sinks) use value::ColumnValue;
@@ -22,7 +25,8 @@ use super::column_type::{ColumnType, DurationKind};
 use super::existing::TableSchema;
 use super::layout::{LayoutColumn, TableLayout};
 use super::options::ColumnOptions;
-use super::rows::{BatchRows, MessageValue};
+use super::rows::{BatchRows, DebeziumRow, MessageValue};
+use crate::base::json;
 use crate::base::value::DataType;
 use crate::disposition::Refusal;
 
@@ -163,20 +167,8 @@ impl RowConverter {
         values.clear();
         self.check_debezium_row(rows, row)?;
         for (field, column) in rows.row(row).zip(&self.columns) {
-            let value = column.convert(field, self.rules).map_err(|mismatch| {
-                let detail = format!("column {} ({}): {mismatch}", column.name, column.type_name);
-                rows.refusal_of(row, Refusal::by_sink(detail))
-            })?;
-            if let Some(risk) = column.time_risk(field, &value, self.rules)
-                && self.warned.add(&column.name)
-            {
-                warn!(
-                    column = column.name,
-                    "{}",
-                    risk.finding(&column.name).text()
-                );
-            }
-            values.push(value);
+            let value = self.convert_value(column, field);
+            values.push(value.map_err(|refusal| rows.refusal_of(row, refusal))?);
         }
         for (position, respelling) in &self.respellings {
             if let Some((field, value)) = rows.row(row).zip(values.iter_mut()).nth(*position) {
@@ -184,6 +176,59 @@ impl RowConverter {
             }
         }
         Ok(())
+    }
+
+    /// Converts a field of a message, as its JSON is written, for the column at this position.
+    /// `origin` says how far a Debezium event is decoded.
+    pub(super) fn convert_field<'a>(
+        &self,
+        position: usize,
+        json: &'a str,
+        origin: Option<DebeziumRow>,
+    ) -> Result<ColumnValue<'a>, Refusal> {
+        let Some(column) = self.columns.get(position).filter(|_| json != "null") else {
+            return Ok(ColumnValue::Null);
+        };
+        match json::string(json) {
+            None => self.convert_checked(column, MessageValue::Json(json), origin),
+            Some(text) if text.is_empty() && column.options.empty_is_null => Ok(ColumnValue::Null),
+            Some(Cow::Borrowed(text)) => {
+                self.convert_checked(column, MessageValue::String(text), origin)
+            }
+            Some(Cow::Owned(text)) => self
+                .convert_checked(column, MessageValue::String(&text), origin)
+                .map(ColumnValue::into_owned),
+        }
+    }
+
+    fn convert_checked<'a>(
+        &self,
+        column: &ColumnConverter,
+        field: MessageValue<'a>,
+        origin: Option<DebeziumRow>,
+    ) -> Result<ColumnValue<'a>, Refusal> {
+        origin.map_or(Ok(()), |origin| column.check_decoded(field, origin))?;
+        self.convert_value(column, field)
+    }
+
+    fn convert_value<'a>(
+        &self,
+        column: &ColumnConverter,
+        field: MessageValue<'a>,
+    ) -> Result<ColumnValue<'a>, Refusal> {
+        let value = column
+            .convert(field, self.rules)
+            .map_err(|mismatch| column.refusal(&mismatch))?;
+        if let Some(risk) = column.time_risk(field, &value, self.rules)
+            && self.warned.add(&column.name)
+        {
+            warn!(
+                column = column.name,
+                "{}",
+                risk.finding(&column.name).text()
+            );
+        }
+        Ok(value)
     }
 
     /// Returns the type of the values in each column, in the order of the layout.
@@ -263,6 +308,13 @@ impl ColumnConverter {
             options,
             is_key: keys.any(|key| key.eq_ignore_ascii_case(&column.name)),
         }
+    }
+
+    fn refusal(&self, cause: &dyn Display) -> Refusal {
+        Refusal::by_sink(format!(
+            "column {} ({}): {cause}",
+            self.name, self.type_name
+        ))
     }
 
     fn convert<'a>(

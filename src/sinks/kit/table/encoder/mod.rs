@@ -2,8 +2,10 @@
 //! batch. The values are converted to the types of the database later. The `TableLayout` lists the
 //! columns. An item is an element of the array that the setting `rows` names.
 
+mod following;
 mod items;
 
+use self::following::{check_truncate, is_left_to_ledger};
 use super::epochs::Epochs;
 use super::layout::{ColumnSource, LayoutColumn, TableLayout, write_time};
 use super::rows::{BatchRows, DebeziumRow, MessageValueKind};
@@ -147,6 +149,9 @@ impl<'a> RowEncoder<'a> {
         let layout = self.layout;
         if let Some(array) = &layout.rows {
             return self.write_array(array, message, rows);
+        }
+        if message.record.is_truncate() {
+            check_truncate(layout, message)?;
         }
         let is_delete = layout.has_deletes && self.is_delete(message, None, &mut None)?;
         let row = RowContext {
@@ -330,6 +335,9 @@ impl<'a> RowEncoder<'a> {
         let name = &column.name;
         let (record, body) = (message.record, &message.body);
         let is_key = self.layout.key.contains(name);
+        if self.layout.follows_source && is_left_to_ledger(column, is_key, message, row) {
+            return Ok(());
+        }
         let detail = if row.is_delete || (is_key && record.is_delete()) {
             if !is_key {
                 return Ok(());

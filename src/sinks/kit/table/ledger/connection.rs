@@ -65,6 +65,8 @@ pub(in crate::sinks) enum FailureCause {
     Restrict,
     /// The generated statements for a table with `key` have not changed the row.
     Unchanged,
+    /// With `follow_source`: the message does not fit the table until the table is migrated.
+    AwaitsMigration,
     Other,
 }
 
@@ -88,11 +90,20 @@ impl SavepointFailure {
             is_undone: false,
         }
     }
+}
 
-    /// Returns the failure of a statement that has `must_match` and has found no row.
-    pub(in crate::sinks) fn no_match(execution: usize) -> Self {
-        let detail = "no row matches, and must_match is set".to_owned();
-        Self::new(execution, Fault::MissingReference { detail })
+impl Statement {
+    /// Returns the failure for an execution, with this index, that has found no row. `None` unless
+    /// the statement always needs a row.
+    pub(in crate::sinks) fn failure_without_row(
+        &self,
+        execution: usize,
+    ) -> Option<SavepointFailure> {
+        let (fault, cause) = self.without_row.clone()?;
+        Some(SavepointFailure {
+            cause,
+            ..SavepointFailure::new(execution, fault)
+        })
     }
 }
 
@@ -110,8 +121,12 @@ impl Execution<'_> {
             cause: FailureCause::Unchanged,
             ..SavepointFailure::new(index, fault)
         };
+        if rows == 0
+            && let Some(failure) = self.statement.failure_without_row(index)
+        {
+            return Err(failure);
+        }
         match self.statement.role {
-            StatementRole::MustMatch if rows == 0 => Err(SavepointFailure::no_match(index)),
             StatementRole::InsertAfterUpdate
                 if rows == 0 && previous_rows == 0 && !self.is_last_try =>
             {
@@ -125,7 +140,6 @@ impl Execution<'_> {
                 ))))
             }
             StatementRole::Plain
-            | StatementRole::MustMatch
             | StatementRole::InsertAfterUpdate
             | StatementRole::SecurityTest
             | StatementRole::LockWithoutWait => Ok(()),

@@ -14,9 +14,12 @@ use tokio::time::Instant;
 
 use super::connection::{ConnectionPurpose, FailureCause, TextRows};
 use super::parameters::RunMode;
+use super::plan::BoundMessage;
 use super::prune::Pruning;
+use super::replica::Misfit;
 use super::session::{LedgerContext, LedgerSession};
 use super::tables::integers;
+use super::target::TargetTable;
 use super::transaction::{PositionedMessage, TransactionOutcome};
 use super::waits::WaitingMessages;
 use crate::base::clock::Timestamp;
@@ -55,6 +58,9 @@ pub(super) struct Ledger {
     waiting: parking_lot::Mutex<WaitingMessages>,
     /// Until when [`CONTENDED_MESSAGES`] applies.
     contended_until: parking_lot::Mutex<Option<Instant>>,
+    /// With `follow_source`: the table that a message does not fit, and the fault that says why.
+    /// The probe fails until the table changes, so the pipeline holds as for an outage.
+    unmigrated: parking_lot::Mutex<Option<(Arc<TargetTable>, Fault)>>,
     /// jetsink has just created the ledger.
     is_new: bool,
 }
@@ -68,6 +74,7 @@ impl Ledger {
             waiting: WaitingMessages::new(max_retry_delay, context.tables.has_key()).into(),
             context,
             contended_until: None.into(),
+            unmigrated: None.into(),
             slot: SessionSlot::new(
                 session,
                 Box::new(move || Box::pin(reconnect(Arc::clone(&shared)))),
@@ -152,12 +159,14 @@ impl Ledger {
         pruned_until: Option<Timestamp>,
         call: &Call<'_>,
     ) -> Result<TransactionOutcome, TransactionFailure> {
-        let program = session
-            .prepare(&self.context)
+        let messages = session.reachable(messages);
+        let events = self.context.source_events(rows, messages.iter().copied());
+        let plan = session
+            .prepare(&self.context, events)
             .await
             .map_err(TransactionFailure::Database)?;
         let outcome = match session
-            .apply(&self.context, &program, rows, messages, pruned_until)
+            .apply(&self.context, &plan, rows, messages, pruned_until)
             .await
         {
             Ok(outcome) => outcome,
@@ -167,12 +176,7 @@ impl Ledger {
             Err(fault) => return Err(TransactionFailure::Database(fault)),
         };
         let Err(fault) = session.connection.commit().await else {
-            if let Some(entry) = outcome.written_entry {
-                let handled = messages.iter().take(outcome.handled);
-                self.context
-                    .commits
-                    .note_commit(entry, handled.map(|(_, record)| record.stream_sequence));
-            }
+            self.note_commit(session, messages, &outcome);
             return Ok(outcome);
         };
         if blames_message(&fault) {
@@ -199,6 +203,55 @@ impl Ledger {
             }
         }
         Err(TransactionFailure::Database(fault))
+    }
+
+    /// Updates what outlives a transaction, which has committed with this outcome.
+    fn note_commit(
+        &self,
+        session: &LedgerSession,
+        messages: &[PositionedMessage<'_>],
+        outcome: &TransactionOutcome,
+    ) {
+        let context = &*self.context;
+        let handled = messages
+            .iter()
+            .take(outcome.handled)
+            .map(|(_, record)| *record);
+        if let Some(entry) = outcome.written_entry {
+            let sequences = handled.clone().map(|record| record.stream_sequence);
+            context.commits.note_commit(entry, sequences);
+        }
+        let Some(table) = session.target().filter(|table| table.is_replica) else {
+            return;
+        };
+        context.replica_warnings.note_commit(
+            context,
+            table,
+            handled,
+            outcome.replacing_snapshot_row,
+        );
+        if let Some(fault) = &outcome.awaits_migration {
+            *self.unmigrated.lock() = Some((Arc::clone(table), fault.clone()));
+        }
+    }
+
+    /// Fails while a message waits for a migration, and the table has not changed.
+    async fn check_migration(&self) -> Result<(), Fault> {
+        let Some((unmigrated, fault)) = self.unmigrated.lock().clone() else {
+            return Ok(());
+        };
+        let context = &self.context;
+        let reading = self.slot.run(
+            |taken| Box::pin(taken.session.read_target(context)),
+            |_| true,
+        );
+        let (taken, table) = reading.await?;
+        taken.put_back_if(table.is_ok());
+        if table? == unmigrated {
+            return Err(fault);
+        }
+        *self.unmigrated.lock() = None;
+        Ok(())
     }
 
     /// Notes the result of a message, and reports a failure to the call.
@@ -301,7 +354,12 @@ impl Ledger {
             for message in part.iter().take(outcome.handled) {
                 self.report(rows, *message, outcome.faults.remove(&message.0), call);
             }
-            if is_blocked || Instant::now() >= deadline {
+            if handled == 0
+                && let Some(fault) = outcome.awaits_migration
+            {
+                return Err(fault);
+            }
+            if is_blocked || outcome.awaits_migration.is_some() || Instant::now() >= deadline {
                 break;
             }
         }
@@ -316,9 +374,15 @@ impl Ledger {
     async fn rehearse(&self, row: &BatchRows) -> Result<Option<TestRow>, Fault> {
         let (mut taken, _) = self.lock().await?;
         let session = &mut taken.session;
-        let program = session.prepare(&self.context).await?;
-        let mut result = Some(TestRow::Refused);
-        if let Ok(values) = program.convert(row, 0) {
+        let record = row.message.as_deref();
+        let events = self
+            .context
+            .source_events(row, record.into_iter().enumerate());
+        let plan = session.prepare(&self.context, events).await?;
+        let bound = plan.bind_single(record, row);
+        // A message from before a migration says nothing about the table.
+        let mut result = matches!(bound, Err(Misfit::Refused(_))).then_some(TestRow::Refused);
+        if let Ok(BoundMessage { program, values }) = bound {
             let mode = RunMode {
                 is_delete: false,
                 may_wait: true,
@@ -407,6 +471,7 @@ impl Database for Ledger {
     }
 
     async fn probe(&self) -> Result<(), Fault> {
+        self.check_migration().await?;
         let tables = &self.context.tables;
         let state = self.select(&tables.select_state()).await?;
         let pruned_until = tables

@@ -15,6 +15,10 @@ use crate::sinks::kit::table::RowVersion;
 /// Clock errors can make an original seem this much newer than its copy.
 const MAX_CLOCK_ERROR: Duration = Duration::from_secs(24 * 3600);
 
+/// The reserved `key_hash` whose entry has the version of the last `TRUNCATE`. This is a stored
+/// format (docs/reference/formats.md#ledger).
+pub(in crate::sinks::kit::table) const TRUNCATE_KEY: u128 = 0;
+
 /// The primary key of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum EntryId {
@@ -45,7 +49,7 @@ pub(super) enum LedgerDecision {
     Apply,
     /// The message, its original or another copy is applied.
     Applied,
-    /// The key already has this version, which is at least as new as the message.
+    /// The key or a `TRUNCATE` already has this version, which is at least as new as the message.
     Superseded(RowVersion),
     /// Entries up to this time are pruned, so the ledger cannot tell whether the message is
     /// applied.
@@ -91,36 +95,50 @@ impl LedgerIdentity {
     pub(super) const fn entry_ids(self) -> [EntryId; 2] {
         match self {
             Self::Message { own, original } => [EntryId::Message(own), EntryId::Message(original)],
-            Self::Key { hash, .. } => [EntryId::KeyHash(hash); 2],
+            Self::Key { hash, .. } => [EntryId::KeyHash(hash), EntryId::KeyHash(TRUNCATE_KEY)],
         }
     }
 }
 
 impl TransactionEntries {
     pub(super) fn decide(&self, identity: LedgerIdentity) -> LedgerDecision {
-        let entry = identity.entry_ids().into_iter().find_map(|id| self.get(id));
-        match (identity, entry) {
-            (LedgerIdentity::Message { .. }, Some(_)) => LedgerDecision::Applied,
-            (LedgerIdentity::Message { original, .. }, None) => {
+        let mut entries = identity
+            .entry_ids()
+            .into_iter()
+            .filter_map(|id| self.get(id));
+        match identity {
+            LedgerIdentity::Message { .. } if entries.next().is_some() => LedgerDecision::Applied,
+            LedgerIdentity::Message { original, .. } => {
                 let mark = self.pruned_until.filter(|mark| original.stored_at <= *mark);
                 mark.map_or(LedgerDecision::Apply, LedgerDecision::Unknown)
             }
-            (LedgerIdentity::Key { version, .. }, Some(Some(stored)))
-                if stored.rank() >= version.rank() =>
-            {
-                LedgerDecision::Superseded(*stored)
+            LedgerIdentity::Key { version, .. } => {
+                let newer = entries
+                    .flatten()
+                    .find(|stored| stored.rank() >= version.rank());
+                newer.map_or(LedgerDecision::Apply, |stored| {
+                    LedgerDecision::Superseded(*stored)
+                })
             }
-            (LedgerIdentity::Key { .. }, _) => LedgerDecision::Apply,
         }
+    }
+
+    /// Returns whether a message of this key has been applied since the last `TRUNCATE`.
+    pub(super) fn knows_key(&self, identity: LedgerIdentity) -> bool {
+        let rank = |id| self.get(id).copied().flatten().map(RowVersion::rank);
+        let [of_key, of_truncate] = identity.entry_ids().map(rank);
+        of_key > of_truncate
     }
 
     /// Adds tentative entries for an applied message. A copy whose original is already applied
     /// needs an entry too, or an audit would report the copy as missing.
     pub(super) fn record(&mut self, identity: LedgerIdentity) {
+        if let LedgerIdentity::Key { hash, version } = identity {
+            self.tentative.insert(EntryId::KeyHash(hash), Some(version));
+            return;
+        }
         for id in identity.entry_ids() {
-            if let LedgerIdentity::Key { version, .. } = identity {
-                self.tentative.insert(id, Some(version));
-            } else if self.get(id).is_none() {
+            if self.get(id).is_none() {
                 self.tentative.insert(id, None);
             }
         }
@@ -192,5 +210,30 @@ mod tests {
         for newer in [version(1, 6), version(2, 1)] {
             assert_eq!(entries.decide(key(7, newer)), LedgerDecision::Apply);
         }
+    }
+
+    #[test]
+    fn a_truncate_supersedes_the_older_messages_of_all_keys() {
+        let version = |sequence| RowVersion {
+            created: Timestamp(1),
+            sequence,
+            stored_at: None,
+        };
+        let key = |hash, sequence| LedgerIdentity::Key {
+            hash,
+            version: version(sequence),
+        };
+        let mut entries = TransactionEntries::default();
+        entries.record(key(7, 2));
+        assert!(entries.knows_key(key(7, 3)) && !entries.knows_key(key(8, 3)));
+        entries.record(key(TRUNCATE_KEY, 5));
+        for older in [key(7, 4), key(8, 4), key(TRUNCATE_KEY, 5)] {
+            assert_eq!(
+                entries.decide(older),
+                LedgerDecision::Superseded(version(5))
+            );
+        }
+        assert_eq!(entries.decide(key(7, 6)), LedgerDecision::Apply);
+        assert!(!entries.knows_key(key(7, 6)));
     }
 }

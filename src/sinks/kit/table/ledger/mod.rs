@@ -6,7 +6,9 @@
 //! |---|---|
 //! | `settings`, `setup` | check the configuration and the database, and create the ledger |
 //! | `statements`, `parse` | generate the statements for a table, or parse the user's |
-//! | `target` | compares the application's table with the configured columns |
+//! | `target` | describes the application's table, and compares it with the configured columns |
+//! | `plan` | chooses the statements for the messages of one transaction |
+//! | `replica` | the columns, values and warnings of a table that copies another |
 //! | `layout`, `parameters` | list and convert the values for the statements |
 //! | `database` | presents the ledger to the table sink, and divides writes into transactions |
 //! | `transaction` | runs the statements of new messages, and records those messages |
@@ -25,7 +27,9 @@ mod last_commit;
 mod layout;
 mod parameters;
 mod parse;
+mod plan;
 mod prune;
+mod replica;
 mod session;
 mod settings;
 mod setup;
@@ -39,6 +43,7 @@ pub(in crate::sinks) use connection::{
     ConnectionPurpose, Execution, FailureCause, LEDGER_LOCK_TIMEOUT, LedgerConnection,
     SavepointFailure, TableDescription, TextRows,
 };
+pub(super) use entries::TRUNCATE_KEY;
 pub(in crate::sinks) use parameters::Parameter;
 pub(in crate::sinks) use parse::Grammar;
 pub(super) use settings::{LedgerKeys, SqlSetting};

@@ -16,6 +16,7 @@ use crate::diagnostics::Finding;
 use crate::disposition::Refusal;
 use crate::sinks::kit::table::layout::{ColumnSource, LayoutColumn};
 use crate::sinks::kit::table::row_key::comparable;
+use crate::sinks::kit::table::rows::DebeziumRow;
 use crate::sinks::kit::table::{
     BatchRows, ColumnType, ColumnValue, Dialect, MessageValue, RowConverter, TableColumn,
     TableLayout, TableSchema, TimePrecision, WarnedColumns,
@@ -35,7 +36,9 @@ pub(in crate::sinks) struct Parameter {
 #[derive(Debug)]
 pub(super) struct StatementProgram {
     pub(super) statements: Vec<Statement>,
-    parameters: Vec<Parameter>,
+    /// The index of the first statement among all that the transaction has prepared.
+    pub(super) first_number: usize,
+    pub(super) parameters: Vec<Parameter>,
     /// For each statement, the index in `parameters` of each placeholder.
     bindings: Vec<Vec<usize>>,
     converters: Vec<RowConverter>,
@@ -93,6 +96,7 @@ impl StatementProgram {
         }
         Self {
             statements,
+            first_number: 0,
             parameters,
             bindings,
             converters,
@@ -123,6 +127,19 @@ impl StatementProgram {
         Ok(values)
     }
 
+    /// Converts a field of a message, as its JSON is written, for the parameter at this position.
+    pub(super) fn convert_field<'a>(
+        &self,
+        position: usize,
+        json: &'a str,
+        origin: Option<DebeziumRow>,
+    ) -> Result<ColumnValue<'a>, Refusal> {
+        let converter = self.converters.first();
+        converter.map_or(Ok(ColumnValue::Null), |converter| {
+            converter.convert_field(position, json, origin)
+        })
+    }
+
     /// Converts a sample, and returns the warnings about its values.
     pub(super) fn try_row(&self, rows: &BatchRows) -> Result<Vec<Finding>, Refusal> {
         let values = self.convert(rows, 0)?;
@@ -146,7 +163,7 @@ impl StatementProgram {
                 !mode.may_wait || statement.role != StatementRole::LockWithoutWait
             })
             .map(move |(number, (statement, binding))| Execution {
-                number,
+                number: self.first_number + number,
                 statement,
                 arguments: binding.iter().filter_map(argument).collect(),
                 may_wait: mode.may_wait,

@@ -9,17 +9,18 @@ use std::sync::Arc;
 use super::connection::{LedgerConnection, TextRows};
 use super::last_commit::CommitWatch;
 use super::parameters::{ParameterTypes, StatementProgram};
+use super::plan::TransactionPlan;
+use super::replica::{ReplicaWarnings, SourceEvents};
 use super::setup::LedgerSetup;
-use super::statements::{Statement, StatementGenerator};
+use super::statements::Statement;
 use super::tables::LedgerTables;
-use super::target;
+use super::target::{self, TargetTable};
 use crate::base::clock::Timestamp;
 use crate::diagnostics::Finding;
 use crate::disposition::Fault;
 use crate::message::envelope::SourceNames;
-use crate::sinks::kit::table::{
-    LedgerDialect, SqlSettings, TableLayout, TableSchema, WarnedColumns,
-};
+use crate::message::record::Record;
+use crate::sinks::kit::table::{BatchRows, LedgerDialect, SqlSettings, TableLayout, WarnedColumns};
 use crate::sinks::table_features::TableFeatures;
 
 /// The settings and the state that outlive a connection.
@@ -29,20 +30,19 @@ pub(super) struct LedgerContext {
     /// The columns of the encoded rows.
     pub(super) layout: TableLayout,
     /// The configured columns, with which each row begins.
-    parameters: TableLayout,
+    pub(super) parameters: TableLayout,
     pub(super) tables: LedgerTables,
-    warned: WarnedColumns,
+    pub(super) warned: WarnedColumns,
     pub(super) commits: CommitWatch,
+    pub(super) replica_warnings: ReplicaWarnings,
 }
 
 /// A connection, and what it has read about the target table.
 pub(super) struct LedgerSession {
     pub(super) connection: Box<dyn LedgerConnection>,
-    /// A fingerprint of the target's definition, and its schema. `None` with `sql`, and before the
+    /// A fingerprint of the target's definition, and the target. `None` with `sql`, and before the
     /// first read.
-    target: Option<(String, TableSchema)>,
-    /// Row-level security applies to jetsink's user in the target table.
-    pub(super) has_row_security: bool,
+    target: Option<(String, Arc<TargetTable>)>,
     /// The warnings about the target table.
     pub(super) findings: Vec<Finding>,
     /// The number of messages that run under the next savepoint. It adapts to failures and speed.
@@ -61,7 +61,22 @@ impl LedgerContext {
             tables: LedgerTables::new(&**settings, setup.dialect.grammar, source),
             warned: WarnedColumns::default(),
             commits: CommitWatch::default(),
+            replica_warnings: ReplicaWarnings::default(),
         }
+    }
+
+    /// Reads the events of the first messages that fit one transaction, if the sink follows its
+    /// source. Each message comes with its position in `rows`.
+    pub(super) fn source_events<'a>(
+        &self,
+        rows: &BatchRows,
+        messages: impl Iterator<Item = (usize, &'a Record)>,
+    ) -> SourceEvents<'a> {
+        if !self.layout.follows_source {
+            return SourceEvents::default();
+        }
+        let is_delete = |position| self.layout.is_delete(rows, rows.of_message(position).start);
+        SourceEvents::read(messages.map(|(position, record)| (record, is_delete(position))))
     }
 
     fn user_statements(&self) -> Result<Vec<Statement>, Fault> {
@@ -79,22 +94,43 @@ impl LedgerSession {
         Self {
             connection,
             target: None,
-            has_row_security: false,
             findings: Vec::new(),
             savepoint_batch_size: 1,
         }
+    }
+
+    pub(super) fn target(&self) -> Option<&Arc<TargetTable>> {
+        self.target.as_ref().map(|(_, table)| table)
     }
 
     /// Checks that the statements for a message can run, without running them, and returns them.
     pub(super) async fn verify(
         &mut self,
         context: &LedgerContext,
-    ) -> Result<StatementProgram, Fault> {
+    ) -> Result<TransactionPlan<'static>, Fault> {
         self.connection.begin().await?;
-        let program = self.prepare(context).await?;
-        self.connection.verify(&program.statements).await?;
+        let mut events = SourceEvents::default();
+        if context.layout.follows_source {
+            let table = self.refresh_target(context).await?;
+            events = SourceEvents::for_all_columns(&table.schema, &context.parameters);
+        }
+        let plan = self.prepare(context, events).await?;
+        self.connection.verify(&plan.statements()).await?;
         self.connection.roll_back().await?;
-        Ok(program)
+        Ok(plan)
+    }
+
+    /// Reads the target again. Its fingerprint does not show every change, such as a trigger that
+    /// now fires for a replica.
+    pub(super) async fn read_target(
+        &mut self,
+        context: &LedgerContext,
+    ) -> Result<Arc<TargetTable>, Fault> {
+        self.target = None;
+        self.connection.begin().await?;
+        let table = self.refresh_target(context).await?;
+        self.connection.roll_back().await?;
+        Ok(table)
     }
 
     /// Begins a transaction and locks the ledger. Returns the time up to which old entries have
@@ -115,93 +151,95 @@ impl LedgerSession {
 
     /// Prepares the statements in the open transaction. Each transaction does so, since a pooler
     /// can change the server's session, and a migration can change the types.
-    pub(super) async fn prepare(
+    pub(super) async fn prepare<'a>(
         &mut self,
         context: &LedgerContext,
-    ) -> Result<StatementProgram, Fault> {
-        let settings = context.settings.table();
-        if !settings.has_sql() {
-            self.refresh_target(context).await?;
+        events: SourceEvents<'a>,
+    ) -> Result<TransactionPlan<'a>, Fault> {
+        let dialect = self.connection.dialect();
+        let layout = &context.parameters;
+        if context.settings.table().has_sql() {
+            let statements = context.user_statements()?;
+            let inferred = self.connection.prepare(&statements).await?;
+            let types = ParameterTypes::Inferred(inferred.as_slice());
+            let program =
+                StatementProgram::new(statements, layout, &types, &dialect, &context.warned);
+            return Ok(TransactionPlan::of_program(program));
         }
-        let target = self.target.as_ref().map(|(_, table)| table);
-        let statements = match target {
-            Some(table) => {
-                let generator = StatementGenerator {
-                    name: (self.connection.dialect().syntax.table_name)(&settings.table),
-                    table,
-                    layout: &context.parameters,
-                    grammar: context.dialect.grammar,
-                    has_row_security: self.has_row_security,
-                    has_short_lock_timeout: self.connection.has_short_lock_timeout(),
-                };
-                generator.statements()
-            }
-            None => context.user_statements()?,
-        };
-        let inferred = self.connection.prepare(&statements).await?;
-        let types = target.map_or(
-            ParameterTypes::Inferred(inferred.as_slice()),
-            ParameterTypes::Target,
-        );
-        let program = StatementProgram::new(
-            statements,
-            &context.parameters,
-            &types,
-            &self.connection.dialect(),
-            &context.warned,
-        );
-        if settings.is_replica() {
-            // Preparing waits for a migration, which can put a view in the table's place.
-            self.refresh_target(context).await?;
+        let table = self.refresh_target(context).await?;
+        let plan = TransactionPlan::for_target(&table, layout, events, &dialect, &context.warned);
+        self.connection.prepare(&plan.statements()).await?;
+        // Preparing waits for a migration, which can put a view in the table's place, or give its
+        // columns other names and types.
+        if table.is_replica && self.refresh_target(context).await? != table && layout.follows_source
+        {
+            return Err(Fault::throttled(format!(
+                "table {} has just been migrated",
+                table.name
+            )));
         }
-        Ok(program)
+        Ok(plan)
     }
 
-    /// Reads the target's schema again if its definition has changed. Fails if jetsink cannot write
-    /// the configured columns into that table.
-    async fn refresh_target(&mut self, context: &LedgerContext) -> Result<(), Fault> {
-        let name = &context.settings.table().table;
+    /// Returns the target, and reads it again if its definition has changed. Fails if jetsink cannot
+    /// write the configured columns into that table.
+    async fn refresh_target(&mut self, context: &LedgerContext) -> Result<Arc<TargetTable>, Fault> {
+        let settings = context.settings.table();
+        let name = &settings.table;
         let layout = &context.parameters;
         let version = self.connection.table_version(name).await?;
-        if self
-            .target
-            .as_ref()
-            .is_some_and(|(known, _)| *known == version)
-        {
-            return Ok(());
+        if let Some((_, table)) = self.target.as_ref().filter(|(known, _)| *known == version) {
+            return Ok(Arc::clone(table));
         }
         let description = self.connection.describe(name, layout).await?;
-        let table = description.table.ok_or_else(|| {
+        let schema = description.table.ok_or_else(|| {
             Fault::sink_down(format!(
                 "table {name} does not exist, and with ledger jetsink does not create it"
             ))
         })?;
         let dialect = self.connection.dialect();
-        if let Some(problem) = target::problem(name, &table, layout, &dialect) {
+        if let Some(problem) = target::problem(name, &schema, layout, &dialect) {
             return Err(Fault::sink_down(problem));
         }
-        self.has_row_security = description.has_row_security;
         self.findings = description.warnings;
         self.findings
-            .extend(target::findings(name, &table, layout, &dialect));
-        if context.settings.table().is_replica() {
-            self.check_replica(context).await?;
-        }
-        self.target = Some((version, table));
-        Ok(())
+            .extend(target::findings(name, &schema, layout, &dialect));
+        let features = if settings.is_replica() {
+            self.check_replica(context).await?
+        } else {
+            TableFeatures::default()
+        };
+        let table = Arc::new(TargetTable {
+            name: name.clone(),
+            name_in_sql: (dialect.syntax.table_name)(name),
+            schema,
+            grammar: context.dialect.grammar,
+            has_row_security: description.has_row_security,
+            has_short_lock_timeout: self.connection.has_short_lock_timeout(),
+            is_replica: settings.is_replica(),
+            is_inheritable: features.is_inheritable,
+            required_columns: features.required_columns,
+        });
+        self.target = Some((version, Arc::clone(&table)));
+        Ok(table)
     }
 
-    /// Fails if the target needs its triggers or rules to store a row.
-    async fn check_replica(&mut self, context: &LedgerContext) -> Result<(), Fault> {
+    /// Returns the features of the target. Fails if the target needs its triggers or rules to store
+    /// a row.
+    async fn check_replica(&mut self, context: &LedgerContext) -> Result<TableFeatures, Fault> {
         let name = &context.settings.table().table;
         let sql = (context.dialect.select_features)(name);
         let rows = self.connection.query(&sql).await?;
         let features = TableFeatures::from_rows(rows);
         self.findings
             .extend(features.unavoidable_trigger_warning(name));
-        features
-            .check_replica(name, &Vec::from_iter(context.parameters.names()))
-            .map_err(|obstacle| Fault::sink_down(obstacle.to_string()))
+        let checked = if context.layout.follows_source {
+            features.check_stores_rows(name)
+        } else {
+            features.check_replica(name, &Vec::from_iter(context.parameters.names()))
+        };
+        checked.map_err(|obstacle| Fault::sink_down(obstacle.to_string()))?;
+        Ok(features)
     }
 
     /// Checks the privileges for the ledger.

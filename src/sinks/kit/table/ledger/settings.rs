@@ -1,6 +1,6 @@
-//! The settings `ledger`, `sql`, `apply_pruned` and `replica`, and their checks. The ledger is a
-//! table in which jetsink records the applied messages, so that the application's tables need no
-//! columns of jetsink.
+//! The settings `ledger`, `sql`, `apply_pruned`, `replica` and `follow_source`, and their checks.
+//! The ledger is a table in which jetsink records the applied messages, so that the application's
+//! tables need no columns of jetsink.
 
 use std::time::Duration;
 
@@ -21,6 +21,7 @@ pub(in crate::sinks::kit::table) struct LedgerKeys {
     pub(in crate::sinks::kit::table) sql: Vec<SqlSetting>,
     pub(in crate::sinks::kit::table) apply_pruned: bool,
     pub(in crate::sinks::kit::table) is_replica: bool,
+    pub(in crate::sinks::kit::table) follows_source: bool,
     /// `consumer.durable`, which has no partition number.
     pub(in crate::sinks::kit::table) durable: Option<String>,
     /// `delivery.retry.max`.
@@ -73,6 +74,10 @@ impl TableSettings {
         self.mapping.ledger.is_replica
     }
 
+    pub(in crate::sinks) const fn follows_source(&self) -> bool {
+        self.mapping.ledger.follows_source
+    }
+
     pub(in crate::sinks) fn requires_matches(&self) -> bool {
         self.mapping.ledger.sql.iter().any(SqlSetting::must_match)
     }
@@ -104,6 +109,12 @@ impl TableSettings {
             &["replica"],
             "needs a table with ledger and key",
             "set both, or remove it and use jetsink init --table '*' --replica",
+        );
+        checks.require(
+            !self.follows_source() || self.is_replica(),
+            &["follow_source"],
+            "works only for a replica",
+            "set replica = true, or remove it",
         );
         match (self.ledger(), grammar) {
             (Some(name), Some(grammar)) => {
@@ -260,6 +271,11 @@ mod tests {
             ),
             (table, "replica = true", "needs a table with ledger and key"),
             (sql, "replica = true", "needs a table with ledger and key"),
+            (
+                table,
+                "key = ['id']\nfollow_source = true",
+                "only for a replica",
+            ),
             (table, "add_columns = true", "does not work with ledger"),
             (table, "rows = 'payload.items'", "does not work with ledger"),
             (

@@ -7,18 +7,20 @@ use std::sync::Arc;
 
 use super::connection::{ConnectionPurpose, TextRows};
 use super::database::Ledger;
+use super::plan::TransactionPlan;
+use super::replica::Misfit;
 use super::session::{LedgerContext, LedgerSession};
 use super::tables::{LedgerTableDefinition, LedgerTables};
-use super::target;
+use super::target::{self, TargetTable};
 use crate::delivery::Sink;
 use crate::diagnostics::{Code, Finding};
-use crate::disposition::Fault;
+use crate::disposition::{Fault, Refusal};
 use crate::jetstream::preflight::DestinationHistory;
 use crate::message::envelope::SourceNames;
 use crate::message::record::Record;
 use crate::sinks::catalog::CascadingKey;
 use crate::sinks::kit::table::lifecycle::in_time;
-use crate::sinks::kit::table::{LedgerDialect, SqlSettings, TableSink};
+use crate::sinks::kit::table::{BatchRows, Dialect, LedgerDialect, SqlSettings, TableSink};
 use crate::sinks::table_features::TableFeatures;
 use crate::sinks::{DestinationCheck, OpenError};
 
@@ -37,7 +39,7 @@ impl LedgerSetup {
 
     /// Inspects the statements and the ledger, and changes nothing.
     pub(in crate::sinks) async fn check(self, source: &SourceNames) -> DestinationCheck {
-        let context = LedgerContext::new(&self, source);
+        let context = Arc::new(LedgerContext::new(&self, source));
         let mut session = match self.settings.open_ledger(ConnectionPurpose::Check).await {
             Ok(connection) => LedgerSession::new(connection),
             Err(fault) => return DestinationCheck::down(fault.detail()),
@@ -134,14 +136,25 @@ impl LedgerSession {
     /// Verifies the statements and the ledger's tables, and adds the results to `check`.
     async fn inspect(
         &mut self,
-        context: &LedgerContext,
+        context: &Arc<LedgerContext>,
         check: &mut DestinationCheck,
     ) -> Result<(), Fault> {
-        let program = self.verify(context).await?;
+        let plan = self.verify(context).await?;
         self.findings.extend(self.connection.parameter_findings());
-        let settings = context.settings.table().clone();
-        let layout = context.layout.clone();
-        let try_record = move |record: &Record| program.try_row(&settings.rows(&layout, record)?);
+        let shared = Arc::clone(context);
+        let followed = self
+            .target()
+            .filter(|_| context.layout.follows_source)
+            .cloned();
+        let dialect = self.connection.dialect();
+        let try_record = move |record: &Record| {
+            let rows = shared.settings.table().rows(&shared.layout, record)?;
+            let mut findings = plan.configured.try_row(&rows)?;
+            if let Some(table) = &followed {
+                findings.extend(try_event(&shared, table, &dialect, &rows, record)?);
+            }
+            Ok(findings)
+        };
         check
             .rows
             .add(context.settings.table().shown_name(), Arc::new(try_record));
@@ -173,7 +186,7 @@ impl LedgerSession {
     /// change the effect of a message without an error.
     async fn add_target_findings(&mut self, context: &LedgerContext) -> Result<(), Fault> {
         let name = &context.settings.table().table;
-        if self.has_row_security && context.tables.has_key() {
+        if self.target().is_some_and(|table| table.has_row_security) && context.tables.has_key() {
             self.findings.push(target::row_security_finding(name));
         }
         if context.layout.has_deletes && !context.settings.table().is_replica() {
@@ -250,5 +263,29 @@ impl LedgerSession {
             "{}; jetsink has tried: {sql}",
             fault.detail()
         )))
+    }
+}
+
+/// Converts the fields of a sampled event for a table that follows its source. An event that does
+/// not fit is only a note, since the sample also has events from before the last migration.
+fn try_event(
+    context: &LedgerContext,
+    table: &TargetTable,
+    dialect: &Dialect<'_>,
+    rows: &BatchRows,
+    record: &Record,
+) -> Result<Option<Finding>, Refusal> {
+    let events = context.source_events(rows, [(0, record)].into_iter());
+    let plan =
+        TransactionPlan::for_target(table, &context.parameters, events, dialect, &context.warned);
+    match plan.bind_single(Some(record), rows) {
+        Ok(_) => Ok(None),
+        Err(Misfit::Refused(refusal)) => Err(refusal),
+        Err(Misfit::AwaitsMigration(difference)) => Ok(Some(Finding::info(
+            Code::SinkTable,
+            format!(
+                "{difference}, so the pipeline waits at such an event, unless it has applied that event already"
+            ),
+        ))),
     }
 }

@@ -1,12 +1,14 @@
 //! The SQL statements that a sink with the setting `ledger` runs for each message. They are either
 //! the user's (the setting `sql`), or generated for the application's table, the *target*.
 
+use super::connection::FailureCause;
 use super::parse::{Grammar, SqlError};
 use super::settings::SqlSetting;
+use super::target::TargetTable;
 use crate::base::value::DataType;
 use crate::disposition::Fault;
 use crate::sinks::kit::table::layout::LayoutColumn;
-use crate::sinks::kit::table::{TableLayout, TableSchema, literal, quoted};
+use crate::sinks::kit::table::{TableLayout, list, literal, quoted};
 
 /// A statement with the database's own placeholders.
 #[derive(Clone, Debug, Default)]
@@ -26,6 +28,8 @@ pub(in crate::sinks) struct Statement {
     pub(in crate::sinks) in_divisions: Vec<usize>,
     /// The statement runs for the messages that delete their key, and for no others.
     pub(super) is_for_deletes: bool,
+    /// How the message fails if the statement finds no row.
+    pub(super) without_row: Option<(Fault, FailureCause)>,
 }
 
 /// When a statement runs, and what it means if it finds no row.
@@ -33,8 +37,6 @@ pub(in crate::sinks) struct Statement {
 pub(super) enum StatementRole {
     #[default]
     Plain,
-    /// The message waits until the statement finds a row.
-    MustMatch,
     /// If neither this statement nor the update before it finds a row, another session may have
     /// inserted the row between the two.
     InsertAfterUpdate,
@@ -65,21 +67,17 @@ impl Statement {
             name: format!("statement {} ({})", index + 1, parsed.command),
             text: parsed.text,
             is_call,
-            role: if setting.must_match() {
-                StatementRole::MustMatch
-            } else {
-                StatementRole::Plain
-            },
+            role: StatementRole::Plain,
+            without_row: setting.must_match().then(|| {
+                let detail = "no row matches, and must_match is set".to_owned();
+                (Fault::MissingReference { detail }, FailureCause::Other)
+            }),
             parameter_names: parsed.columns.iter().filter_map(name).collect(),
             declared_types: parsed.columns.iter().map(declared_type).collect(),
             in_divisions: parsed.in_divisions,
             columns: parsed.columns,
             is_for_deletes: false,
         })
-    }
-
-    pub(in crate::sinks) fn must_match(&self) -> bool {
-        self.role == StatementRole::MustMatch
     }
 
     /// Returns the fault for a statement that the database refuses whatever its values are.
@@ -90,48 +88,91 @@ impl Statement {
 
 /// Generates the statements for a target table.
 pub(super) struct StatementGenerator<'a> {
-    /// The name of the table in SQL.
-    pub(super) name: String,
-    pub(super) table: &'a TableSchema,
-    /// The configured columns.
+    pub(super) table: &'a TargetTable,
+    /// The columns for which a message has parameters.
     pub(super) layout: &'a TableLayout,
-    pub(super) grammar: Grammar,
-    pub(super) has_row_security: bool,
-    /// The database can make any statement fail at once when it meets a lock.
-    pub(super) has_short_lock_timeout: bool,
+    /// The positions of those columns that the statements leave out.
+    pub(super) omitted: &'a [usize],
 }
 
 impl StatementGenerator<'_> {
-    /// Returns the statements in the order in which they run.
+    /// Returns the statements that store a row, in the order in which they run.
     ///
     /// With `key`, an `UPDATE` and a conditional `INSERT` take the place of an upsert. They need no
     /// unique index, and an update uses up no serial number and runs no insert trigger.
-    pub(super) fn statements(&self) -> Vec<Statement> {
-        if self.layout.key.is_empty() {
-            return vec![self.insert()];
-        }
-        let mut statements = Vec::new();
+    pub(super) fn for_rows(&self) -> Vec<Statement> {
         let mut insert = self.insert();
-        if let Some(update) = self.update() {
-            statements.extend(self.lock_for(&update));
-            statements.extend(self.has_row_security.then(|| self.test_before_update()));
-            statements.push(update);
+        if self.layout.key.is_empty() {
+            return vec![insert];
+        }
+        let mut statements = self.guarded_update();
+        if !statements.is_empty() {
             insert.role = StatementRole::InsertAfterUpdate;
         }
         statements.push(insert);
-        if self.layout.has_deletes {
-            let delete = self.delete();
-            statements.extend(self.lock_for(&delete));
-            statements.push(delete);
-            statements.extend(self.has_row_security.then(|| self.test_after_delete()));
+        statements
+    }
+
+    /// Returns the statements that change a row, and that fail in this way if the row is missing.
+    pub(super) fn for_existing_rows(&self, without_row: (Fault, FailureCause)) -> Vec<Statement> {
+        let mut test = self.empty_statement("UPDATE");
+        test.text = self.select_row(&mut test);
+        test.without_row = Some(without_row);
+        let mut statements = vec![test];
+        statements.extend(self.guarded_update());
+        statements
+    }
+
+    /// Returns the statements that delete a row, or none if no message can do that.
+    pub(super) fn for_deletes(&self) -> Vec<Statement> {
+        if !self.layout.has_deletes {
+            return Vec::new();
         }
+        let delete = self.delete();
+        let mut statements = Vec::from_iter(self.lock_for(&delete));
+        statements.push(delete);
+        statements.extend(
+            self.table
+                .has_row_security
+                .then(|| self.test_after_delete()),
+        );
+        statements
+    }
+
+    /// Returns the statement that deletes all rows. `TRUNCATE` would end a transaction of MySQL, and
+    /// PostgreSQL refuses it for a table to which a foreign key refers.
+    pub(super) fn for_truncate(&self) -> Statement {
+        let only = if self.table.is_inheritable {
+            "ONLY "
+        } else {
+            ""
+        };
+        Statement {
+            text: format!("DELETE FROM {only}{}", self.table.name_in_sql),
+            is_for_deletes: true,
+            ..self.empty_statement("DELETE")
+        }
+    }
+
+    /// Returns the `UPDATE` after the queries that guard it, or nothing if no column can change.
+    fn guarded_update(&self) -> Vec<Statement> {
+        let Some(update) = self.update() else {
+            return Vec::new();
+        };
+        let mut statements = Vec::from_iter(self.lock_for(&update));
+        statements.extend(
+            self.table
+                .has_row_security
+                .then(|| self.test_before_update()),
+        );
+        statements.push(update);
         statements
     }
 
     /// Returns a `SELECT … NOWAIT` that locks the row for `change`, or `None` if `change` itself
     /// can fail at once at a lock.
     fn lock_for(&self, change: &Statement) -> Option<Statement> {
-        if self.has_short_lock_timeout {
+        if self.table.has_short_lock_timeout {
             return None;
         }
         let mut statement = Statement {
@@ -166,7 +207,7 @@ impl StatementGenerator<'_> {
         let mut statement = self.empty_statement("DELETE");
         statement.role = StatementRole::SecurityTest;
         statement.is_for_deletes = true;
-        let table = format!("{}::regclass", literal(&self.name));
+        let table = format!("{}::regclass", literal(&self.table.name_in_sql));
         statement.text = format!(
             "SELECT 1 WHERE NOT EXISTS ({}) \
              OR EXISTS (SELECT 1 FROM pg_trigger WHERE tgrelid = {table} AND tgtype & {BEFORE_DELETE} = {BEFORE_DELETE}) \
@@ -179,28 +220,29 @@ impl StatementGenerator<'_> {
     fn select_row(&self, statement: &mut Statement) -> String {
         format!(
             "SELECT 1 FROM {} WHERE {}",
-            self.name,
+            self.table.name_in_sql,
             self.key_condition(statement)
         )
     }
 
     fn insert(&self) -> Statement {
         let mut statement = self.empty_statement("INSERT");
-        let table = &self.name;
-        let mut head = format!("INSERT INTO {table} ({})", self.layout.columns_in_sql());
-        if self.grammar == Grammar::Postgres {
+        let table = &self.table.name_in_sql;
+        let names = list(self.columns().map(|(_, column)| column.name.as_str()));
+        let mut head = format!("INSERT INTO {table} ({names})");
+        if self.table.grammar == Grammar::Postgres {
             // An identity column that is GENERATED ALWAYS would refuse the message's value.
             head.push_str(" OVERRIDING SYSTEM VALUE");
         }
-        let columns = self.layout.columns.iter().enumerate();
-        let values: Vec<_> = columns
+        let values: Vec<_> = self
+            .columns()
             .map(|(position, column)| self.value(position, column, &mut statement))
             .collect();
         let values = values.join(", ");
         statement.text = if self.layout.key.is_empty() {
             format!("{head} VALUES ({values})")
         } else {
-            let from = if self.grammar == Grammar::Mysql {
+            let from = if self.table.grammar == Grammar::Mysql {
                 " FROM DUAL"
             } else {
                 ""
@@ -215,11 +257,16 @@ impl StatementGenerator<'_> {
     fn update(&self) -> Option<Statement> {
         let mut statement = self.empty_statement("UPDATE");
         let can_change = |column: &LayoutColumn| {
-            !self.layout.key.contains(&column.name) && !column.options.insert_only
+            let is_fixed =
+                self.table.is_replica && self.table.schema.identity_columns.contains(&column.name);
+            !self.layout.key.contains(&column.name) && !column.options.insert_only && !is_fixed
         };
         let changes = self.equations(can_change, &mut statement).join(", ");
         let has_key = self.key_condition(&mut statement);
-        statement.text = format!("UPDATE {} SET {changes} WHERE {has_key}", self.name);
+        statement.text = format!(
+            "UPDATE {} SET {changes} WHERE {has_key}",
+            self.table.name_in_sql
+        );
         (!changes.is_empty()).then_some(statement)
     }
 
@@ -228,15 +275,21 @@ impl StatementGenerator<'_> {
         statement.is_for_deletes = true;
         statement.text = format!(
             "DELETE FROM {} WHERE {}",
-            self.name,
+            self.table.name_in_sql,
             self.key_condition(&mut statement)
         );
         statement
     }
 
+    /// Returns the columns that the statements write, each with its position in the layout.
+    fn columns(&self) -> impl Iterator<Item = (usize, &LayoutColumn)> {
+        let columns = self.layout.columns.iter().enumerate();
+        columns.filter(|(position, _)| !self.omitted.contains(position))
+    }
+
     fn empty_statement(&self, command: &str) -> Statement {
         Statement {
-            name: format!("the {command} for table {}", self.name),
+            name: format!("the {command} for table {}", self.table.name_in_sql),
             ..Statement::default()
         }
     }
@@ -252,8 +305,7 @@ impl StatementGenerator<'_> {
         is_chosen: impl Fn(&LayoutColumn) -> bool,
         statement: &mut Statement,
     ) -> Vec<String> {
-        let columns = self.layout.columns.iter().enumerate();
-        columns
+        self.columns()
             .filter(|(_, column)| is_chosen(column))
             .map(|(position, column)| {
                 format!(
@@ -268,8 +320,9 @@ impl StatementGenerator<'_> {
     /// Adds the statement's next placeholder, and returns the SQL for the value.
     fn value(&self, position: usize, column: &LayoutColumn, statement: &mut Statement) -> String {
         statement.columns.push(position);
-        let placeholder = self.grammar.placeholder(statement.columns.len());
+        let placeholder = self.table.grammar.placeholder(statement.columns.len());
         self.table
+            .schema
             .value_or_default(self.layout, &column.name, &placeholder)
     }
 }

@@ -347,6 +347,16 @@ impl LedgerTables {
         )
     }
 
+    /// Returns a query that has a row if any key has a newer entry than this version.
+    pub(super) fn select_newer(&self, version: RowVersion) -> String {
+        format!(
+            "SELECT 1 FROM {} WHERE (stream_created, stream_sequence) > ({}, {}) LIMIT 1",
+            self.entries,
+            self.time_literal(version.created),
+            version.sequence
+        )
+    }
+
     /// Returns the query for the entries from this sequence on, for [`read_applied`].
     pub(super) fn select_applied(&self, from: u64, limit: usize) -> String {
         format!(

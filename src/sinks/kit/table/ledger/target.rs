@@ -1,11 +1,32 @@
-//! Compares the application's table with the configured columns, for a sink with the setting
-//! `ledger`. The application owns that table, so each remedy changes jetsink's settings where
-//! possible.
+//! Describes the application's table, and compares it with the configured columns, for a sink with
+//! the setting `ledger`. The application owns that table, so each remedy changes jetsink's settings
+//! where possible.
 
+use super::parse::Grammar;
 use crate::diagnostics::{Code, Finding};
 use crate::sinks::kit::table::deletes::bucket_key_finding;
 use crate::sinks::kit::table::requirements::{unfit_option, unwritten_required_column};
 use crate::sinks::kit::table::{Dialect, TableLayout, TableSchema};
+
+/// All that the statements for the application's table depend on.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct TargetTable {
+    /// The value of the setting `table`.
+    pub(super) name: String,
+    pub(super) name_in_sql: String,
+    pub(super) schema: TableSchema,
+    pub(super) grammar: Grammar,
+    /// Row-level security applies to jetsink's user.
+    pub(super) has_row_security: bool,
+    /// The database can make any statement fail at once when it meets a lock.
+    pub(super) has_short_lock_timeout: bool,
+    pub(super) is_replica: bool,
+    /// For a replica: other tables can inherit from this table.
+    pub(super) is_inheritable: bool,
+    /// For a replica: the columns that an insert must supply, although a trigger may fill them for
+    /// other sessions.
+    pub(super) required_columns: Vec<String>,
+}
 
 /// Returns the reason why no message could be written into the table, if there is one.
 pub(super) fn problem(
@@ -23,7 +44,9 @@ pub(super) fn problem(
             similar.unwrap_or_default()
         ));
     }
-    if let Some(required) = unwritten_required_column(name, table, layout) {
+    if !layout.follows_source
+        && let Some(required) = unwritten_required_column(name, table, layout)
+    {
         let hint = if layout.key.is_empty() {
             ""
         } else {

@@ -11,6 +11,9 @@
 //! Only the first message waits for a row lock. A later message that meets a lock ends the
 //! transaction, and is the first message of the next. So jetsink does not wait while it holds the
 //! locks of other messages.
+//!
+//! With `follow_source`, a message that does not fit the table ends the transaction too. The
+//! messages before it are committed, because they may no longer fit after the migration.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -19,15 +22,18 @@ use tokio::time::Instant;
 
 use super::connection::{Execution, FailureCause};
 use super::entries::{
-    EntryId, LedgerDecision, LedgerIdentity, TransactionEntries, stored_identity,
+    EntryId, LedgerDecision, LedgerIdentity, TRUNCATE_KEY, TransactionEntries, stored_identity,
 };
-use super::parameters::{RunMode, StatementProgram};
+use super::parameters::RunMode;
+use super::plan::{BoundMessage, TransactionPlan};
+use super::replica::Misfit;
 use super::session::{LedgerContext, LedgerSession};
 use super::tables::ENTRIES_PER_STATEMENT;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::disposition::{Fault, Refusal};
-use crate::message::record::Record;
-use crate::sinks::kit::table::{BatchRows, ColumnValue, RowVersion};
+use crate::message::record::{ChangeKind, Record};
+use crate::sinks::kit::table::layout::original_of;
+use crate::sinks::kit::table::{BatchRows, RowVersion};
 
 /// With more than 64 savepoints, a transaction slows down all sessions of PostgreSQL.
 const MAX_SAVEPOINTS: usize = 50;
@@ -50,6 +56,10 @@ pub(super) struct TransactionOutcome {
     pub(super) faults: BTreeMap<usize, (Fault, FailureCause)>,
     /// The next message has met a lock, for which it may not wait in this transaction.
     pub(super) has_yielded: bool,
+    /// The next message waits for a migration of the table, for this reason.
+    pub(super) awaits_migration: Option<Fault>,
+    /// The sequence of the first row of a snapshot that has replaced an older entry.
+    pub(super) replacing_snapshot_row: Option<u64>,
     /// One of the entries that the transaction has written. If that entry is missing later, the
     /// database has lost the commit.
     pub(super) written_entry: Option<(EntryId, Option<RowVersion>)>,
@@ -60,9 +70,10 @@ pub(super) struct TransactionOutcome {
 /// A message whose values are converted to the types of the statements' parameters.
 struct ConvertedMessage<'a> {
     position: usize,
+    record: &'a Record,
     /// `None` if the ledger has an entry for each key, and the failed conversion has given no key.
     identity: Option<LedgerIdentity>,
-    values: Result<Vec<ColumnValue<'a>>, Refusal>,
+    bound: Result<BoundMessage<'a>, Misfit>,
     is_delete: bool,
     repeats_left: u8,
 }
@@ -76,25 +87,44 @@ struct SavepointBatch<'a> {
     /// The messages that are refused without running a statement, each with its position.
     refused: Vec<(usize, (Fault, FailureCause))>,
     superseding: Vec<RowVersion>,
+    replacing_snapshot_row: Option<u64>,
+    /// The index and the failure of a message that waits for a migration. The batch ends before it.
+    unfit: Option<(usize, (Fault, FailureCause))>,
 }
 
 impl LedgerSession {
+    /// Returns the first of these messages that one transaction can reach.
+    pub(super) fn reachable<'a>(
+        &self,
+        messages: &'a [PositionedMessage<'a>],
+    ) -> &'a [PositionedMessage<'a>] {
+        messages
+            .get(..self.savepoint_batch_size * MAX_SAVEPOINTS)
+            .unwrap_or(messages)
+    }
+
     /// Applies as many messages as the limits allow, at least the first, in the open transaction.
     /// The caller commits. Entries up to the time `pruned_until` may have been deleted as old.
     pub(super) async fn apply(
         &mut self,
         context: &LedgerContext,
-        program: &StatementProgram,
+        plan: &TransactionPlan<'_>,
         rows: &BatchRows,
         messages: &[PositionedMessage<'_>],
         pruned_until: Option<Timestamp>,
     ) -> Result<TransactionOutcome, Fault> {
-        let reachable = messages
+        let planned = messages
             .iter()
-            .take(self.savepoint_batch_size * MAX_SAVEPOINTS);
-        let mut converted: Vec<_> = reachable
-            .map(|message| ConvertedMessage::new(context, program, rows, *message))
+            .take(plan.message_limit().unwrap_or(usize::MAX));
+        let mut converted: Vec<_> = planned
+            .enumerate()
+            .map(|(index, message)| ConvertedMessage::new(context, plan, rows, index, *message))
             .collect();
+        if let [message] = converted.as_mut_slice()
+            && message.record.is_truncate()
+        {
+            self.refuse_late_truncate(context, message).await?;
+        }
         let identities = converted.iter().filter_map(|message| message.identity);
         let ids = identities.flat_map(LedgerIdentity::entry_ids).collect();
         let mut entries = self.read_entries(context, ids, pruned_until).await?;
@@ -102,7 +132,7 @@ impl LedgerSession {
             entries.pruned_until = pruned_until;
         }
         let mut outcome = self
-            .run_savepoint_batches(context, program, rows, &mut converted, &mut entries)
+            .run_savepoint_batches(context, rows, &mut converted, &mut entries)
             .await?;
         outcome.written_entry = entries
             .added
@@ -114,6 +144,28 @@ impl LedgerSession {
                 .await?;
         }
         Ok(outcome)
+    }
+
+    /// Refuses a truncate that would delete the rows of newer messages.
+    async fn refuse_late_truncate(
+        &mut self,
+        context: &LedgerContext,
+        message: &mut ConvertedMessage<'_>,
+    ) -> Result<(), Fault> {
+        let Some(LedgerIdentity::Key { version, .. }) = message.identity else {
+            return Ok(());
+        };
+        let newer = self
+            .connection
+            .query(&context.tables.select_newer(version))
+            .await?;
+        if !newer.is_empty() {
+            message.bound = Err(Misfit::Refused(Refusal::by_sink(
+                "the source table was truncated, but jetsink has applied newer messages already, whose \
+                 rows must stay; reload the table, see docs/guides/replica.md#reloading-a-table",
+            )));
+        }
+        Ok(())
     }
 
     /// Reads the entries with these IDs. Also notifies the operator if the database has lost this
@@ -154,7 +206,6 @@ impl LedgerSession {
     async fn run_savepoint_batches(
         &mut self,
         context: &LedgerContext,
-        program: &StatementProgram,
         rows: &BatchRows,
         converted: &mut [ConvertedMessage<'_>],
         entries: &mut TransactionEntries,
@@ -162,10 +213,11 @@ impl LedgerSession {
         let deadline = Instant::now() + context.dialect.max_transaction_duration;
         let mut outcome = TransactionOutcome::default();
         for _ in 0..MAX_SAVEPOINTS {
-            self.run_next_batch(context, program, converted, entries, &mut outcome)
+            self.run_next_batch(context, converted, entries, &mut outcome)
                 .await?;
             if outcome.handled == converted.len()
                 || outcome.has_yielded
+                || outcome.awaits_migration.is_some()
                 || outcome.is_blocked(rows)
                 || Instant::now() >= deadline
             {
@@ -180,7 +232,6 @@ impl LedgerSession {
     async fn run_next_batch(
         &mut self,
         context: &LedgerContext,
-        program: &StatementProgram,
         converted: &mut [ConvertedMessage<'_>],
         entries: &mut TransactionEntries,
         outcome: &mut TransactionOutcome,
@@ -195,13 +246,17 @@ impl LedgerSession {
         let mut has_failed = false;
         // Each failure rolls the batch back and cuts `range` at the failed message, until the
         // remaining messages succeed.
-        let (refused, superseding) = loop {
-            let batch = SavepointBatch::new(program, converted, range.clone(), entries);
+        let batch = loop {
+            let mut batch = SavepointBatch::new(converted, range.clone(), entries);
+            if let Some((index, fault)) = batch.unfit.take() {
+                range.end = index;
+                next_fault = Some(fault);
+            }
             if batch.executions.is_empty() {
-                break (batch.refused, batch.superseding);
+                break batch;
             }
             let Err(failure) = self.connection.run(&batch.executions).await else {
-                break (batch.refused, batch.superseding);
+                break batch;
             };
             let Some((execution, &index)) = batch
                 .executions
@@ -211,8 +266,14 @@ impl LedgerSession {
             else {
                 return Err(failure.fault);
             };
-            let fault = failure.fault.with_prefix(&execution.statement.name);
-            if !failure.is_undone || matches!(fault, Fault::SinkDown { .. }) {
+            let awaits_migration = failure.cause == FailureCause::AwaitsMigration;
+            let fault = if awaits_migration {
+                failure.fault
+            } else {
+                failure.fault.with_prefix(&execution.statement.name)
+            };
+            if !failure.is_undone || (matches!(fault, Fault::SinkDown { .. }) && !awaits_migration)
+            {
                 return Err(fault);
             }
             has_failed = true;
@@ -236,24 +297,45 @@ impl LedgerSession {
                 .min(MAX_MESSAGES_PER_SAVEPOINT)
         };
         entries.added.extend(std::mem::take(&mut entries.tentative));
-        outcome.faults.extend(refused);
-        outcome.superseding.extend(superseding);
+        outcome.faults.extend(batch.refused);
+        outcome.superseding.extend(batch.superseding);
+        outcome.replacing_snapshot_row = outcome
+            .replacing_snapshot_row
+            .or(batch.replacing_snapshot_row);
         outcome.handled = range.end;
-        match converted.get(range.end).zip(next_fault) {
-            Some((_, (fault, _))) if fault.is_throttling() && range.end > 0 => {
-                outcome.has_yielded = true
-            }
-            Some((message, fault)) => {
-                outcome.faults.insert(message.position, fault);
-                outcome.handled += 1;
-            }
-            None => {}
+        if let Some((message, failure)) = converted.get(range.end).zip(next_fault) {
+            outcome.note_failure_of_next(message, failure);
         }
         Ok(())
     }
 }
 
 impl TransactionOutcome {
+    /// Notes the failure of the message that follows the handled messages.
+    fn note_failure_of_next(
+        &mut self,
+        message: &ConvertedMessage<'_>,
+        (mut fault, cause): (Fault, FailureCause),
+    ) {
+        if fault.is_throttling() && self.handled > 0 {
+            self.has_yielded = true;
+            return;
+        }
+        if cause == FailureCause::AwaitsMigration {
+            let record = message.record;
+            // A redriven copy is out of order. Its migration is over, so its wait would never end.
+            let is_delivered_copy = record.consumer_sequence != 0 && original_of(record).is_some();
+            if !is_delivered_copy {
+                let message = format!("message {}", record.stream_sequence);
+                self.awaits_migration = Some(fault.with_prefix(&message));
+                return;
+            }
+            fault = Fault::Refused(Refusal::by_sink(fault.detail()));
+        }
+        self.faults.insert(message.position, (fault, cause));
+        self.handled += 1;
+    }
+
     /// Returns whether the later messages must wait for the next write.
     pub(super) fn is_blocked(&self, rows: &BatchRows) -> bool {
         self.last_fault()
@@ -268,17 +350,23 @@ impl TransactionOutcome {
 impl<'a> ConvertedMessage<'a> {
     fn new(
         context: &LedgerContext,
-        program: &StatementProgram,
+        plan: &'a TransactionPlan<'a>,
         rows: &'a BatchRows,
-        (position, record): PositionedMessage<'_>,
+        index: usize,
+        (position, record): PositionedMessage<'a>,
     ) -> Self {
         let row = rows.of_message(position).start;
+        let program = &plan.configured;
         let values = program.convert(rows, row);
         // Only rows with the setting `key` have a rank.
         let identity = match context.layout.rank_of(rows, row) {
             None => Some(LedgerIdentity::of_message(record)),
             Some((created, sequence)) => values.as_ref().ok().map(|values| LedgerIdentity::Key {
-                hash: program.key_hash(values, context.settings.dialect().time_precision),
+                hash: if record.is_truncate() {
+                    TRUNCATE_KEY
+                } else {
+                    program.key_hash(values, context.settings.dialect().time_precision)
+                },
                 version: RowVersion {
                     created,
                     sequence,
@@ -288,8 +376,11 @@ impl<'a> ConvertedMessage<'a> {
         };
         Self {
             position,
+            record,
             identity,
-            values,
+            bound: values
+                .map_err(Misfit::from)
+                .and_then(|values| plan.bind(index, record, (rows, row), values)),
             is_delete: context.layout.is_delete(rows, row),
             repeats_left: if context.tables.has_key() {
                 MAX_REPEATS
@@ -297,6 +388,16 @@ impl<'a> ConvertedMessage<'a> {
                 0
             },
         }
+    }
+
+    /// Returns whether the message is a row of a snapshot, and the ledger knows its key already.
+    fn repeats_snapshot(&self, entries: &TransactionEntries) -> bool {
+        self.record
+            .change()
+            .is_some_and(|change| change.kind == ChangeKind::SnapshotRow)
+            && self
+                .identity
+                .is_some_and(|identity| entries.knows_key(identity))
     }
 
     /// Uses up one retry and returns true, if a race can explain the failure and a retry is left.
@@ -314,7 +415,6 @@ impl<'a> SavepointBatch<'a> {
     /// Collects the statements of the messages in `range` that are not applied yet. Their ledger
     /// entries replace `entries.tentative`.
     fn new(
-        program: &'a StatementProgram,
         converted: &'a [ConvertedMessage<'_>],
         range: Range<usize>,
         entries: &mut TransactionEntries,
@@ -330,6 +430,7 @@ impl<'a> SavepointBatch<'a> {
             let decision = message
                 .identity
                 .map_or(LedgerDecision::Apply, |identity| entries.decide(identity));
+            let repeats_snapshot = message.repeats_snapshot(entries);
             let mut refuse = |refusal| {
                 batch.refused.push((
                     message.position,
@@ -342,8 +443,8 @@ impl<'a> SavepointBatch<'a> {
                     .into_iter()
                     .for_each(|identity| entries.record(identity))
             };
-            match (decision, &message.values) {
-                (LedgerDecision::Apply, Ok(values)) => {
+            match (decision, &message.bound) {
+                (LedgerDecision::Apply, Ok(BoundMessage { program, values })) => {
                     let mode = RunMode {
                         is_delete: message.is_delete,
                         may_wait: index == 0,
@@ -351,9 +452,18 @@ impl<'a> SavepointBatch<'a> {
                     };
                     batch.executions.extend(program.executions(values, mode));
                     batch.messages.resize(batch.executions.len(), index);
+                    if repeats_snapshot {
+                        batch
+                            .replacing_snapshot_row
+                            .get_or_insert(message.record.stream_sequence);
+                    }
                     record();
                 }
-                (LedgerDecision::Apply, Err(refusal)) => refuse(refusal.clone()),
+                (LedgerDecision::Apply, Err(Misfit::Refused(refusal))) => refuse(refusal.clone()),
+                (LedgerDecision::Apply, Err(misfit @ Misfit::AwaitsMigration(_))) => {
+                    batch.unfit = Some((index, misfit.clone().into_failure()));
+                    break;
+                }
                 (LedgerDecision::Applied, _) => record(),
                 (LedgerDecision::Superseded(version), _) => batch.superseding.push(version),
                 (LedgerDecision::Unknown(pruned_until), _) => refuse(pruned_refusal(pruned_until)),

@@ -204,9 +204,12 @@ impl<'sink> Writer for TableBatchWriter<'sink> {
             // whether the table or the messages are at fault.
             let stored = call
                 .positions()
-                .filter(|position| !call.has_failed(*position))
-                .find_map(|position| rows.of_message(position).next());
-            if let Some(row) = stored.and_then(|row| rows.as_test_row(row, layout)) {
+                .zip(call.messages())
+                .filter(|(position, _)| !call.has_failed(*position))
+                .find_map(|(position, record)| Some((rows.of_message(position).next()?, record)));
+            if let Some(row) =
+                stored.and_then(|(row, record)| rows.as_test_row(row, layout, record))
+            {
                 *table.accepted_row.lock() = Some(Arc::new(row));
             }
             Ok(())

@@ -1,0 +1,22 @@
+//! The settings `replica` and `follow_source`: the table is the copy of another, the *source*
+//! (docs/guides/replica.md, adr/0039-the-copy-is-the-mapping.md).
+//!
+//! | module | job |
+//! |---|---|
+//! | `events` | with `follow_source`, groups the messages of a transaction by their fields |
+//! | `mapping` | finds the column of each field, or the reason why an event must wait |
+//! | `values` | restores the values that the decoded row cannot express |
+//! | `warnings` | names the ways in which the copy differs from its source without an error |
+
+mod events;
+mod mapping;
+mod values;
+mod warnings;
+
+#[cfg(test)]
+mod tests;
+
+pub(super) use self::events::{EventRow, SourceEvent, SourceEvents};
+pub(super) use self::mapping::{FieldMapping, Misfit};
+pub(super) use self::values::{may_need_restoring, source_value};
+pub(super) use self::warnings::ReplicaWarnings;
