@@ -118,6 +118,7 @@ async fn search(
             catalog: &*catalog,
             pattern: "*",
             taken: &[],
+            is_replica: false,
         };
         uncovered.extend(subjects(&search, &files).await?);
     }

@@ -158,10 +158,15 @@ impl Text {
 
     /// Sets a key, unless a flag or a variable has set it.
     pub(in crate::cli) fn set_default(&mut self, section: &str, key: &str, value: &str) {
-        self.section(section);
-        if self.line_of(key).is_none() {
+        if !self.has_key(section, key) {
             self.push(Some(key), format!("{key} = {value}"));
         }
+    }
+
+    /// Whether the section has this key. The section gets the next line.
+    pub(in crate::cli) fn has_key(&mut self, section: &str, key: &str) -> bool {
+        self.section(section);
+        self.line_of(key).is_some()
     }
 
     /// The first of these keys that a flag or a variable sets.

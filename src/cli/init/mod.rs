@@ -53,7 +53,7 @@ pub(super) struct Arguments {
     #[arg(long, requires = "to", conflicts_with = "watch")]
     propose_columns: bool,
     /// With --table '*': the tables are a copy of a database, so write without foreign keys and,
-    /// except in MySQL, without triggers
+    /// except in MySQL, without triggers, and follow the columns of the source
     #[arg(long, conflicts_with = "watch")]
     replica: bool,
     #[command(flatten)]

@@ -6,6 +6,7 @@
 
 use super::lines::ProposedColumn;
 use super::proposal::MessageSample;
+use super::replica;
 use super::supply::{SuppliedValue, SuppliedValues};
 use super::text::{Proposal, TableMisfit};
 use crate::base::text::counted;
@@ -33,6 +34,8 @@ pub(super) struct TableFit<'a> {
     pub(super) is_bucket: bool,
     /// Whether the configuration names a ledger.
     pub(super) has_ledger: bool,
+    /// Whether the table may get `follow_source`, since it is a copy of the events' source.
+    pub(super) may_follow_source: bool,
 }
 
 /// A column, and the value that the messages supply for it.
@@ -50,9 +53,19 @@ impl<'a> TableFit<'a> {
             key: self.key(&supplied_columns).unwrap_or_default(),
             ledger: self.needs_ledger().then_some(ledger),
             misfit: self.misfit(&supplied_columns),
+            follows_source: self.may_follow_source && self.needs_ledger(),
+            supplied_columns: supplied_columns
+                .iter()
+                .map(|(column, _)| column.name.clone())
+                .collect(),
             ..Proposal::default()
         };
         for (column, value) in &supplied_columns {
+            let is_key =
+                proposal.key.contains(&column.name) || self.outline.key.contains(&column.name);
+            if proposal.follows_source && !is_key {
+                continue;
+            }
             let path = toml_string(&value.path);
             let setting = match self.options(column, value).join(", ").as_str() {
                 "" => path,
@@ -60,7 +73,11 @@ impl<'a> TableFit<'a> {
             };
             proposal.columns += &format!("{} = {setting}\n", toml_key(&column.name));
         }
-        self.list_unstored_fields(&lines, &supplied_columns, &mut proposal);
+        if proposal.follows_source {
+            proposal.notes = replica::differences(self.sample, self.table, self.outline);
+        } else {
+            self.list_unstored_fields(&lines, &supplied_columns, &mut proposal);
+        }
         if !self.uses_ledger() && !self.has_columns_of_jetsink() {
             proposal.notes.push(format!(
                 "table {} lacks jetsink's own columns; jetsink check --connect prints the SQL that adds them",
@@ -130,7 +147,8 @@ impl<'a> TableFit<'a> {
     }
 
     fn has_columns_of_jetsink(&self) -> bool {
-        self.has_all(&IDENTITY_COLUMNS) || self.has_all(&VERSION_COLUMNS)
+        let are_of_source = self.may_follow_source && self.sample.has_field("stream_sequence");
+        !are_of_source && (self.has_all(&IDENTITY_COLUMNS) || self.has_all(&VERSION_COLUMNS))
     }
 
     fn needs_ledger(&self) -> bool {
@@ -246,11 +264,7 @@ impl<'a> TableFit<'a> {
             | ColumnContent::Time
             | ColumnContent::Other => {}
         }
-        let refuses_empty_string = matches!(
-            column.content,
-            ColumnContent::Time | ColumnContent::Uuid | ColumnContent::Other
-        );
-        if refuses_empty_string && field.shape.has_empty_strings() {
+        if column.content.refuses_empty_string() && field.shape.has_empty_strings() {
             options.push("empty_is_null = true".to_owned());
         }
         // The NULL of a source table must stay NULL in its copy.

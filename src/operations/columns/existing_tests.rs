@@ -14,7 +14,9 @@ fn table(definitions: &str) -> ExistingTable {
         let mut words = definition.split(' ');
         let mut column = ExistingColumn {
             name: words.next().unwrap().to_owned(),
+            type_name: String::new(),
             content: ColumnContent::Text,
+            is_nullable: true,
             fallback: ColumnFallback::Null,
         };
         for word in words {
@@ -38,6 +40,7 @@ struct FitScenario {
     key: Vec<String>,
     has_ledger: bool,
     has_changes: bool,
+    may_follow_source: bool,
     is_bucket: bool,
 }
 
@@ -58,6 +61,7 @@ impl FitScenario {
             table: &table(definitions),
             is_bucket: self.is_bucket,
             has_ledger: self.has_ledger,
+            may_follow_source: self.may_follow_source,
         };
         fit.propose("applied".to_owned())
     }
@@ -161,4 +165,36 @@ fn a_ledger_is_beside_its_table_and_has_a_short_name_of_its_own() {
     assert_ne!(name("orders", "A"), name("orders", "B"));
     assert_ne!(name("orders", "A"), name("Orders", "A"));
     assert_eq!(name(&"x".repeat(63), "A").len() + "_state".len(), 63);
+}
+
+#[test]
+fn a_replica_lists_only_its_key_and_names_what_differs() {
+    let scenario = FitScenario {
+        has_changes: true,
+        may_follow_source: true,
+        ..FitScenario::default()
+    };
+    let proposal = scenario.propose(
+        "id primary, stream, stream_sequence, timestamp, full_name, twice computed, shape",
+        &[r#"{"id":1,"stream":"a","stream_sequence":2,"timestamp":3,"fullName":"b","twice":2,"phone":null}"#],
+    );
+    assert!(proposal.follows_source && proposal.ledger.is_some());
+    assert_eq!(proposal.columns, "id = \"payload.id\"\n");
+    let [without_column, without_field] = proposal.notes.as_slice() else {
+        panic!("{:?}", proposal.notes);
+    };
+    assert!(
+        without_column.contains("no column for phone,"),
+        "{without_column}"
+    );
+    assert!(
+        without_field.contains("no field for shape "),
+        "{without_field}"
+    );
+
+    let of_jetsink = scenario.propose(
+        "id primary, name, stream_sequence, stream_created",
+        &[r#"{"id":1,"name":"a"}"#],
+    );
+    assert!(!of_jetsink.follows_source && of_jetsink.columns.contains("name = "));
 }

@@ -28,6 +28,7 @@ impl<'a> ExportProposal<'a> {
                 table,
                 secret_headers: Redaction::default(),
                 mirrors_buckets: false,
+                follows_source: false,
             },
         };
         Ok(Self {

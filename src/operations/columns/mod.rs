@@ -4,6 +4,7 @@
 //!
 //! The module `proposal` collects the fields of the messages, and `lines` turns them into the
 //! columns of a new table. `existing` and `supply` match them with an existing table instead.
+//! `replica` names what the copy of a source table will lack.
 //! `text` formats the result, and `types` infers the types for `--column` flags.
 
 mod existing;
@@ -12,6 +13,7 @@ mod existing_tests;
 mod export;
 mod lines;
 mod proposal;
+mod replica;
 mod supply;
 #[cfg(test)]
 mod tests;
@@ -85,6 +87,7 @@ pub(crate) struct ColumnProposer {
     table: TableOutline,
     secret_headers: Redaction,
     mirrors_buckets: bool,
+    follows_source: bool,
 }
 
 impl ColumnProposer {
@@ -132,6 +135,7 @@ impl ColumnProposer {
         Ok(Self {
             secret_headers,
             mirrors_buckets: false,
+            follows_source: false,
             transform: has_transform.then(open).transpose()?,
             table,
         })
@@ -141,6 +145,12 @@ impl ColumnProposer {
     /// because an existing configuration may be meant to keep every revision.
     pub(crate) const fn mirroring_buckets(mut self) -> Self {
         self.mirrors_buckets = true;
+        self
+    }
+
+    /// Whether to propose `follow_source` for an existing table that needs a ledger.
+    pub(crate) const fn following_source(mut self, follows_source: bool) -> Self {
+        self.follows_source = follows_source;
         self
     }
 
@@ -184,11 +194,15 @@ impl ColumnProposer {
             counted(sample.messages(), "message"),
             settings.consumer.stream
         );
+        // The source of a replica can itself be a table of jetsink.
+        let is_copy = self.follows_source && sample.has_field("stream_sequence");
         Ok(match table {
-            Some(table) if !self.table.adds_columns && !has_builtin_columns(table) => Proposal {
-                heading: format!("{origin}, for the existing table {}.", table.name),
-                ..self.fit(&sample, settings, table)
-            },
+            Some(table) if !self.table.adds_columns && (is_copy || !has_builtin_columns(table)) => {
+                Proposal {
+                    heading: format!("{origin}, for the existing table {}.", table.name),
+                    ..self.fit(&sample, settings, table)
+                }
+            }
             Some(_) | None => Proposal {
                 heading: format!("{origin}. Check the types before jetsink creates the table."),
                 ..self.all_fields(&sample, settings, table)
@@ -309,6 +323,7 @@ impl ColumnProposer {
             table,
             is_bucket: bucket_of(&consumer.stream).is_some(),
             has_ledger: settings.sink.chosen().has_ledger(),
+            may_follow_source: self.follows_source,
         };
         let mut proposal = fit.propose(ledger_name(
             &table.name,

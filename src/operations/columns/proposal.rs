@@ -116,6 +116,11 @@ impl MessageSample {
         self.item.declare(declared, MAX_FIELDS);
     }
 
+    /// Whether any body has this top-level field.
+    pub(super) fn has_field(&self, name: &str) -> bool {
+        self.body.children.iter().any(|(field, _)| field == name)
+    }
+
     /// Whether each body is an array of objects.
     pub(super) fn has_only_batches(&self) -> bool {
         self.arrays == self.messages() && self.item.has_columns_within()

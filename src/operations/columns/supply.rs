@@ -2,7 +2,7 @@
 
 use super::lines::ProposedColumn;
 use super::proposal::{MessageSample, SampledField};
-use crate::message::proposal::names::snake_case;
+use crate::message::proposal::names::letters_of;
 use crate::message::record::child_path;
 
 /// A value in the messages, and the column name that matches it.
@@ -120,9 +120,4 @@ impl<'a> SuppliedValues<'a> {
             })
         })
     }
-}
-
-/// Normalizes a name, so that `AlbumId`, `album_id` and `albumid` are equal.
-fn letters_of(name: &str) -> String {
-    snake_case(name).replace('_', "")
 }

@@ -11,6 +11,10 @@ pub(crate) struct Proposal {
     pub(crate) key: Vec<String>,
     /// The proposed name of a ledger, the table that lists the applied messages.
     pub(crate) ledger: Option<String>,
+    /// Whether the table needs `follow_source`, because `columns` has only the key.
+    pub(crate) follows_source: bool,
+    /// The columns of an existing table for which the messages have values.
+    pub(crate) supplied_columns: Vec<String>,
     /// Whether each item of the payload gets a row.
     pub(super) has_rows: bool,
     /// An alternative to `columns`, for the case that the setting `rows` cannot be appended.

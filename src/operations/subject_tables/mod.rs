@@ -2,7 +2,7 @@
 //!
 //! A table is named after the last token of its subject, and is created if necessary. A subject
 //! with Debezium's change events mirrors a source table, so it needs an existing table with a
-//! primary key. `partitions` keeps two subjects from writing the same rows.
+//! key. `partitions` keeps two subjects from writing the same rows.
 
 mod partitions;
 
@@ -54,6 +54,11 @@ pub(crate) enum SubjectExclusion {
     #[error("it has Debezium's {0}")]
     Metadata(&'static str),
     #[error("the destination has no table {0} with a primary key")]
+    NoTable(String),
+    #[error(
+        "the destination has no table {0} with a primary key; add a primary key to that table, also in \
+         the source. With --replica, a single unique index of NOT NULL columns is enough"
+    )]
     NoKey(String),
     #[error(
         "another subject has table {0} too; choose one with --subject, and its schema with --table 'SCHEMA.*'"
@@ -75,6 +80,8 @@ pub(crate) struct SubjectTable {
     pub(crate) debezium: Option<DebeziumKind>,
     pub(crate) origin: DebeziumOrigin,
     pub(crate) features: TableFeatures,
+    /// The table has no primary key, so `existing` has its only unique index in that place.
+    pub(crate) has_unique_key: bool,
 }
 
 #[derive(Default)]
@@ -92,6 +99,7 @@ pub(crate) struct TableSearch<'a> {
     pub(crate) pattern: &'a str,
     /// The tables that have a pipeline already.
     pub(crate) taken: &'a [String],
+    pub(crate) is_replica: bool,
 }
 
 impl TableSearch<'_> {
@@ -147,6 +155,9 @@ impl TableSearch<'_> {
         let mut claimed = self.taken.to_vec();
         claimed.extend(preferred_tables.iter().map(|table| table.name.clone()));
         for mut table in preferred_tables {
+            if self.is_replica {
+                table.use_unique_key();
+            }
             let is_shared = self.count(&claimed, &table.name) > 1;
             if let Some(exclusion) = table.exclusion(is_shared) {
                 tables.left_out.push((table.subject, exclusion));
@@ -232,6 +243,7 @@ impl TableSearch<'_> {
             debezium,
             origin,
             features: TableFeatures::default(),
+            has_unique_key: false,
         };
         for name in names {
             table.name = name;
@@ -306,6 +318,20 @@ impl TableSearch<'_> {
 }
 
 impl SubjectTable {
+    /// Lets the only unique index of a copied table stand in for a missing primary key.
+    fn use_unique_key(&mut self) {
+        if self.debezium.is_some()
+            && let Some(table) = self
+                .existing
+                .as_mut()
+                .filter(|table| table.primary_key.is_empty())
+            && let Some(key) = table.only_unique_key()
+        {
+            table.primary_key = key.to_vec();
+            self.has_unique_key = true;
+        }
+    }
+
     /// Returns why Debezium's events cannot use this table. Plain events are never excluded.
     fn exclusion(&self, is_shared: bool) -> Option<SubjectExclusion> {
         self.debezium?;
@@ -313,11 +339,10 @@ impl SubjectTable {
             let table = self.name.clone();
             return Some(SubjectExclusion::ForbiddenSchema { table, grant });
         }
-        if self
-            .existing
-            .as_ref()
-            .is_none_or(|table| table.primary_key.is_empty())
-        {
+        let Some(table) = &self.existing else {
+            return Some(SubjectExclusion::NoTable(self.name.clone()));
+        };
+        if table.primary_key.is_empty() {
             return Some(SubjectExclusion::NoKey(self.name.clone()));
         }
         is_shared.then(|| SubjectExclusion::SharedTable(self.name.clone()))

@@ -1,8 +1,10 @@
 //! `jetsink init --table '*'`: writes a directory with a pipeline for each subject of a stream.
 //!
 //! `subject` proposes each pipeline, and `advice` names what can make a copy differ from its source.
+//! `source_settings` says what a replica needs of Debezium and of its source.
 
 mod advice;
+mod source_settings;
 mod subject;
 
 use std::path::Path;
@@ -76,11 +78,12 @@ pub(super) fn run(flags: &PipelineFlags, pattern: &str, path: &Path, is_replica:
             catalog: &*catalog,
             pattern,
             taken: &taken,
+            is_replica,
         };
         let tables = find_tables(&search, &mut pipelines)
             .await
             .map_err(search_failure)?;
-        plan(&search, tables, flags, is_replica, &mut pipelines).await?;
+        plan(&search, tables, flags, &mut pipelines).await?;
         connection.close(CLOSE_TIMEOUT).await;
         Ok::<_, ExitCode>(dead_letter_stream)
     }))??;
@@ -124,7 +127,7 @@ async fn find_tables(
     if tables
         .left_out
         .iter()
-        .any(|(_, exclusion)| matches!(exclusion, SubjectExclusion::NoKey(_)))
+        .any(|(_, exclusion)| matches!(exclusion, SubjectExclusion::NoTable(_)))
     {
         output::to_stderr(LOAD_SCHEMA);
     }
@@ -143,9 +146,9 @@ async fn plan(
     search: &TableSearch<'_>,
     tables: Vec<SubjectTable>,
     flags: &PipelineFlags,
-    is_replica: bool,
     pipelines: &mut PipelineDirectory<'_>,
 ) -> Result<(), ExitCode> {
+    let is_replica = search.is_replica;
     let sink = pipelines.sink();
     // The tables whose deletes run with foreign keys, and can therefore cascade.
     let mut ordinary_mirrors = Vec::new();
@@ -180,6 +183,9 @@ async fn plan(
     advice::report_differences(search.catalog, &copies, is_replica)
         .await
         .map_err(|error| search_failure(error.into()))?;
+    if is_replica {
+        source_settings::report_for(&copies);
+    }
     search
         .refuse_cascades(&ordinary_mirrors, &new)
         .await

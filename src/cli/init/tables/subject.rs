@@ -20,6 +20,7 @@ const DEBEZIUM_RULES: &str = r#"[{ decode = "debezium" }]"#;
 const WAIT_FOR_PARENTS: &str = r#""24h"  # how long a row waits for the row that it refers to"#;
 const REPLICA: &str =
     "true  # the source has already run the triggers and checked the foreign keys";
+const FOLLOW_SOURCE: &str = "true  # each field goes into the column of its name, and a field without a column waits for one";
 const FLATTENED_DELETES: &str = "its events are flattened, so a delete (__deleted) would be stored as \
     a row; remove ExtractNewRecordState from Debezium, and publish a new snapshot to an empty stream";
 
@@ -66,8 +67,13 @@ impl SubjectPipeline {
         if table.debezium.is_some() && !is_decoded {
             return leave_out("its rule in transform.rules needs decode = \"debezium\"".to_owned());
         }
-        let proposer =
-            ColumnProposer::open(&settings).map_err(|error| fail(EXIT_CONFIG, &chain(&error)))?;
+        let section = format!("sink.{}", settings.sink.name());
+        // The setting needs the proposed key and ledger, so a value that has loaded is false.
+        let follows_source =
+            is_replica && table.debezium.is_some() && !text.has_key(&section, "follow_source");
+        let proposer = ColumnProposer::open(&settings)
+            .map_err(|error| fail(EXIT_CONFIG, &chain(&error)))?
+            .following_source(follows_source);
         let proposal = proposer.propose_for(
             table.existing.as_ref(),
             connection,
@@ -91,18 +97,20 @@ impl SubjectPipeline {
                 table.name
             ));
         }
-        let sink = settings.sink.name();
-        text.add_proposal(sink, &proposal);
+        text.add_proposal(settings.sink.name(), &proposal);
         let proposed = text.load()?.settings;
         if table.origin.is_flattened && !recognizes_flattened_deletes(&proposed) {
             return leave_out(FLATTENED_DELETES.to_owned());
         }
         let is_mirror = has_key && proposal.ledger.is_some();
         if is_replica && is_mirror {
-            if let Err(obstacle) = check_replica(table, &proposed) {
+            if let Err(obstacle) = check_replica(table, &proposed, &proposal) {
                 return leave_out(obstacle.to_string());
             }
-            text.set_default(&format!("sink.{sink}"), "replica", REPLICA);
+            text.set_default(&section, "replica", REPLICA);
+            if proposal.follows_source {
+                text.set_default(&section, "follow_source", FOLLOW_SOURCE);
+            }
         } else if table.existing.is_some() {
             text.set_default("delivery", "give_up_after", WAIT_FOR_PARENTS);
         }
@@ -125,12 +133,18 @@ fn recognizes_flattened_deletes(settings: &Settings) -> bool {
         || settings.gate.transform.makes_deletes()
 }
 
-fn check_replica(table: &SubjectTable, settings: &Settings) -> Result<(), ReplicaObstacle> {
+fn check_replica(
+    table: &SubjectTable,
+    settings: &Settings,
+    proposal: &Proposal,
+) -> Result<(), ReplicaObstacle> {
     let outline = settings.sink.chosen().table_outline().unwrap_or_default();
     let columns: Vec<_> = outline
         .values
         .iter()
-        .map(|(name, _)| name.as_str())
+        .map(|(name, _)| name)
+        .chain(&proposal.supplied_columns)
+        .map(String::as_str)
         .collect();
     table.features.check_replica(&table.name, &columns)
 }

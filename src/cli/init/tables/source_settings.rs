@@ -1,0 +1,50 @@
+//! Prints what Debezium and the source database must be set to, so that a replica equals its source.
+//! The events do not show these settings.
+
+use crate::cli::init::directory::report;
+use crate::cli::output;
+use crate::operations::subject_tables::SubjectTable;
+
+const ALL_SOURCES: &str = "\
+The copy equals its source only if Debezium Server has these settings (docs/guides/replica.md):
+  debezium.format.value.replace.null.with.default=false
+  debezium.source.skipped.operations=none
+";
+const MYSQL: &str = "  debezium.source.bigint.unsigned.handling.mode=precise\n";
+const POSTGRES: &str = "  debezium.source.interval.handling.mode=string
+In the source, run ALTER TABLE ... REPLICA IDENTITY FULL for each table with values above 2 kB. Otherwise an
+update omits such a value, which the copy then lacks if the event that had it was refused.
+";
+
+/// `copies` are the tables that have just got a replica's pipeline.
+pub(super) fn report_for(copies: &[SubjectTable]) {
+    let of_debezium = || copies.iter().filter(|table| table.debezium.is_some());
+    if of_debezium().next().is_none() {
+        return;
+    }
+    output::to_stderr(ALL_SOURCES);
+    if of_debezium().any(|table| table.origin.is_mysql) {
+        output::to_stderr(MYSQL);
+    }
+    if of_debezium().any(|table| !table.origin.is_mysql) {
+        output::to_stderr(POSTGRES);
+    }
+    for table in of_debezium().filter(|table| table.has_unique_key && !table.origin.is_mysql) {
+        report(&format!(
+            "Table {} has no primary key, so its source refuses updates and deletes until you run there: \
+             ALTER TABLE {} REPLICA IDENTITY FULL;",
+            table.name,
+            name_in_source(table)
+        ));
+    }
+}
+
+/// Debezium's subject ends with the name that the table has in the source.
+fn name_in_source(table: &SubjectTable) -> String {
+    let name = table.subject.rsplit('.').next();
+    let parts = table.origin.schema.as_deref().into_iter().chain(name);
+    let quoted: Vec<_> = parts
+        .map(|part| format!("\"{}\"", part.replace('"', "\"\"")))
+        .collect();
+    quoted.join(".")
+}
