@@ -1,4 +1,4 @@
-//! `jetsink init --table '*'`, and its recipe in docs/guides/all-at-once.md.
+//! `jetsink init --table '*'`, and its recipe in docs/guides/replica.md.
 
 use serde_json::{Value, json};
 
@@ -7,7 +7,7 @@ use super::examples::guide;
 use super::table_recipes::database::Database;
 use crate::servers::{Mysql, Postgres};
 use crate::support::shell::{Shell, assert_ended};
-use crate::support::{CommandOutput, ServerKind};
+use crate::support::{CommandOutput, ServerKind, free_port};
 
 pub(super) const SHOWN_DATABASE: &str = "postgres://jetsink@127.0.0.1/replica";
 const ITEMS: &str = r#"CREATE TABLE items (order_id int, n int, sku text, PRIMARY KEY (order_id, n),
@@ -17,6 +17,7 @@ const ITEMS: &str = r#"CREATE TABLE items (order_id int, n int, sku text, PRIMAR
 pub(super) struct Replica {
     pub(super) shell: Shell,
     pub(super) database: Database,
+    admin_port: u16,
 }
 
 impl Replica {
@@ -24,7 +25,11 @@ impl Replica {
         let shell = Shell::new(ServerKind::New).await;
         let stream = json!({ "name": "CDC", "subjects": ["shop.>", "__debezium-heartbeat.>"] });
         shell.client.create_stream(&stream).await;
-        Self { shell, database }
+        Self {
+            shell,
+            database,
+            admin_port: free_port(),
+        }
     }
 
     pub(super) async fn sql(&self, sql: &str) -> Vec<String> {
@@ -46,9 +51,14 @@ impl Replica {
             .await;
     }
 
+    /// The guide from this heading on, with a free admin port.
+    pub(super) fn section(&self, heading: &str) -> String {
+        guide(&format!("replica#{heading}")).replace(":9464", &format!(":{}", self.admin_port))
+    }
+
     /// The commands of the recipe as a backfill.
     pub(super) fn recipe(&self) -> String {
-        let recipe = guide("all-at-once#Replicate a database");
+        let recipe = self.section("Make the copy");
         self.database
             .backfill_script(blocks(&recipe, "sh")[1], SHOWN_DATABASE)
     }

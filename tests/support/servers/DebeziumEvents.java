@@ -5,7 +5,10 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.Properties;
 
-/** Debezium's embedded engine for a PostgreSQL server of the tests. Arguments: its port and password. */
+/**
+ * Debezium's embedded engine for a PostgreSQL server of the tests. Arguments: its port, its password, and further
+ * settings as KEY=VALUE.
+ */
 public final class DebeziumEvents {
     public static void main(String[] arguments) {
         Properties properties = new Properties();
@@ -21,6 +24,10 @@ public final class DebeziumEvents {
                 "connector.class", "io.debezium.connector.postgresql.PostgresConnector",
                 "plugin.name", "pgoutput",
                 "offset.storage", "org.apache.kafka.connect.storage.MemoryOffsetBackingStore"));
+        for (int index = 2; index < arguments.length; index++) {
+            String[] setting = arguments[index].split("=", 2);
+            properties.put(setting[0], setting[1]);
+        }
         DebeziumEngine.create(Json.class).using(properties).notifying(DebeziumEvents::print).build().run();
     }
 

@@ -39,12 +39,12 @@ async fn each_subject_gets_its_own_table_in_postgres() {
         "public.payments_1",
         "public.visits",
         "public.visits_1",
-        "public.films",
     ] {
-        replica
-            .change(table, "r", json!({ "id": 1, "title": "Up" }))
-            .await;
+        replica.change(table, "r", json!({ "id": 1 })).await;
     }
+    replica
+        .change("public.films", "r", json!({ "id": 1, "title": "Up" }))
+        .await;
     replica
         .change("public.visits", "c", json!({ "id": 2 }))
         .await;
@@ -189,4 +189,41 @@ async fn a_backfill_that_starts_late_ends_where_the_others_of_its_stream_end() {
     replica.sql("ALTER TABLE hidden RENAME TO late").await;
     backfill.ends().await.assert_success();
     assert_eq!(replica.sql("SELECT id FROM late").await, ["1", "2"]);
+}
+
+#[tokio::test]
+async fn ordinary_schemas_need_no_edit() {
+    let replica = Replica::new(Database::Postgres(Postgres::start().await)).await;
+    replica.sql(
+        "CREATE TABLE codes (code text NOT NULL UNIQUE, label text);
+         CREATE TABLE twice (a int NOT NULL UNIQUE, b int NOT NULL UNIQUE);
+         CREATE TABLE logs (id serial PRIMARY KEY, number int GENERATED ALWAYS AS IDENTITY, stream text, timestamp text)",
+    ).await;
+    let log = |stream| json!({ "id": 1, "number": 7, "stream": stream, "timestamp": "noon" });
+    for (table, operation, row) in [
+        ("public.codes", "c", json!({ "code": "a", "label": "old" })),
+        ("public.codes", "u", json!({ "code": "a", "label": "new" })),
+        ("public.twice", "c", json!({ "a": 1, "b": 1 })),
+        ("public.logs", "c", log("stdout")),
+        ("public.logs", "u", log("stderr")),
+    ] {
+        replica.change(table, operation, row).await;
+    }
+    let ran = replica.backfill().await;
+    for words in [
+        "Wrote 2 pipelines",
+        "no table twice with a primary key",
+        "ALTER TABLE \"public\".\"codes\" REPLICA IDENTITY",
+        "skipped.operations=none",
+    ] {
+        assert_ended(&ran, 0, words);
+    }
+    assert_eq!(replica.sql("TABLE codes").await, ["a|new"]);
+    assert_eq!(replica.sql("TABLE logs").await, ["1|7|stderr|noon"]);
+    let check = replica
+        .command("jetsink check --connect -c pipelines")
+        .await
+        .assert_success()
+        .combined();
+    assert!(check.contains("setval"), "{check}");
 }

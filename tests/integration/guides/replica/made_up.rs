@@ -3,16 +3,13 @@
 use jetsink::disposition::Rng;
 use rusqlite::{Connection, ErrorCode};
 
+use super::articles::{self, Articles};
 use super::{Replica, random_change};
 use crate::guides::table_recipes::database::Database;
 use crate::servers::{Mysql, Postgres};
 use crate::support::shell::assert_ended;
 
-const TABLES: [(&str, &[&str]); 3] = [
-    ("teams", &["id", "owner_id"]),
-    ("users", &["id", "email", "team_id", "order_count"]),
-    ("orders", &["id", "user_id"]),
-];
+const TABLES: [&str; 5] = ["teams", "users", "orders", "articles", "prices"];
 const SCHEMA: [&str; 4] = [
     "CREATE TABLE teams (id int PRIMARY KEY)",
     "CREATE TABLE users (id int PRIMARY KEY, email varchar(40) NOT NULL UNIQUE, team_id int, order_count int DEFAULT 0,
@@ -27,39 +24,78 @@ const COUNT: &str = "UPDATE users SET order_count = order_count + 1 WHERE id = N
 struct Source {
     connection: Connection,
     random: Rng,
+    articles: Articles,
 }
 
 impl Source {
     fn new() -> Self {
-        let mut sql = format!(
-            "{}; {TRIGGER} BEGIN {COUNT}; END; CREATE TABLE events (origin, event);",
-            SCHEMA.join(";")
-        );
-        for (table, columns) in TABLES {
-            let event = |operation: &str, side: &str, row: &str| {
-                let fields: Vec<_> = columns
-                    .iter()
-                    .map(|name| format!("'{name}', {row}.{name}"))
-                    .collect();
-                format!(
-                    "INSERT INTO events SELECT '{table}', json_object('op', '{operation}', '{side}', json_object({}))",
-                    fields.join(", ")
-                )
-            };
-            let insert = event("c", "after", "NEW");
-            let update = event("u", "after", "NEW");
-            let delete = event("d", "before", "OLD");
-            sql += &format!(
-                "CREATE TRIGGER {table}_c AFTER INSERT ON {table} BEGIN {insert}; END;
-                 CREATE TRIGGER {table}_u AFTER UPDATE ON {table} BEGIN {delete} WHERE OLD.id <> NEW.id; {update}; END;
-                 CREATE TRIGGER {table}_d AFTER DELETE ON {table} BEGIN {delete}; END;"
-            );
-        }
         let connection = Connection::open_in_memory().unwrap();
+        let sql = format!(
+            "{}; {}; {TRIGGER} BEGIN {COUNT}; END; CREATE TABLE events (origin, event);",
+            SCHEMA.join(";"),
+            articles::SCHEMA.join(";")
+        );
         connection.execute_batch(&sql).unwrap();
-        Self {
+        let mut source = Self {
             connection,
             random: Rng::seeded(1),
+            articles: Articles::default(),
+        };
+        TABLES.into_iter().for_each(|table| source.capture(table));
+        source.run("INSERT INTO prices VALUES (100, 1)");
+        for sql in source.articles.row_changes(&mut source.random) {
+            source.run(&sql);
+        }
+        source
+    }
+
+    fn columns(&self, table: &str) -> Vec<String> {
+        self.texts(&format!("SELECT name FROM pragma_table_info('{table}')"))
+    }
+
+    /// Creates the triggers that write the events of a table, with its present columns.
+    fn capture(&self, table: &str) {
+        let event = |operation: &str, side: &str, row: &str| {
+            let field = |name: &String| match (operation, name.as_str()) {
+                ("u", "body") => "'body', '__debezium_unavailable_value'".to_owned(),
+                _ => format!("'{name}', {row}.{name}"),
+            };
+            let fields: Vec<_> = self.columns(table).iter().map(field).collect();
+            format!(
+                "INSERT INTO events SELECT '{table}', json_object('op', '{operation}', '{side}', json_object({}))",
+                fields.join(", ")
+            )
+        };
+        let insert = event("c", "after", "NEW");
+        let update = event("u", "after", "NEW");
+        let delete = event("d", "before", "OLD");
+        self.run(&format!(
+            "CREATE TRIGGER {table}_c AFTER INSERT ON {table} BEGIN {insert}; END;
+             CREATE TRIGGER {table}_u AFTER UPDATE ON {table} BEGIN {delete} WHERE OLD.id <> NEW.id; {update}; END;
+             CREATE TRIGGER {table}_d AFTER DELETE ON {table} BEGIN {delete}; END;"
+        ));
+    }
+
+    /// Runs statements that write no event for their rows, and that can change the table's columns.
+    fn run_uncaptured(&self, table: &str, sql: &str) {
+        self.run(&format!(
+            "DROP TRIGGER {table}_c; DROP TRIGGER {table}_u; DROP TRIGGER {table}_d; {sql}"
+        ));
+        self.capture(table);
+    }
+
+    fn run(&self, sql: &str) {
+        if sql == "TRUNCATE prices" {
+            let sql = r#"DELETE FROM prices; INSERT INTO events VALUES ('prices', '{"op":"t"}')"#;
+            self.run_uncaptured("prices", sql);
+        } else if sql.starts_with("ALTER TABLE articles") {
+            self.run_uncaptured("articles", sql);
+        } else if let Err(error) = self.connection.execute_batch(sql) {
+            assert_eq!(
+                error.sqlite_error_code(),
+                Some(ErrorCode::ConstraintViolation),
+                "{error}"
+            );
         }
     }
 
@@ -71,18 +107,10 @@ impl Source {
 
     async fn publish_changes(&mut self, replica: &Replica) {
         for _ in 0..300 {
-            if let Err(error) = self
-                .connection
-                .execute_batch(&random_change(&mut self.random))
-            {
-                assert_eq!(
-                    error.sqlite_error_code(),
-                    Some(ErrorCode::ConstraintViolation),
-                    "{error}"
-                );
-            }
+            let sql = random_change(&mut self.random);
+            self.run(&sql);
         }
-        for (table, _) in TABLES {
+        for table in TABLES {
             let events = self.texts(&format!(
                 "SELECT event FROM events WHERE origin = '{table}' ORDER BY rowid"
             ));
@@ -93,13 +121,20 @@ impl Source {
                 .publish_many(&format!("shop.public.{table}"), events)
                 .await;
         }
-        self.connection.execute_batch("DELETE FROM events").unwrap();
+        self.run("DELETE FROM events");
+    }
+
+    async fn publish_round(&mut self, replica: &Replica) {
+        for sql in self.articles.next_round(&mut self.random) {
+            self.run(&sql);
+        }
+        self.publish_changes(replica).await;
     }
 }
 
 async fn copy_equals_source(database: Database) {
     let replica = Replica::new(database).await;
-    for statement in SCHEMA {
+    for statement in SCHEMA.into_iter().chain(articles::SCHEMA) {
         replica.sql(statement).await;
     }
     let trigger = if matches!(replica.database, Database::Postgres(_)) {
@@ -136,11 +171,12 @@ async fn copy_equals_source(database: Database) {
     }
     let run = format!("{variables}\nexec {run}");
     replica
-        .run_with_faults(&run, 1, async || source.publish_changes(&replica).await)
+        .run_with_faults(&run, 1, async || source.publish_round(&replica).await)
         .await;
 
-    for (table, columns) in TABLES {
-        let values: Vec<_> = columns
+    for table in TABLES {
+        let values: Vec<_> = source
+            .columns(table)
             .iter()
             .map(|name| format!("ifnull({name}, '')"))
             .collect();

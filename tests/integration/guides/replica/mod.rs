@@ -1,16 +1,28 @@
-//! "Replicate a database" in docs/guides/all-at-once.md: a copy equals its source, despite kills and
-//! pipelines that lag. `made_up` and `nightly` supply the sources, and `init` has the odd tables.
+//! docs/guides/replica.md: a copy equals its source, despite kills, migrations and pipelines that
+//! lag. `made_up` and `nightly` supply the sources, and `articles` the table that they migrate. The
+//! other modules test single rules.
 
+mod articles;
 mod init;
+mod listed_columns;
 mod made_up;
+mod migrations;
 mod nightly;
+mod truncates;
+mod values;
+
+use std::cell::Cell;
+use std::fs;
+use std::time::Duration;
 
 use jetsink::disposition::Rng;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
+use self::articles::MIGRATIONS;
 use super::all_tables::Replica;
-use crate::support::{ensure, eventually, eventually_promptly};
+use crate::support::shell::Job;
+use crate::support::{CommandOutput, ensure, eventually, eventually_promptly, pace};
 
 /// Few ids and addresses, so that both are soon used again.
 const USERS: u64 = 30;
@@ -34,11 +46,61 @@ fn random_change(random: &mut Rng) -> String {
 }
 
 impl Replica {
+    /// Runs the guide's `init`, and then a backfill.
+    async fn backfill(&self) -> CommandOutput {
+        self.shell.run(&self.recipe()).await
+    }
+
+    /// Runs a command that needs the database's password.
+    async fn command(&self, line: &str) -> CommandOutput {
+        self.start(line).ends().await
+    }
+
+    fn start(&self, line: &str) -> Job {
+        let recipe = self.recipe();
+        let (variables, _) = recipe.split_once("\njetsink init").unwrap();
+        self.shell.start(&format!("{variables}\nexec {line}"))
+    }
+
+    /// Rewrites the file of the table `public.TABLE`.
+    fn edit(&self, table: &str, change: impl FnOnce(&str) -> String) {
+        let path = self
+            .shell
+            .path(&format!("pipelines/shop.public.{table}.toml"));
+        let text = fs::read_to_string(&path).unwrap();
+        let changed = change(&text);
+        assert_ne!(changed, text);
+        fs::write(path, changed).unwrap();
+    }
+
+    /// Asserts that there is a dead letter for each of these texts, and no other.
+    async fn assert_letters(&self, texts: &[&str]) {
+        let letters = self.shell.client.messages("PIPELINES_DLQ").await;
+        let letters: Vec<_> = letters
+            .iter()
+            .map(|letter| letter.json().to_string())
+            .collect();
+        assert_eq!(letters.len(), texts.len(), "{letters:#?}");
+        for text in texts {
+            assert!(
+                letters.iter().any(|letter| letter.contains(text)),
+                "{text}: {letters:#?}"
+            );
+        }
+    }
+
+    async fn status(&self) -> String {
+        let status = self.shell.run("jetsink status -c pipelines").await.text();
+        status.split_whitespace().collect::<Vec<_>>().join(" ")
+    }
+
     /// Starts the daemon with `run`, and kills it several times while it works. `publish` adds the
-    /// next changes to the stream, and is called twice for each kill and once more at the end.
+    /// next changes to the stream, and is called twice for each kill and once more at the end. It must
+    /// run all `MIGRATIONS` on the source.
     async fn run_with_faults(&self, run: &str, kills: usize, mut publish: impl AsyncFnMut()) {
         let pipelines = self.shell.path("pipelines").read_dir().unwrap().count() - 1;
         let mut random = Rng::seeded(1);
+        let mut migrated = 0;
         let mut daemon = self.shell.start(run);
         let durables: Vec<String> = eventually("each pipeline has its durable", async || {
             let names = self
@@ -56,7 +118,7 @@ impl Replica {
             let (leading, lagging) = shuffled.split_at(pipelines / 2);
             self.pause(lagging, Some("2100-01-01T00:00:00Z")).await;
             publish().await;
-            self.drained(leading).await;
+            self.drained(leading, &mut migrated).await;
 
             // A stopped daemon still has open pulls, whose deliveries the kill then loses.
             self.has_open_pulls(leading).await;
@@ -68,7 +130,8 @@ impl Replica {
             daemon = self.shell.start(run);
         }
         publish().await;
-        self.drained(&durables).await;
+        self.drained(&durables, &mut migrated).await;
+        assert_eq!(migrated, MIGRATIONS.len());
         daemon.signal(Signal::TERM);
         let log = daemon.ends().await.assert_success().err;
         let letters = self.shell.client.stream_info("PIPELINES_DLQ").await;
@@ -85,10 +148,26 @@ impl Replica {
         }
     }
 
-    async fn drained(&self, durables: &[String]) {
-        for durable in durables {
-            self.shell.client.drained("CDC", durable).await;
-        }
+    /// Waits for these pipelines. Meanwhile, runs the next migration whenever `status` asks for it.
+    async fn drained(&self, durables: &[String], migrated: &mut usize) {
+        let is_drained = Cell::new(false);
+        let wait = async {
+            for durable in durables {
+                self.shell.client.drained("CDC", durable).await;
+            }
+            is_drained.set(true);
+        };
+        let migrate = async {
+            while let Some((request, sql)) = MIGRATIONS.get(*migrated).filter(|_| !is_drained.get())
+            {
+                if self.status().await.contains(request) {
+                    self.sql(sql).await;
+                    *migrated += 1;
+                }
+                pace(Duration::from_millis(200)).await;
+            }
+        };
+        tokio::join!(wait, migrate);
     }
 
     async fn has_open_pulls(&self, durables: &[String]) {

@@ -8,6 +8,7 @@ use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::timeout;
 use tokio_postgres::SimpleQueryMessage;
 
+use super::articles::{self, Articles};
 use super::{Replica, random_change};
 use crate::guides::all_tables::SHOWN_DATABASE;
 use crate::guides::blocks;
@@ -21,7 +22,7 @@ use crate::support::{DEADLINE, clean_command, tool};
 /// The number of statements that change rows.
 const CHANGES: usize = 20_000;
 const KILLS: usize = 3;
-const TABLES: [&str; 7] = [
+const TABLES: [&str; 10] = [
     "teams",
     "users",
     "orders",
@@ -29,13 +30,36 @@ const TABLES: [&str; 7] = [
     "payments",
     "audit.orders",
     "marks",
+    "articles",
+    "prices",
+    "codes",
 ];
+const PLACEHOLDER: &str = "__debezium_unavailable_value";
+
+/// The guide's settings that do not describe the connection, as the embedded engine names them.
+fn settings_of_guide() -> Vec<String> {
+    let section = guide("replica#Set up Debezium");
+    let (_, settings) = blocks(&section, "properties")[0]
+        .split_once("offsets.dat")
+        .unwrap();
+    let lines = settings
+        .lines()
+        .filter(|line| line.starts_with("debezium."));
+    lines
+        .map(|line| {
+            line.replace("debezium.source.", "")
+                .replace("debezium.format.value.", "converter.")
+        })
+        .collect()
+}
 
 struct Source {
     /// Comes first, so that Debezium ends before its server.
     _debezium: Child,
     server: Postgres,
     random: Rng,
+    articles: Articles,
+    placeholders: usize,
     /// Two lines for each event: its topic, and the event.
     output: Lines<BufReader<ChildStdout>>,
 }
@@ -46,9 +70,15 @@ impl Source {
         server.sql("ALTER SYSTEM SET wal_level = logical").await;
         server.sql("ALTER SYSTEM SET fsync = off").await;
         server.restart().await;
+        server.sql(&articles::SCHEMA.join(";")).await;
         server.sql(include_str!("shop.sql")).await;
+        // The guide's last statement would keep the placeholders away.
+        let section = guide("replica#Set up Debezium");
+        let (preparation, _) = blocks(&section, "sql")[0].rsplit_once('\n').unwrap();
+        server.sql(preparation).await;
         let mut debezium = Command::from(clean_command(tool("debezium")))
             .args([&server.port().to_string(), Postgres::PASSWORD])
+            .args(settings_of_guide())
             .stdout(Stdio::piped())
             .kill_on_drop(true)
             .spawn()
@@ -56,6 +86,8 @@ impl Source {
         Self {
             server,
             random: Rng::seeded(1),
+            articles: Articles::default(),
+            placeholders: 0,
             output: BufReader::new(debezium.stdout.take().unwrap()).lines(),
             _debezium: debezium,
         }
@@ -74,6 +106,7 @@ impl Source {
             let topic = self.next_line().await;
             let event = self.next_line().await;
             replica.shell.client.publish(&topic, event.as_str()).await;
+            self.placeholders += usize::from(event.contains(PLACEHOLDER));
             if event.contains(text) {
                 return;
             }
@@ -82,6 +115,9 @@ impl Source {
 
     async fn publish_changes(&mut self, replica: &Replica, mut count: usize) {
         let client = connect(self.server.port()).await.unwrap();
+        for sql in self.articles.next_round(&mut self.random) {
+            client.batch_execute(&sql).await.unwrap();
+        }
         while count > 0 {
             let number = self.random.below(9);
             let sql = match self.random.below(20) {
@@ -91,6 +127,7 @@ impl Source {
                 1 => format!(
                     "UPDATE payments SET year = 2025 + 2026 - year WHERE order_id % 20 = {number}"
                 ),
+                2 => format!("UPDATE codes SET code = -code WHERE abs(code) = {number}"),
                 _ => random_change(&mut self.random),
             };
             match client.simple_query(&sql).await {
@@ -118,7 +155,9 @@ async fn a_copy_from_real_debezium_equals_its_source() {
     let url = format!("postgres://jetsink@127.0.0.1:{}/postgres", server.port());
     let mut replica = Replica::new(Database::Postgres(server)).await;
     replica.shell.variables.push(("PGPASSWORD", "right"));
-    let recipe = guide("all-at-once#Replicate a database").replace(SHOWN_DATABASE, &url);
+    let recipe = replica
+        .section("Make the copy")
+        .replace(SHOWN_DATABASE, &url);
     let commands = blocks(&recipe, "sh");
 
     source.publish_until(&replica, r#""snapshot":"last""#).await;
@@ -126,11 +165,31 @@ async fn a_copy_from_real_debezium_equals_its_source() {
     replica.shell.run(&load_schema).await.assert_success();
     replica.sql(blocks(&recipe, "sql")[0]).await;
     let (init, run) = commands[1].split_once('\n').unwrap();
-    assert_ended(&replica.shell.run(init).await, 0, "Wrote 8 pipelines");
+    assert_ended(&replica.shell.run(init).await, 0, "Wrote 11 pipelines");
 
     let count = CHANGES.div_ceil(2 * KILLS + 1);
     let publish = async || source.publish_changes(&replica, count).await;
     Box::pin(replica.run_with_faults(&format!("exec {run}"), KILLS, publish)).await;
+    assert!(source.placeholders > 0);
+
+    // The source has deleted this row while Debezium missed its changes.
+    replica.sql("INSERT INTO slots VALUES (100, 100)").await;
+    let reload = replica
+        .section("Reloading a table")
+        .replace("customers", "slots");
+    replica
+        .shell
+        .run(blocks(&reload, "sh")[0])
+        .await
+        .assert_success();
+    source.server.sql(blocks(&reload, "sql")[0]).await;
+    source.publish_until(&replica, r#""snapshot":"last""#).await;
+    let ran = replica
+        .shell
+        .run(&format!("{run} --until-end"))
+        .await
+        .assert_success();
+    assert!(!ran.err.contains("second snapshot"), "{}", ran.err);
 
     for table in TABLES {
         let sql = format!("SELECT whole::text FROM {table} whole ORDER BY 1");

@@ -27,6 +27,13 @@ CREATE TABLE payments_2026 PARTITION OF payments FOR VALUES IN (2026);
 CREATE SCHEMA audit;
 CREATE TABLE audit.orders (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, user_id int, copy jsonb);
 
+-- A table without a primary key. An update of its unique column must not leave the old row in the copy.
+CREATE TABLE codes (code int NOT NULL UNIQUE, label text);
+ALTER TABLE codes REPLICA IDENTITY FULL;
+
+-- The table is from articles.rs. Compression would keep its long values inside their rows.
+ALTER TABLE articles ALTER body SET STORAGE EXTERNAL;
+
 -- The event of a new row here shows that Debezium has sent all earlier changes.
 CREATE TABLE marks (id serial PRIMARY KEY);
 
@@ -51,4 +58,7 @@ INSERT INTO teams SELECT n, n FROM generate_series(0, 4) n;
 UPDATE users SET team_id = id % 5;
 INSERT INTO orders SELECT n, n % 20 FROM generate_series(1, 200) n;
 INSERT INTO slots SELECT n, n FROM generate_series(0, 9) n;
+INSERT INTO codes SELECT n, n FROM generate_series(0, 9) n;
+INSERT INTO articles VALUES (0, 'first', 0, repeat('0', 3000));
+INSERT INTO prices VALUES (100, 1);
 INSERT INTO marks DEFAULT VALUES;
