@@ -15,7 +15,7 @@ use tokio_postgres::{Client, Error};
 use tokio_util::task::AbortOnDropHandle;
 
 use self::declared_types::ChosenTypes;
-use self::parameter::{TextParameter, type_name};
+use self::parameter::TextParameter;
 use super::connect::connect;
 use super::copy_text::text_literal;
 use super::dialect::DIALECT;
@@ -265,11 +265,11 @@ impl LedgerConnection for PostgresLedger {
     async fn prepare(&mut self, statements: &[Statement]) -> Result<Vec<Vec<String>>, Fault> {
         let mut types = Vec::new();
         for statement in statements {
-            let prepared = self
+            let (prepared, type_names) = self
                 .prepare_as_declared(statement)
                 .await
                 .map_err(|error| unusable(statement, &error))?;
-            types.push(prepared.params().iter().map(type_name).collect());
+            types.push(type_names);
             self.prepared.push(prepared);
         }
         Ok(types)

@@ -7,8 +7,7 @@ use super::{Database, messages, write_all};
 use crate::servers::Postgres;
 use crate::support::{Rig, jetsink};
 
-const TABLE: &str =
-    "t (id integer UNIQUE, i integer, s smallint, l bigint, n numeric(12,2), x text)";
+const TABLE: &str = "t (id integer UNIQUE, i integer, s smallint, l bigint, n numeric(12,2), x text, j jsonb, u uuid)";
 const ROW: &str = "INSERT INTO t VALUES (1, 10, 10, 10, 10, '4711')";
 
 /// Returns the setting and the JSON value for a parameter such as `decimal 2.5`.
