@@ -164,7 +164,8 @@ codes! {
     /// need. Messages above `max_bytes` become dead letters with the reason `message_too_large`.
     PullLimit = "pull_limit", "refusal or warning; info if only defaults are affected";
     /// The configured `delivery.batch_bytes` is smaller than the server's largest message. Such a
-    /// message is pulled alone, which is slower.
+    /// message is pulled alone, which is slower. Before nats-server 2.10.16, jetsink instead sizes
+    /// its pulls and its memory for that message.
     BatchBytesTooSmall = "batch_bytes_too_small", "info";
     /// The durable delivers stored messages as slowly as they were published.
     ReplayOriginal = "replay_original", "warning";

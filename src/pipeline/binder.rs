@@ -18,7 +18,7 @@ use crate::config::Settings;
 use crate::delivery::{DeadLetterPublisher, Sink, SinkNotice};
 use crate::disposition::{Death, LeftBehind};
 use crate::jetstream::api::limit;
-use crate::jetstream::preflight::DestinationHistory;
+use crate::jetstream::preflight::{DestinationHistory, may_drop_large_redeliveries};
 use crate::nats::{
     AdvisoryMemory, AdvisoryReader, AwaitedPublisher, BindPlan, BoundConsumer, Connection,
     IsolatingSource, LetterEncryption, NatsAcker, NatsError, NatsPublisher, NoDeadLetters,
@@ -37,6 +37,8 @@ pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct NewBinding {
     pub(super) binding: Binding,
     pub(super) consumer: BoundConsumer,
+    /// The bytes that one pull may ask for, unless the durable allows fewer.
+    pub(super) pull_bytes: usize,
     /// The tasks that belong to the binding. Dropping the set ends them.
     pub(super) tasks: JoinSet<()>,
 }
@@ -168,7 +170,8 @@ impl<'a> Binder<'a> {
         } else {
             durable(&bound, !self.was_bound())
         };
-        let pulls = self.pull_settings(&durable);
+        let pull_bytes = self.pull_bytes(&bound);
+        let pulls = self.pull_settings(&durable, pull_bytes);
         // The channel takes the messages that the server gave up on from the advisory reader to the
         // source.
         let (to_runner, given_up) = mpsc::channel(if watches { Watched::QUEUE } else { 1 });
@@ -209,6 +212,7 @@ impl<'a> Binder<'a> {
         Ok(NewBinding {
             binding,
             consumer: bound,
+            pull_bytes,
             tasks,
         })
     }
@@ -226,7 +230,21 @@ impl<'a> Binder<'a> {
         Ok(self.connection.insert(connection).clone())
     }
 
-    fn pull_settings(&self, durable: &Durable) -> PullSettings {
+    /// Returns `delivery.batch_bytes`, raised to the largest message if the server needs that.
+    fn pull_bytes(&self, bound: &BoundConsumer) -> usize {
+        let batch_bytes = self.settings.delivery.batch_bytes;
+        let connection = bound.connection();
+        let is_pulled = !self.settings.consumer.watches();
+        if is_pulled
+            && may_drop_large_redeliveries(&connection.server_version(), bound.stream.as_deref())
+        {
+            batch_bytes.max(connection.largest_message())
+        } else {
+            batch_bytes
+        }
+    }
+
+    fn pull_settings(&self, durable: &Durable, bytes: usize) -> PullSettings {
         let delivery = &self.settings.delivery;
         PullSettings {
             messages: (delivery
@@ -234,7 +252,7 @@ impl<'a> Binder<'a> {
                 .saturating_mul(delivery.max_in_flight_batches)
                 / 2)
             .max(1),
-            bytes: delivery.batch_bytes,
+            bytes,
             bytes_give_way: true,
             expires: self.settings.consumer.expires,
             crash_limit: durable

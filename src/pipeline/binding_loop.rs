@@ -228,6 +228,7 @@ impl BindingLoop<'_> {
         let NewBinding {
             binding,
             consumer,
+            pull_bytes,
             mut tasks,
         } = bound;
         let mut watch = StreamWatch::new(
@@ -286,7 +287,7 @@ impl BindingLoop<'_> {
             ));
         }
         self.binder.note_bound(consumer);
-        self.runner.bind(binding);
+        self.runner.bind_with_pull_bytes(binding, pull_bytes);
         let ended = self.runner.run(self.stop).await;
         // A reload must not undo a deletion that came after it.
         self.reloads.mark_unchanged();

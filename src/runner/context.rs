@@ -1,6 +1,7 @@
 //! The state that the event loop of one pipeline shares with all its parts and tasks.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::Notify;
 
@@ -23,11 +24,19 @@ pub(super) struct RunnerContext {
     pub(super) delays: Delays,
     /// The durable that is bound now, and the connection to it.
     pub(super) binding: CurrentBinding,
+    /// The free memory that a pull needs: `delivery.batch_bytes`, unless the binding has raised it.
+    pub(super) pull_bytes: AtomicUsize,
     /// Every message that is in memory and not settled yet.
     pub(super) unacked: UnackedMessages,
     /// Wakes the event loop when a task has freed memory, or has changed something that stops the
     /// pulls.
     pub(super) wake_loop: Notify,
+}
+
+impl RunnerContext {
+    pub(super) fn pull_bytes(&self) -> usize {
+        self.pull_bytes.load(Ordering::Relaxed)
+    }
 }
 
 /// Shows other tasks which messages the runner has in memory and has not stored.

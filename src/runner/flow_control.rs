@@ -37,8 +37,6 @@ pub(super) struct FlowControl {
     updated_at: Instant,
     /// Why the graceful stop has begun.
     stopping: Option<Arc<str>>,
-    /// `delivery.batch_bytes`.
-    batch_bytes: usize,
     metrics: Arc<Metrics>,
     health: Health,
 }
@@ -53,16 +51,23 @@ pub(super) struct FlowInputs<'a> {
     pub(super) settler: &'a Settler,
     pub(super) monitor: &'a Monitor,
     pub(super) unacked: &'a UnackedMessages,
+    /// The free memory that a pull needs.
+    pub(super) pull_bytes: usize,
+}
+
+impl FlowInputs<'_> {
+    const fn is_full(&self, free: Budget) -> bool {
+        free.messages == 0 || free.bytes < self.pull_bytes
+    }
 }
 
 impl FlowControl {
-    pub(super) fn new(batch_bytes: usize, metrics: &Arc<Metrics>, health: Health) -> Self {
+    pub(super) fn new(metrics: &Arc<Metrics>, health: Health) -> Self {
         Self {
             pause: None,
             not_ready: Vec::new(),
             updated_at: Instant::now(),
             stopping: None,
-            batch_bytes,
             metrics: Arc::clone(metrics),
             health,
         }
@@ -113,22 +118,18 @@ impl FlowControl {
         let free = view.unacked.free();
         // The older messages that a catch-up waits for can always use the reserve.
         let (room, uses_reserve) = match view.modes.catch_up {
-            Some(_) => (usize::MAX, self.is_full(free)),
-            None => (room(view, free.messages), self.uses_reserve(view, free)),
+            Some(_) => (usize::MAX, view.is_full(free)),
+            None => (room(view, free.messages), Self::uses_reserve(view, free)),
         };
         let reserve = Budget {
             messages: 1,
-            bytes: self.batch_bytes,
+            bytes: view.pull_bytes,
         };
         let memory = if uses_reserve { reserve } else { free };
         Budget {
             messages: memory.messages.min(room).min(max_pull),
             ..memory
         }
-    }
-
-    const fn is_full(&self, free: Budget) -> bool {
-        free.messages == 0 || free.bytes < self.batch_bytes
     }
 
     /// Updates the cause of the pause, adds the paused time to the metrics, and logs a change.
@@ -157,8 +158,8 @@ impl FlowControl {
 
     /// Returns whether jetsink pulls one message beyond its permits: the waiting messages have used
     /// them up, and only another message can show who is to blame.
-    fn uses_reserve(&self, view: &FlowInputs<'_>, free: Budget) -> bool {
-        if !self.is_full(free) {
+    fn uses_reserve(view: &FlowInputs<'_>, free: Budget) -> bool {
+        if !view.is_full(free) {
             return false;
         }
         match view.output.witness_demand() {
@@ -181,7 +182,7 @@ impl FlowControl {
         let waits_for_trial = modes.breaker == BreakerMode::Waiting;
         let is_lane_full = output.subject_over_share(intake.permits()).is_some();
         let free = view.unacked.free();
-        let is_memory_full = free.messages == 0 && !self.uses_reserve(view, free);
+        let is_memory_full = free.messages == 0 && !Self::uses_reserve(view, free);
         let causes = [
             (modes.waits_for_sink(), Pause::ProbingSink),
             (self.is_stopping(), Pause::Stopping),

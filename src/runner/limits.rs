@@ -35,7 +35,7 @@ pub(crate) fn ack_pending_for_large_batches(settings: &DeliverySettings) -> Opti
     if settings.backlog_strategy != BacklogStrategy::LargeBatches {
         return None;
     }
-    let (_, unlimited) = fit_memory(settings, None);
+    let (_, unlimited) = fit_memory(settings, settings.batch_bytes, None);
     Some((BatchLimits::LARGE.permits + WAITING_ROOM).saturating_add(unlimited.parked.messages))
 }
 
@@ -76,6 +76,7 @@ pub(super) fn fit_waiting_room(
 /// deliver nothing new.
 pub(super) fn fit_memory(
     settings: &DeliverySettings,
+    pull_bytes: usize,
     max_ack_pending: Option<usize>,
 ) -> (usize, MemoryLoad) {
     let mut batch_size = settings.batch_size;
@@ -103,9 +104,7 @@ pub(super) fn fit_memory(
              batches set max_ack_pending of the durable to the number in `needed`"
         );
     }
-    let bytes = settings
-        .batch_bytes
-        .saturating_mul(settings.max_in_flight_batches);
+    let bytes = pull_bytes.saturating_mul(settings.max_in_flight_batches);
     let bounds = MemoryLoad {
         batches: Budget {
             messages: permits,
@@ -159,7 +158,7 @@ mod tests {
         }
         for limit in [Some(37_000), None] {
             assert!(allows_large_batches(&settings, limit));
-            let (_, mut bounds) = fit_memory(&settings, limit);
+            let (_, mut bounds) = fit_memory(&settings, settings.batch_bytes, limit);
             bounds.batches.messages = BatchLimits::LARGE.permits;
             assert_eq!(
                 fit_waiting_room(bounds, limit, false).messages,

@@ -58,6 +58,7 @@ impl RunnerParts {
             clock: Arc::clone(clock),
             delays: Delays::new(settings.retry, seed),
             binding: CurrentBinding::new(settings.crash_limit),
+            pull_bytes: settings.batch_bytes.into(),
             unacked: UnackedMessages::new(spans.clone()),
             wake_loop: Notify::new(),
             settings,

@@ -20,7 +20,8 @@ pub struct DeliverySettings {
     /// PostgreSQL or MySQL can use larger batches. See docs/internals/performance.md#at-a-distance.
     #[schemars(range(min = 1))]
     pub batch_size: usize,
-    /// The maximum size of a batch. A larger message is pulled alone and forms its own batch.
+    /// The maximum size of a batch. A larger message forms its own batch. Before nats-server 2.10.16,
+    /// jetsink raises the value to the server's largest message for its pulls and its memory.
     #[serde(with = "ByteSize")]
     pub batch_bytes: usize,
     /// How long jetsink waits for more messages before it writes a batch that is not full. With

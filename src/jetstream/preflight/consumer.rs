@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::creation::{IMPOSED_REMEDY, vanished_durable, waiting_work_queue};
 use super::facts::{Facts, FetchResult, Outcome};
 use super::plan::{DestinationHistory, Plan, overlaps, time};
+use super::versions::may_drop_large_redeliveries;
 use crate::base::subject::without_partition;
 use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::{ConsumerConfig, ConsumerInfo, StreamInfo, limit};
@@ -29,9 +30,17 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     } = plan;
     let largest = facts.server.max_payload + OVERHEAD;
     if *batch_bytes < largest && !plan.defaulted.batch_bytes {
+        let consequence = if may_drop_large_redeliveries(
+            &facts.server.version,
+            facts.stream.found(),
+        ) {
+            "servers before 2.10.16 do not redeliver a message that exceeds a pull, so jetsink sizes its pulls and its \
+             memory for the largest message"
+        } else {
+            "a message that exceeds a batch is pulled alone"
+        };
         let seen = format!(
-            "delivery.batch_bytes is {batch_bytes} bytes, and the server's max_payload allows messages of {largest}; a \
-             message that exceeds a batch is pulled alone"
+            "delivery.batch_bytes is {batch_bytes} bytes, and the server's max_payload allows messages of {largest}; {consequence}"
         );
         findings.push(Finding::info(Code::BatchBytesTooSmall, seen));
     }

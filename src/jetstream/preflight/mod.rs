@@ -49,6 +49,7 @@ pub(crate) use position::{durable_ahead, is_ahead, new_destination};
 pub use retention::removed_schedule;
 pub(crate) use retention::{OVERLAP_REMEDY, overlap_on_work_queue};
 pub use target::{forgets, refuses};
+pub(crate) use versions::may_drop_large_redeliveries;
 pub(crate) use watcher::{never_exhausts, unwatchable};
 
 use crate::diagnostics;

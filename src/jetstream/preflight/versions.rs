@@ -56,6 +56,24 @@ const SERVER_BUGS: &[ServerBug] = &[
 const VERSION_METADATA_KEY: &str = "_nats.ver";
 /// The first server version that writes this metadata.
 const FIRST_VERSION_WITH_METADATA: Version = (2, 11, 0);
+/// The first server version that keeps a redelivery in its queue if a pull is too small for it.
+const FIRST_VERSION_KEEPING_REDELIVERIES: Version = (2, 10, 16);
+
+/// Whether the stream's leader may put off a redelivery that exceeds a pull for another ack wait.
+/// Pulling such a message alone then comes too late, so it would never arrive.
+pub(crate) fn may_drop_large_redeliveries(
+    server_version: &str,
+    stream: Option<&StreamInfo>,
+) -> bool {
+    let has_metadata =
+        stream.map(|stream| stream.config.metadata.contains_key(VERSION_METADATA_KEY));
+    version(server_version).is_some_and(|connected| match has_metadata {
+        Some(true) => false,
+        // The leader is an older server, of which nothing more is known.
+        Some(false) if connected >= FIRST_VERSION_WITH_METADATA => true,
+        Some(false) | None => connected < FIRST_VERSION_KEEPING_REDELIVERIES,
+    })
+}
 
 /// The version of the stream's leader, and how a finding names that server.
 fn leader(facts: &Facts, stream: &StreamInfo) -> Option<(Version, String)> {
@@ -102,6 +120,25 @@ pub(super) fn assess(facts: &Facts, findings: &mut Vec<Finding>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn large_redeliveries_are_safe_only_if_the_leader_is_known_to_keep_them() {
+        let plain = StreamInfo::default();
+        let mut of_new_leader = StreamInfo::default();
+        let metadata = &mut of_new_leader.config.metadata;
+        metadata.insert(VERSION_METADATA_KEY.to_owned(), "2.11.0".to_owned());
+        for (connected, stream, expected) in [
+            ("2.9.10", None, true),
+            ("2.10.15", Some(&plain), true),
+            ("2.10.16", Some(&plain), false),
+            ("2.15.1", None, false),
+            ("2.15.1", Some(&plain), true),
+            ("2.9.10", Some(&of_new_leader), false),
+        ] {
+            let may_drop = may_drop_large_redeliveries(connected, stream);
+            assert_eq!(may_drop, expected, "{connected}");
+        }
+    }
 
     #[test]
     fn each_fix_ends_its_mistake_in_both_lines() {

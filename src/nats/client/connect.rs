@@ -205,7 +205,7 @@ impl Connection {
     }
 
     /// The size of the largest possible message, with its subject and reply subject.
-    pub(in crate::nats) fn largest_message(&self) -> usize {
+    pub(crate) fn largest_message(&self) -> usize {
         self.max_payload() + 1024
     }
 

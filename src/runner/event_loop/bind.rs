@@ -1,6 +1,7 @@
 //! Begins and ends the work with one binding of the durable.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use tokio::time::Instant;
 
@@ -15,6 +16,13 @@ use crate::runner::limits::{
 impl Runner {
     /// Continues with this binding of the durable. Lowers limits to what the durable allows.
     pub fn bind(&mut self, binding: Binding) {
+        self.bind_with_pull_bytes(binding, self.context.settings.batch_bytes);
+    }
+
+    /// As [`bind`](Self::bind), for a source whose pulls need this much free memory. The memory
+    /// must grow with the pulls, or none could be sent.
+    pub(crate) fn bind_with_pull_bytes(&mut self, binding: Binding, pull_bytes: usize) {
+        self.context.pull_bytes.store(pull_bytes, Ordering::Relaxed);
         let Binding {
             source,
             publisher,
@@ -25,7 +33,7 @@ impl Runner {
         let now = Instant::now();
         let crash_limit = fit_crash_limit(self.context.settings.crash_limit, durable.max_deliver);
         let settings = &self.context.settings;
-        let (batch_size, bounds) = fit_memory(settings, durable.max_ack_pending);
+        let (batch_size, bounds) = fit_memory(settings, pull_bytes, durable.max_ack_pending);
         let ordinary = BatchLimits {
             batch_size,
             permits: bounds.batches.messages,

@@ -84,7 +84,7 @@ impl Runner {
     ) -> Self {
         let (metrics, health) = telemetry;
         let activity = health.activity().clone();
-        let flow_control = FlowControl::new(settings.batch_bytes, &metrics, health);
+        let flow_control = FlowControl::new(&metrics, health);
         let parts = RunnerParts::new(&ports, settings, &metrics, activity, seed);
         Self {
             intake: parts.intake,
@@ -344,6 +344,7 @@ impl Runner {
             settler: &self.settler,
             monitor: &self.monitor,
             unacked: &self.context.unacked,
+            pull_bytes: self.context.pull_bytes(),
         };
         self.flow_control.update(&inputs, limits.max_pull)
     }

@@ -193,7 +193,7 @@ impl Output {
         let free = self.context.unacked.free();
         let in_memory = self.context.unacked.usage().batches.messages;
         let others = in_memory.saturating_sub(waiting + self.running.late_requests());
-        let is_memory_full = free.messages == 0 || free.bytes < self.context.settings.batch_bytes;
+        let is_memory_full = free.messages == 0 || free.bytes < self.context.pull_bytes();
         let nearly_all_wait = others <= in_memory / OTHER_MESSAGES_DIVISOR;
         is_memory_full && (nearly_all_wait || self.queues.lanes.is_blocked())
     }

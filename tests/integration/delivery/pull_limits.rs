@@ -37,6 +37,27 @@ async fn a_message_above_all_byte_limits_is_stored_or_rejected_like_any_other() 
     .await;
 }
 
+/// An old server puts off a redelivery that exceeds a pull, so pulling it alone comes too late.
+#[tokio::test]
+async fn a_redelivered_message_above_batch_bytes_is_stored() {
+    on_both(async |kind| {
+        let rig = RigPlan::redelivering().on(kind).start().await;
+        let mut expected = vec![rig.client.publish("src.big", vec![b'x'; 60_000]).await];
+        expected.extend(rig.client.publish_many("src.a", small(4)).await);
+        let mut settings = rig.settings_with_usual_limits();
+        settings.set("delivery.batch_bytes", "4 KiB");
+        let failpoint = [("JETSINK_FAILPOINT", "runner.before_ack:1")];
+        Daemon::start(&settings, &failpoint).exit_code().await;
+
+        let daemon = Daemon::start(&settings, &[]);
+        rig.drained().await;
+        rig.sink_holds(&expected).await;
+        assert_eq!(rig.dead_letters().await, [0_u64; 0]);
+        daemon.stop().await;
+    })
+    .await;
+}
+
 /// The rejected message waits in memory for its dead letter, and the daemon writes good messages meanwhile.
 #[tokio::test]
 async fn too_large_a_message_waits_for_its_dead_letter_like_any_other() {
