@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::admitted::Admitted;
@@ -261,6 +262,7 @@ impl WriteReport {
             requests.push(InFlight {
                 records: Vec::new(),
                 destination: destination.unwrap_or_default(),
+                write_began: Instant::now(),
                 request,
             });
         }

@@ -1,5 +1,6 @@
 //! The records of a request that is still in flight after its write has ended.
 
+use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::admitted::{Admitted, WriteOutcome};
@@ -20,6 +21,8 @@ pub(crate) struct LateResult {
 pub(crate) struct InFlight {
     pub(super) records: Vec<Admitted>,
     pub(super) destination: Destination,
+    /// When the write began that has sent the request.
+    pub(crate) write_began: Instant,
     /// Yields a result for each record, in their order.
     pub(super) request: AbortOnDropHandle<Vec<LateResult>>,
 }

@@ -2,8 +2,9 @@
 //! pin of a pinned durable, all within `delivery.shutdown_timeout`.
 //!
 //! The timeout has three deadlines. After a third, batches that need several writes send no more.
-//! Shortly before the end, the drain stops. In the remaining time jetsink asks the stream whether
-//! it still has the unfinished messages, to report those that are lost.
+//! Shortly before the end, the drain stops, so no write begins that would probably last longer. In
+//! the remaining time jetsink asks the stream whether it still has the unfinished messages, to
+//! report those that are lost.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,7 +49,7 @@ impl Runner {
         let final_deadline = now + shutdown_timeout;
         let drain_deadline = final_deadline - PRESENCE_CHECK_TIME.min(shutdown_timeout / 4);
 
-        self.output.begin_stop(sending_deadline);
+        self.output.begin_stop(sending_deadline, drain_deadline);
         self.context.binding.forbid_rebinding();
         self.flow_control.begin_stop(why);
         self.update_flow();
@@ -120,7 +121,7 @@ impl Runner {
                     self.give_back_what_cannot_be_written();
                 }
                 // Rounds would only return their messages, which must wait for the last pull.
-                let is_writing_over = self.output.large_batches().max_write(Instant::now()) == 0;
+                let is_writing_over = self.output.is_writing_over(Instant::now());
                 if !(is_writing_over && self.intake.has_open_pulls()) {
                     self.start_due_rounds();
                 }

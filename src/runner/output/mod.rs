@@ -525,14 +525,20 @@ impl Output {
     }
 
     /// Begins the graceful stop. Batches that need several writes are continued until
-    /// `sending_ends`.
-    pub(super) fn begin_stop(&mut self, sending_ends: Instant) {
+    /// `sending_ends`, and writes that still run at `deadline` are abandoned.
+    pub(super) fn begin_stop(&mut self, sending_ends: Instant, deadline: Instant) {
+        self.rounds.writer.stop_deadline().begin_stop(deadline);
         self.rounds.stop_sending_at(sending_ends);
         self.large_batches().begin_stop();
         self.hold.begin_stop(Instant::now());
         if self.phase == OutputPhase::Running {
             self.phase = OutputPhase::Stopping;
         }
+    }
+
+    /// Returns whether the stop writes only the messages that it cannot give back.
+    pub(super) fn is_writing_over(&self, now: Instant) -> bool {
+        self.rounds.writer.max_write(now) == 0
     }
 
     /// Stops waiting for the probe of an idle sink, so that queued messages are written at once.

@@ -35,7 +35,7 @@ struct SinkSpeed {
 /// A write whose turn has come.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TimedWrite {
-    began: Instant,
+    pub(super) began: Instant,
     is_large: bool,
 }
 
@@ -43,10 +43,6 @@ impl LargeBatches {
     /// Takes the ordinary limits of a binding that allows large batches, or else `None`.
     pub(in crate::runner) fn bind(&self, ordinary: Option<BatchLimits>) {
         self.0.lock().ordinary = ordinary;
-    }
-
-    pub(super) fn are_allowed(&self) -> bool {
-        self.0.lock().ordinary.is_some()
     }
 
     /// Returns the limits for new batches, or `None` if the limits of the binding do not vary.
@@ -62,7 +58,7 @@ impl LargeBatches {
 
     /// Returns how many messages the next write may have. That is 0 once a stop has given a slow
     /// sink as many messages as ordinary batches keep in memory.
-    pub(in crate::runner) fn max_write(&self, now: Instant) -> usize {
+    pub(super) fn max_write(&self, now: Instant) -> usize {
         let speed = self.0.lock();
         let Some(ordinary) = speed.ordinary.filter(|_| !speed.is_fast(now)) else {
             return usize::MAX;

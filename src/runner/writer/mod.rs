@@ -5,6 +5,7 @@
 //! that certainty ends.
 
 mod large_batches;
+mod stop_deadline;
 mod write_timer;
 
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use tracing::warn;
 
 pub(super) use self::large_batches::LargeBatches;
 use self::large_batches::TimedWrite;
+use self::stop_deadline::StopDeadline;
 use self::write_timer::WriteTimer;
 use crate::base::log_throttle::LogThrottle;
 use crate::delivery::{
@@ -45,8 +47,8 @@ pub(super) enum WriteEnd {
     /// The write was aborted because another daemon can get these records. Neither the sink nor a
     /// record is to blame.
     OwnershipLost(Vec<Admitted>),
-    /// The write has not begun, because the sink turned slow while these records awaited their
-    /// turn.
+    /// The write has not begun: when its turn came, the sink had turned slow, or a stop had too
+    /// little time left.
     TooLarge(Vec<Admitted>),
 }
 
@@ -67,6 +69,7 @@ pub(super) struct SinkWriter {
     pacer: Arc<Pacer>,
     timer: WriteTimer,
     large_batches: LargeBatches,
+    stop_deadline: StopDeadline,
     probes_when_idle: bool,
     context: Arc<RunnerContext>,
 }
@@ -93,6 +96,7 @@ impl SinkWriter {
             pacer: Arc::new(Pacer::new(settings.rate_limit)),
             timer: WriteTimer::new(Instant::now()),
             large_batches: LargeBatches::default(),
+            stop_deadline: StopDeadline::default(),
             probes_when_idle: settings.idle_probe,
             context: Arc::clone(context),
         }
@@ -118,14 +122,29 @@ impl SinkWriter {
         &self.large_batches
     }
 
+    pub(super) const fn stop_deadline(&self) -> &StopDeadline {
+        &self.stop_deadline
+    }
+
+    /// Returns how many messages the next write may have. That is 0 if a stop may write no more.
+    pub(super) fn max_write(&self, now: Instant) -> usize {
+        if self.stop_deadline.allows_write(now) {
+            self.large_batches.max_write(now)
+        } else {
+            0
+        }
+    }
+
     /// Writes the records as one batch, and returns the result of each. The sink first awaits
-    /// `turn`, the end of the `batches_ahead`, so the timeout grows with their number.
+    /// `turn`, the end of the `batches_ahead`, so the timeout grows with their number. A write that
+    /// `is_required` begins whatever [`max_write`](Self::max_write) says.
     pub(super) async fn write(
         &self,
         records: Vec<Admitted>,
         turn: Turn,
         batches_ahead: u32,
         isolation: Isolation,
+        is_required: bool,
     ) -> WriteEnd {
         let timeout = if self.ownership.is_some() {
             OWNED_WRITE_TIMEOUT
@@ -140,13 +159,8 @@ impl SinkWriter {
         ));
         let total_timeout = timeout.saturating_mul(batches_ahead.saturating_add(1));
         let messages = records.len();
-        // The speed of the sink can change while a batch awaits its turn.
-        let (turn, relay) = if self.large_batches.are_allowed() {
-            let (turn_of_sink, guard) = Turn::guarded();
-            (turn_of_sink, Some((turn, guard)))
-        } else {
-            (turn, None)
-        };
+        // The speed of the sink can change, and a stop can begin, while a batch awaits its turn.
+        let (turn_of_sink, guard) = Turn::guarded();
         let mut timed = None;
         let mut is_too_large = false;
         let mut has_lost_ownership = false;
@@ -159,7 +173,7 @@ impl SinkWriter {
                     Fault::Deferred
                 }
                 reason = pacing.write_deadline(total_timeout) => Fault::aborted(&reason),
-                () = self.relay_turn(relay, messages, &mut timed) => {
+                () = self.relay_turn(turn, guard, messages, is_required, &mut timed) => {
                     is_too_large = true;
                     Fault::Deferred
                 }
@@ -167,10 +181,10 @@ impl SinkWriter {
         };
         let began = Instant::now();
         self.begin_call(began);
-        let (written, in_flight) = delivery::write_paced(
+        let (written, mut in_flight) = delivery::write_paced(
             records,
             &*self.sink,
-            turn,
+            turn_of_sink,
             end,
             self.order,
             Arc::clone(&pacing),
@@ -182,6 +196,10 @@ impl SinkWriter {
             return WriteEnd::TooLarge(records.collect());
         }
         if let Some(timed) = timed {
+            self.note_write_time(&written, timed.began);
+            for request in &mut in_flight {
+                request.write_began = timed.began;
+            }
             let sink_agrees = self.sink.takes_large_batches();
             self.large_batches.end_write(
                 timed,
@@ -208,22 +226,28 @@ impl SinkWriter {
     /// time the write. Returns only if the batch is too large for the sink by then.
     async fn relay_turn(
         &self,
-        relay: Option<(Turn, TurnOver)>,
+        turn: Turn,
+        guard: TurnOver,
         messages: usize,
+        is_required: bool,
         timed: &mut Option<TimedWrite>,
     ) {
-        if let Some((turn, guard)) = relay {
-            // A stop that may write no more still sends the records that it cannot give back.
-            let is_required = self.large_batches.max_write(Instant::now()) == 0;
-            turn.wait().await;
-            let now = Instant::now();
-            if messages > self.large_batches.max_write(now) && !is_required {
-                return;
-            }
-            *timed = Some(self.large_batches.begin_write(messages, now));
-            drop(guard);
+        turn.wait().await;
+        let now = Instant::now();
+        if messages > self.max_write(now) && !is_required {
+            return;
         }
+        *timed = Some(self.large_batches.begin_write(messages, now));
+        drop(guard);
         std::future::pending().await
+    }
+
+    /// Remembers how long a write took, unless it has only waited to send its records.
+    fn note_write_time(&self, written: &WriteOutcome, began: Instant) {
+        let mut faults = written.failed.iter().map(|(_, fault)| fault);
+        if !written.committed.is_empty() || faults.any(|fault| !matches!(fault, Fault::Deferred)) {
+            self.stop_deadline.note_write(began.elapsed());
+        }
     }
 
     /// Waits until the ownership ends. Never returns for a sink that needs no ownership.
@@ -249,7 +273,12 @@ impl SinkWriter {
     /// Waits for the response to a request that has outlasted its write.
     pub(super) async fn finish(&self, request: InFlight) -> WriteOutcome {
         let began = Instant::now();
+        let write_began = request.write_began;
         let written = request.finish().await;
+        // One destination that hangs says nothing about the time that the others need.
+        if !written.committed.is_empty() {
+            self.note_write_time(&written, write_began);
+        }
         batch_log::written(&written, &[], began);
         let may_hang = written.failed.iter().any(|(_, fault)| fault.is_unclear());
         self.end_call(may_hang && !self.is_progressing());

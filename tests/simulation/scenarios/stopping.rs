@@ -8,7 +8,7 @@ use jetsink::testing::model_stream::DeadLetterConduct;
 use jetsink::testing::{Conduct, Step};
 use tokio::time::{Instant, sleep};
 
-use super::{count, publish, settle_and_check, until, world_with};
+use super::{count, publish, settle_and_check, stored_sequences, until, world_with};
 use crate::world::{Setup, World};
 
 const SHUTDOWN: Duration = Duration::from_secs(25);
@@ -286,4 +286,64 @@ async fn a_stop_with_a_parked_message_outlasts_a_short_silence_of_the_server() {
         })
     );
     assert!(began.elapsed() < SHUTDOWN / 2, "{:?}", began.elapsed());
+}
+
+/// Returns a world in which a write of one message has just begun, and the number of messages in
+/// memory.
+async fn writing_singly(seconds_per_write: u64) -> (World, usize) {
+    let mut setup = setup();
+    setup.delivery.batch_size = 1;
+    // With a limit, jetsink asks whether the stream still has a message before it returns it.
+    setup.stream.max_messages = Some(1000);
+    let mut world = world_with(setup, 20);
+    world.warehouses[0].set_time_per_record(Duration::from_secs(seconds_per_write));
+    until(
+        &mut world,
+        Duration::from_secs(600),
+        "the flow is steady",
+        |world| world.warehouses[0].len() >= 6,
+    )
+    .await;
+    world.pass(Duration::from_millis(500)).await;
+    let in_memory = usize::try_from(world.in_hand()).unwrap();
+    assert!(in_memory >= 3);
+    (world, in_memory)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_begins_only_the_writes_that_fit_into_its_time() {
+    for (seconds_per_write, fitting) in [(1, 24), (5, 4), (9, 2), (13, 1), (20, 1)] {
+        let (mut world, in_memory) = writing_singly(seconds_per_write).await;
+        let before = world.warehouses[0].len();
+        let expected = Ended {
+            drained: true,
+            unfinished: 0,
+        };
+        assert_eq!(world.stop(0).await, Some(expected), "{seconds_per_write}");
+        let written = world.warehouses[0].len() - before;
+        assert_eq!(written, in_memory.min(fitting), "{seconds_per_write}");
+
+        world.warehouses[0].set_time_per_record(Duration::ZERO);
+        world.start(0);
+        settle_and_check(
+            &mut world,
+            Duration::from_secs(60),
+            HashSet::new(),
+            HashSet::new(),
+        )
+        .await;
+        assert!(stored_sequences(&world).into_iter().eq(1..=20));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_with_too_little_time_still_writes_messages_that_cannot_be_returned() {
+    let (mut world, in_memory) = writing_singly(13).await;
+    let before = world.warehouses[0].len();
+    world.server.purge();
+    // Only the running write is slow, which the stop cannot know.
+    world.warehouses[0].set_time_per_record(Duration::ZERO);
+    let ended = world.stop(0).await;
+    assert_eq!(ended.map(|ended| ended.unfinished), Some(0));
+    assert_eq!(world.warehouses[0].len() - before, in_memory);
 }

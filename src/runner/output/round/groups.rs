@@ -75,18 +75,26 @@ impl Round<'_> {
     /// Leaves the part of a group that is too much for a slow sink to later writes. If a stop may
     /// write no more, it empties the group and returns all messages to the event loop.
     fn fit_to_sink_speed(&mut self, group: &mut Vec<Admitted>) {
-        let large_batches = self.executor.writer.large_batches();
-        let max_write = large_batches.max_write(Instant::now());
-        let settler = &self.executor.settler;
-        let can_go_back = |record: &Admitted| settler.can_be_redelivered(&record.identity());
-        if group.len() <= max_write || (max_write == 0 && !group.iter().all(can_go_back)) {
+        let writer = &self.executor.writer;
+        let max_write = writer.max_write(Instant::now());
+        if group.len() <= max_write || (max_write == 0 && !self.can_go_back(group)) {
             return;
         }
         self.groups.push_front(group.split_off(max_write));
         if group.is_empty() {
+            writer.stop_deadline().end_writing();
             self.outcome.is_cut_short = true;
             self.return_unwritten();
         }
+    }
+
+    /// Returns whether the server would deliver all these records again. If not, even a stop that
+    /// may write no more sends them.
+    pub(super) fn can_go_back(&self, group: &[Admitted]) -> bool {
+        let settler = &self.executor.settler;
+        group
+            .iter()
+            .all(|record| settler.can_be_redelivered(&record.identity()))
     }
 
     /// Returns whether the round must end after the latest write. `has_failed` says that a record

@@ -212,7 +212,11 @@ impl<'a> Round<'a> {
         let isolation = self.isolation(&group);
         self.keep_claims_until_settled(&group);
         let writer = &self.executor.writer;
-        match writer.write(group, turn, batches_ahead, isolation).await {
+        let is_required = writer.max_write(Instant::now()) == 0 && !self.can_go_back(&group);
+        match writer
+            .write(group, turn, batches_ahead, isolation, is_required)
+            .await
+        {
             WriteEnd::Reported(written, in_flight) => {
                 for request in in_flight {
                     self.leave_in_flight(request);

@@ -1,0 +1,72 @@
+//! Keeps a graceful stop from beginning a write that it would have to abandon. The sink's last write
+//! serves as the estimate for the next one. This file reads no clock: the caller passes the time.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+/// Compares the time of the last write with the time that a stop has left.
+#[derive(Debug, Default)]
+pub(in crate::runner) struct StopDeadline(Mutex<WritingTime>);
+
+#[derive(Debug, Default)]
+struct WritingTime {
+    /// From the turn of the last write to the sink's response.
+    last_write: Duration,
+    /// When the stop abandons the writes that still run. `None` before the stop.
+    deadline: Option<Instant>,
+    is_over: bool,
+}
+
+impl StopDeadline {
+    pub(in crate::runner) fn begin_stop(&self, deadline: Instant) {
+        self.0.lock().deadline.get_or_insert(deadline);
+    }
+
+    /// Notes that the stop has left a batch unwritten. A quick write must not let newer batches
+    /// overtake that one.
+    pub(in crate::runner) fn end_writing(&self) {
+        self.0.lock().is_over = true;
+    }
+
+    pub(super) fn note_write(&self, elapsed: Duration) {
+        self.0.lock().last_write = elapsed;
+    }
+
+    pub(super) fn allows_write(&self, now: Instant) -> bool {
+        let time = self.0.lock();
+        let fits = |deadline: Instant| time.last_write <= deadline.duration_since(now);
+        !time.is_over && time.deadline.is_none_or(fits)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn a_stop_allows_a_write_while_the_last_one_would_fit() {
+        let now = Instant::now();
+        let stop = StopDeadline::default();
+        stop.note_write(60 * SECOND);
+        assert!(stop.allows_write(now));
+        stop.begin_stop(now + 24 * SECOND);
+        assert!(!stop.allows_write(now));
+        stop.note_write(13 * SECOND);
+        assert!(stop.allows_write(now + 11 * SECOND));
+        assert!(!stop.allows_write(now + 12 * SECOND));
+    }
+
+    #[test]
+    fn no_write_follows_a_batch_that_was_left_unwritten() {
+        let now = Instant::now();
+        let stop = StopDeadline::default();
+        stop.begin_stop(now + 24 * SECOND);
+        stop.end_writing();
+        stop.note_write(Duration::ZERO);
+        assert!(!stop.allows_write(now));
+    }
+}
