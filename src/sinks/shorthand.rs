@@ -38,7 +38,8 @@ pub struct Destination {
     /// The normalized address, from which the name of the durable is derived.
     identity: String,
     keys: Vec<(&'static str, String)>,
-    lists: Vec<(&'static str, Vec<String>)>,
+    /// The keys whose values are not text.
+    values: Vec<(&'static str, toml::Value)>,
     secret: Option<UrlSecret>,
     warning: Option<String>,
 }
@@ -65,7 +66,7 @@ impl Destination {
         Self {
             identity,
             keys: Vec::new(),
-            lists: Vec::new(),
+            values: Vec::new(),
             secret: None,
             warning: None,
         }
@@ -78,15 +79,15 @@ impl Destination {
         self
     }
 
-    /// Sets a key that takes a list.
+    /// Sets a key that takes something other than text, such as a list.
     #[must_use]
-    pub(crate) fn with_list(mut self, key: &'static str, items: Vec<String>) -> Self {
-        self.lists.push((key, items));
+    pub(crate) fn with_value(mut self, key: &'static str, value: impl Into<toml::Value>) -> Self {
+        self.values.push((key, value.into()));
         self
     }
 
-    pub(crate) fn lists(&self) -> &[(&'static str, Vec<String>)] {
-        &self.lists
+    pub(crate) fn values(&self) -> &[(&'static str, toml::Value)] {
+        &self.values
     }
 
     /// Notes that `url` has a password. A file gets `url_without`, and `password_env`.

@@ -272,16 +272,16 @@ impl Draft {
             Secrets::Inline => destination.keys(),
             Secrets::InVariables => destination.keys_without_secrets(),
         };
-        let lists = destination.lists();
-        if !keys.is_empty() || !lists.is_empty() {
+        let values = destination.values();
+        if !keys.is_empty() || !values.is_empty() {
             text.section(&format!("sink.{sink}"));
         }
         for (key, value) in keys {
             let flag = if key == "table" { "--table" } else { "--to" };
             text.set(flag, key, value);
         }
-        for (key, items) in lists {
-            text.set("--to", key, items.clone());
+        for (key, value) in values {
+            text.set("--to", key, value.clone());
         }
     }
 

@@ -58,7 +58,7 @@ pub(super) struct PipelineFlags {
     stream: Option<String>,
     /// Where messages go: a directory, sqlite:FILE, postgres://…, clickhouse://…, s3://…, gs://…,
     /// az://…, https://…, mqtt://…, kafka://…, mysql://…, elasticsearch://…, stream:NAME/SUBJECT,
-    /// iceberg:DIRECTORY, exec:COMMAND, or - for standard output
+    /// iceberg:DIRECTORY, command:PROGRAM, exec:PLUGIN, or - for standard output
     #[arg(long, value_name = "DESTINATION", help_heading = heading::PIPELINE)]
     to: Option<Url>,
     /// The table in a database; by default the stream's name in lower case

@@ -1,4 +1,4 @@
-//! What can go wrong with a plug-in. No text quotes its standard output, which can hold a payload.
+//! What can go wrong with a plug-in or a command. No text quotes its standard output, which can hold a payload.
 
 use std::io;
 use std::process::ExitStatus;
@@ -10,23 +10,23 @@ use crate::base::value::duration;
 use crate::disposition::Fault;
 
 /// A program without a greeting is often a script that expects one message.
-const ORDINARY_COMMAND: &str = ". To run an ordinary command for each message, put python3 \
-    deploy/plugins/each_message.py before it (docs/guides/exec-sink.md)";
+const ORDINARY_COMMAND: &str = ". To run an ordinary command for each message, write \
+    --to 'command:PROGRAM', or set sink.exec.each_message = true (docs/guides/exec-sink.md)";
 
-/// The plug-in is not ready for a request. No record can be the cause.
+/// The program is not ready for a request. No record can be the cause.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum StartError {
-    #[error("cannot start the plug-in: {0} was not found in PATH; write its full path")]
+    #[error("cannot start the program: {0} was not found in PATH; write its full path")]
     NotInPath(String),
     #[error(
-        "cannot start the plug-in: the command's first item contains a space, and no program \
+        "cannot start the program: the command's first item contains a space, and no program \
          has that name; write each argument as a separate item"
     )]
     Unsplit,
-    #[error("cannot start the plug-in {program}: {cause}{}", spawn_remedy(cause))]
+    #[error("cannot start the program {program}: {cause}{}", spawn_remedy(cause))]
     Spawn { program: String, cause: io::Error },
     #[error(
-        "cannot start the plug-in without its variable {variable}: {}",
+        "cannot start the program without its variable {variable}: {}",
         chain(cause)
     )]
     Secret {
@@ -41,7 +41,7 @@ pub(super) enum StartError {
     Silent { timeout: Duration, stderr: String },
     #[error("instead of its greeting, {cause}{stderr}{ORDINARY_COMMAND}")]
     NoGreeting { cause: PluginError, stderr: String },
-    #[error("jetsink has killed the plug-in's previous process, which has not ended yet")]
+    #[error("jetsink has killed the program's previous process, which has not ended yet")]
     StillRunning,
 }
 

@@ -1,21 +1,29 @@
-//! The program, the arguments and the environment of one start of the plug-in.
+//! The program, the arguments and the environment of one start of the plug-in or the command.
 
 use std::collections::BTreeMap;
 use std::env;
 use std::ffi::OsString;
+use std::io;
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 
 use rustix::fs::{Access, access};
-use tokio::process::Command;
+use tokio::process::{ChildStderr, ChildStdin, ChildStdout, Command};
 
 use super::error::StartError;
-use super::group::{Group, Pipes};
+use super::group::Group;
 use super::redaction::Redaction;
 use super::settings::ExecSettings;
 use crate::base::input::expand_home;
 use crate::base::secret::{Secret, names_credential};
 
-/// All variables that the plug-in gets. It has no `Debug`, since they include secrets.
+/// An ordinary command expects these variables of jetsink's environment.
+const PASSED_TO_COMMANDS: [&str; 2] = ["PATH", "HOME"];
+
+/// The plug-in's standard input, output and error.
+pub(super) type Pipes = (ChildStdin, ChildStdout, ChildStderr);
+
+/// All configured variables that the program gets. It has no `Debug`, since they include secrets.
 #[derive(PartialEq, Eq)]
 pub(super) struct Environment {
     variables: BTreeMap<String, OsString>,
@@ -25,8 +33,13 @@ pub(super) struct Environment {
 impl Environment {
     /// Reads the secrets from their sources on each call.
     pub(super) fn read(settings: &ExecSettings) -> Result<Self, StartError> {
-        let passed = settings.pass_environment.iter();
-        let passed = passed.filter_map(|name| Some((name.clone(), env::var_os(name)?)));
+        let by_default = PASSED_TO_COMMANDS
+            .into_iter()
+            .filter(|_| settings.each_message);
+        let listed = settings.pass_environment.iter().map(String::as_str);
+        let passed = listed
+            .chain(by_default)
+            .filter_map(|name| Some((name.to_owned(), env::var_os(name)?)));
         let written = settings.environment.iter();
         let written = written.map(|(name, value)| (name.clone(), value.into()));
         let mut variables: BTreeMap<String, OsString> = passed.chain(written).collect();
@@ -53,7 +66,7 @@ impl Environment {
         Redaction::of(&self.secrets)
     }
 
-    /// The plug-in's `PATH` if it has one, otherwise the daemon's.
+    /// The program's `PATH` if it has one, otherwise the daemon's.
     fn search_path(&self) -> OsString {
         let path = self.variables.get("PATH").cloned();
         path.or_else(|| env::var_os("PATH"))
@@ -61,19 +74,53 @@ impl Environment {
     }
 }
 
-pub(super) fn spawn(
+/// The configured program with its arguments and variables, and a pipe for its standard input.
+pub(super) fn command(
     settings: &ExecSettings,
     environment: &Environment,
-) -> Result<(Group, Pipes), StartError> {
+) -> Result<Command, StartError> {
     let mut command = Command::new(find_program(settings, environment)?);
     command
         .args(settings.command.iter().skip(1))
         .env_clear()
-        .envs(&environment.variables);
-    Group::spawn(command).map_err(|cause| StartError::Spawn {
+        .envs(&environment.variables)
+        .stdin(Stdio::piped());
+    Ok(command)
+}
+
+pub(super) fn spawn_plugin(
+    settings: &ExecSettings,
+    environment: &Environment,
+) -> Result<(Group, Pipes), StartError> {
+    let mut command = command(settings, environment)?;
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut group = Group::spawn(command).map_err(|cause| spawn_error(settings, cause))?;
+    let plugin = group.program();
+    match (
+        plugin.stdin.take(),
+        plugin.stdout.take(),
+        plugin.stderr.take(),
+    ) {
+        (Some(stdin), Some(stdout), Some(stderr)) => Ok((group, (stdin, stdout, stderr))),
+        _ => Err(spawn_error(settings, io::ErrorKind::BrokenPipe.into())),
+    }
+}
+
+/// Checks that the program could start, without starting it.
+pub(super) fn check_program(settings: &ExecSettings) -> Result<(), StartError> {
+    let path = find_program(settings, &Environment::read(settings)?)?;
+    let checked = match access(&path, Access::EXEC_OK) {
+        Ok(()) if path.is_dir() => Err(io::ErrorKind::IsADirectory.into()),
+        checked => checked.map_err(io::Error::from),
+    };
+    checked.map_err(|cause| spawn_error(settings, cause))
+}
+
+pub(super) fn spawn_error(settings: &ExecSettings, cause: io::Error) -> StartError {
+    StartError::Spawn {
         program: settings.program().to_owned(),
         cause,
-    })
+    }
 }
 
 fn find_program(settings: &ExecSettings, environment: &Environment) -> Result<PathBuf, StartError> {

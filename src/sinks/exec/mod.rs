@@ -3,6 +3,7 @@
 //!
 //! | file | what it does |
 //! |---|---|
+//! | `each_message` | instead of a plug-in, runs an ordinary command for each message |
 //! | `supervisor` | keeps one process running, and replaces it after a failure |
 //! | `process` | one run of the plug-in: its greeting, its requests, its end |
 //! | `protocol` | parses what the plug-in prints |
@@ -11,6 +12,7 @@
 //! | `stderr`, `redaction` | bring the plug-in's own texts into the log, within limits |
 //! | `tester` | the cases of `jetsink plugin test` |
 
+mod each_message;
 mod error;
 mod group;
 mod launch;

@@ -23,9 +23,7 @@ const MAX_LINE_BYTES: usize = 16 << 20;
 /// How far apart the end of a process and the end of its output may be.
 const EXIT_DELAY: Duration = Duration::from_secs(2);
 /// A request that is dropped sooner says nothing about the plug-in: the daemon is stopping.
-const SLOW_RESPONSE_THRESHOLD: Duration = Duration::from_millis(500);
-/// A process in a disk wait can survive SIGKILL for a long time.
-const KILL_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const SLOW_RESPONSE_THRESHOLD: Duration = Duration::from_millis(500);
 
 pub(super) struct Process {
     group: Group,
@@ -49,7 +47,7 @@ impl Process {
     ) -> Result<Self, StartError> {
         let environment = Environment::read(settings)?;
         let redaction = environment.redaction();
-        let (group, (stdin, stdout, stderr)) = launch::spawn(settings, &environment)?;
+        let (group, (stdin, stdout, stderr)) = launch::spawn_plugin(settings, &environment)?;
         let budget = Arc::clone(budget);
         Ok(Self {
             group,
@@ -163,8 +161,7 @@ impl Process {
 
     /// Kills the process. Returns whether it has ended.
     pub(super) async fn kill(&mut self) -> bool {
-        self.group.kill();
-        let has_ended = timeout(KILL_TIMEOUT, self.group.wait()).await.is_ok();
+        let has_ended = self.group.kill_and_wait().await;
         self.stderr.drain().await;
         has_ended
     }

@@ -10,20 +10,23 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::ExecSink;
+use super::each_message::{CommandSink, check_message};
+use super::launch;
 use super::supervisor::Supervisor;
 use crate::base::value::secret::secret_setting;
 use crate::base::value::{Checks, ConfigDuration, Form, duration};
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
-use crate::message::record::{PayloadMode, RecordContent, RecordEncoder};
-use crate::sinks::{DestinationCheck, OpenError, Shorthand, SinkSettings};
+use crate::message::record::{PayloadMode, Record, RecordContent, RecordEncoder};
+use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, Shorthand, SinkSettings};
 
 /// How long the plug-in gets to exit after a check.
 const CHECK_GRACE: Duration = Duration::from_secs(2);
 const MAX_START_TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// Hands batches to a plug-in: a program in any language. See docs/guides/exec-sink.md.
+/// Runs a command for each message, or hands batches to a plug-in: a program in any language. See
+/// docs/guides/exec-sink.md.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
@@ -32,25 +35,31 @@ pub struct ExecSettings {
     /// in `PATH`. Required. Example: `["python3", "/etc/jetsink/dbapi.py", "orders.db"]`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) command: Vec<String>,
-    /// Environment variables of the plug-in. It gets no others than these, `pass_environment` and
-    /// `secret_environment`. Example: `{ DB_USER = "jetsink" }`.
+    /// Run `command` once for each message, with the payload on its standard input, instead of
+    /// keeping it running as a plug-in.
+    pub(super) each_message: bool,
+    /// Environment variables of the program. Besides these, it gets only `pass_environment` and
+    /// `secret_environment`, and with `each_message` also `PATH`, `HOME` and the variables of the
+    /// message. Example: `{ DB_USER = "jetsink" }`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) environment: BTreeMap<String, String>,
-    /// Variables of jetsink's own environment that the plug-in gets too, if they are set.
+    /// Variables of jetsink's own environment that the program gets too, if they are set.
     /// Example: `["PATH", "HOME"]`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) pass_environment: Vec<String>,
-    /// Environment variables whose values are secrets. They are read at each start of the plug-in.
+    /// Environment variables whose values are secrets. They are read at each start of the program.
     /// Example: `{ DB_PASSWORD = { value_file = "/run/secrets/db-password" } }`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) secret_environment: BTreeMap<String, SecretValue>,
-    /// How a record holds the payload. See docs/reference/formats.md#payloads.
+    /// How a record holds the payload. See docs/reference/formats.md#payloads. With `each_message`,
+    /// only `json_only` has an effect: it rejects payloads that are not JSON.
     pub(super) payload_mode: PayloadMode,
     /// How long the plug-in may take to print its greeting.
     #[serde(with = "ConfigDuration")]
     pub(super) start_timeout: Duration,
     /// Whether the plug-in's standard error always goes to the `log`, or only
-    /// `until_first_record`, for a plug-in that may print payloads there.
+    /// `until_first_record`, for a plug-in that may print payloads there. With `each_message`, the
+    /// latter logs nothing that the command prints.
     pub(super) stderr: Stderr,
 }
 
@@ -73,6 +82,7 @@ impl Default for ExecSettings {
     fn default() -> Self {
         Self {
             command: Vec::new(),
+            each_message: false,
             environment: BTreeMap::new(),
             pass_environment: Vec::new(),
             secret_environment: BTreeMap::new(),
@@ -150,7 +160,18 @@ impl SinkSettings for ExecSettings {
     /// Without the arguments, where somebody may have put a password.
     fn destination(&self) -> String {
         let program = self.program().split(' ').next().unwrap_or_default();
-        format!("to a plug-in run by {program}")
+        if self.each_message {
+            format!("to the command {program}")
+        } else {
+            format!("to a plug-in run by {program}")
+        }
+    }
+
+    fn batch_defaults(&self) -> BatchDefaults {
+        BatchDefaults {
+            batch_size: self.each_message.then_some(1),
+            ..BatchDefaults::default()
+        }
     }
 
     fn shorthand(&self) -> Option<Shorthand> {
@@ -165,6 +186,9 @@ impl SinkSettings for ExecSettings {
     }
 
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
+        if self.each_message {
+            return check_message(&Record::new(envelope.clone()), self.payload_mode).err();
+        }
         RecordEncoder::new(RecordContent::Full, self.payload_mode)
             .write_line(envelope, &mut Vec::new())
             .err()
@@ -175,7 +199,12 @@ impl SinkSettings for ExecSettings {
         _source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, DestinationCheck> {
         Box::pin(async move {
-            match self.try_plugin().await {
+            let checked = if self.each_message {
+                launch::check_program(self).map_err(Fault::from)
+            } else {
+                self.try_plugin().await
+            };
+            match checked {
                 Ok(()) => DestinationCheck::default(),
                 Err(fault) => DestinationCheck::down(fault.detail()),
             }
@@ -186,7 +215,12 @@ impl SinkSettings for ExecSettings {
         &'a self,
         _source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
-        Box::pin(async move { Ok(Arc::new(ExecSink::new(self)) as _) })
+        let sink: Arc<dyn Sink> = if self.each_message {
+            Arc::new(CommandSink::new(self))
+        } else {
+            Arc::new(ExecSink::new(self))
+        };
+        Box::pin(std::future::ready(Ok(sink)))
     }
 }
 

@@ -1,11 +1,12 @@
-//! `--to 'exec:PROGRAM ARGUMENT…'`.
+//! `--to 'exec:PROGRAM ARGUMENT…'` for a plug-in, and `--to 'command:PROGRAM ARGUMENT…'` for a
+//! command that runs once for each message.
 
 use crate::base::value::InvalidValue;
 use crate::sinks::{Address, Destination, Shorthand};
 
 pub(super) const SHORTHAND: Shorthand = Shorthand {
-    form: "exec:COMMAND",
-    schemes: &["exec"],
+    form: "command:PROGRAM, exec:PLUGIN",
+    schemes: &["command", "exec"],
     read,
 };
 
@@ -24,8 +25,13 @@ fn read(address: &Address<'_>) -> Result<Destination, InvalidValue> {
     if command.is_empty() {
         return Err(InvalidValue::new(
             "names no program",
-            "write it like 'exec:python3 plugin.py'",
+            "write it like 'command:./handle.sh', or for a plug-in like 'exec:python3 plugin.py'",
         ));
     }
-    Ok(Destination::new(command.join("\n")).with_list("command", command))
+    let destination = Destination::new(command.join("\n")).with_value("command", command);
+    Ok(if address.text.starts_with("command:") {
+        destination.with_value("each_message", true)
+    } else {
+        destination
+    })
 }

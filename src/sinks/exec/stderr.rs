@@ -1,5 +1,5 @@
-//! Copies the plug-in's standard error into the log. It is always read, since a full pipe would
-//! block the plug-in.
+//! Copies a plug-in's standard error, or all that commands print, into the log. It is always read,
+//! since a full pipe would block the program.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -7,8 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
-use tokio::process::ChildStderr;
+use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, BufReader};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::warn;
@@ -28,7 +27,28 @@ const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Limits the lines in the log. All processes of a sink share it, so a crash loop is limited too.
 #[derive(Debug, Default)]
-pub(super) struct LineBudget(Mutex<Window>);
+pub(super) struct LineBudget {
+    source: LineSource,
+    window: Mutex<Window>,
+}
+
+/// Who prints the lines.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum LineSource {
+    #[default]
+    Plugin,
+    Command,
+}
+
+impl LineSource {
+    /// How the log names the program, and the pipe of the lines.
+    const fn names(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Plugin => ("plug-in", "standard error"),
+            Self::Command => ("command", "output"),
+        }
+    }
+}
 
 #[derive(Debug, Default)]
 struct Window {
@@ -37,17 +57,22 @@ struct Window {
 }
 
 impl LineBudget {
+    pub(super) fn for_commands() -> Self {
+        Self {
+            source: LineSource::Command,
+            ..Self::default()
+        }
+    }
+
     /// Counts a line, and returns whether it may be logged.
     fn admit(&self) -> bool {
         let now = Instant::now();
-        let mut window = self.0.lock();
+        let (program, pipe) = self.source.names();
+        let mut window = self.window.lock();
         if window.end.is_none_or(|end| end <= now) {
             let dropped = window.lines.saturating_sub(LINES_PER_WINDOW);
             if dropped > 0 {
-                warn!(
-                    dropped,
-                    "lines of the plug-in's standard error were not logged"
-                );
+                warn!(dropped, "lines of the {program}'s {pipe} were not logged");
             }
             *window = Window {
                 end: Some(now + WINDOW),
@@ -57,14 +82,14 @@ impl LineBudget {
         window.lines += 1;
         if window.lines == LINES_PER_WINDOW + 1 {
             warn!(
-                "the plug-in floods its standard error: jetsink logs {LINES_PER_WINDOW} lines a minute and drops the rest"
+                "the {program} floods its {pipe}: jetsink logs {LINES_PER_WINDOW} lines a minute and drops the rest"
             );
         }
         window.lines <= LINES_PER_WINDOW
     }
 }
 
-/// Reads the standard error of one process.
+/// Reads one pipe.
 #[derive(Debug)]
 pub(super) struct StderrReader {
     task: Option<AbortOnDropHandle<()>>,
@@ -84,7 +109,7 @@ struct Shared {
 
 impl StderrReader {
     pub(super) fn start(
-        pipe: ChildStderr,
+        pipe: impl AsyncRead + Send + Unpin + 'static,
         mode: Stderr,
         redaction: Redaction,
         budget: Arc<LineBudget>,
@@ -115,6 +140,11 @@ impl StderrReader {
         }
     }
 
+    /// Continues to read in the background, until the last process has closed the pipe.
+    pub(super) fn detach(self) {
+        drop(self.task.map(AbortOnDropHandle::detach));
+    }
+
     /// The last lines before the first record, as the end of an error message.
     pub(super) fn last_lines(&self) -> String {
         let lines = self.shared.last_lines.lock();
@@ -127,7 +157,7 @@ impl StderrReader {
     }
 }
 
-async fn read(pipe: ChildStderr, shared: Arc<Shared>) {
+async fn read(pipe: impl AsyncRead + Send + Unpin, shared: Arc<Shared>) {
     let mut pipe = BufReader::new(pipe);
     let mut line = Vec::new();
     let mut is_line_start = true;
@@ -161,7 +191,8 @@ impl Shared {
             last_lines.push_back(line.to_vec());
         }
         if (self.mode == Stderr::Log || !has_records) && self.budget.admit() {
-            warn!("plug-in: {}", self.redaction.apply(line));
+            let (program, _) = self.budget.source.names();
+            warn!("{program}: {}", self.redaction.apply(line));
         }
     }
 }

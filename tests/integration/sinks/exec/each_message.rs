@@ -48,13 +48,10 @@ async fn the_command_gets_each_payload_and_its_exit_code_decides() {
 }
 
 #[tokio::test]
-async fn a_missing_greeting_names_the_plug_in_and_a_missing_command_is_an_outage() {
+async fn a_missing_greeting_names_the_command_sink_and_a_missing_command_is_an_outage() {
     for (command, expected) in [
-        (vec!["true"], "deploy/plugins/each_message.py"),
-        (
-            vec!["--timeout=1s", "cat"],
-            "deploy/plugins/each_message.py",
-        ),
+        (vec!["true"], "command:PROGRAM"),
+        (vec!["--timeout=1s", "cat"], "command:PROGRAM"),
         (
             vec![PYTHON.as_str(), PLUGIN, "./absent"],
             "./absent was not found",
