@@ -46,14 +46,16 @@ impl<'a> ExportProposal<'a> {
         self.sample.messages() == 0
     }
 
-    /// Returns the table with a column for each field.
-    pub(crate) fn finish(mut self, stream: &str) -> TableOutline {
+    /// Returns the table with a column for each field, and a note about payloads without fields.
+    pub(crate) fn finish(mut self, stream: &str) -> (TableOutline, Option<String>) {
+        let is_bucket = bucket_of(stream).is_some();
+        let note = self.sample.set_strays_aside(is_bucket);
         if let Some(settings) = self.pipeline {
             self.proposer.apply_schemas(settings, &mut self.sample);
         }
         let mut table = self.proposer.table;
-        let columns = self.sample.proposal(&table, bucket_of(stream).is_some());
+        let columns = self.sample.proposal(&table, is_bucket);
         table.add_proposed_columns(&columns);
-        table
+        (table, note)
     }
 }

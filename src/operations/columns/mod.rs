@@ -4,6 +4,7 @@
 //!
 //! The module `proposal` collects the fields of the messages, and `lines` turns them into the
 //! columns of a new table. `existing` and `supply` match them with an existing table instead.
+//! `strays` keeps a few odd messages from spoiling the columns.
 //! `text` formats the result, and `types` infers the types for `--column` flags.
 
 mod existing;
@@ -12,6 +13,7 @@ mod existing_tests;
 mod export;
 mod lines;
 mod proposal;
+mod strays;
 mod supply;
 #[cfg(test)]
 mod tests;
@@ -178,13 +180,15 @@ impl ColumnProposer {
         settings: &Settings,
         messages: u64,
     ) -> Result<Proposal, SampleError> {
-        let sample = self.sample(connection, settings, messages).await?;
+        let mut sample = self.sample(connection, settings, messages).await?;
         let origin = format!(
             "From {} of stream {}",
             counted(sample.messages(), "message"),
             settings.consumer.stream
         );
-        Ok(match table {
+        let note = sample.set_strays_aside(bucket_of(&settings.consumer.stream).is_some());
+        self.apply_schemas(settings, &mut sample);
+        let mut proposal = match table {
             Some(table) if !self.table.adds_columns && !has_builtin_columns(table) => Proposal {
                 heading: format!("{origin}, for the existing table {}.", table.name),
                 ..self.fit(&sample, settings, table)
@@ -193,7 +197,9 @@ impl ColumnProposer {
                 heading: format!("{origin}. Check the types before jetsink creates the table."),
                 ..self.all_fields(&sample, settings, table)
             },
-        })
+        };
+        proposal.notes.extend(note);
+        Ok(proposal)
     }
 
     /// Collects the fields of up to `messages` recent messages. Fails if no message has a body.
@@ -229,7 +235,6 @@ impl ColumnProposer {
                 None => SampleError::Empty(stream.clone()),
             });
         }
-        self.apply_schemas(settings, &mut sample);
         Ok(sample)
     }
 
@@ -381,7 +386,7 @@ impl ColumnProposer {
     fn add(&self, record: &Record, sample: &mut MessageSample) {
         let has_id = record.headers.iter().any(|(name, _)| name == "Nats-Msg-Id");
         sample.message_ids += usize::from(has_id);
-        sample.add(&record.payload, record.stored_at);
+        sample.add_record(record);
         for (name, _) in record
             .headers
             .iter()

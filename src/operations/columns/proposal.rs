@@ -4,13 +4,14 @@
 use std::collections::BTreeSet;
 
 use super::lines::NewTableColumns;
+use super::strays::Strays;
 use crate::base::clock::Timestamp;
 use crate::base::json;
 use crate::base::text::counted;
 use crate::base::value::{DataType, Digits};
 use crate::message::proposal::declared::Declared;
 use crate::message::proposal::shape::{Shape, declared_options};
-use crate::message::record::JsonBody;
+use crate::message::record::{JsonBody, Record};
 use crate::sinks::TableOutline;
 
 /// Deeper objects become one JSON column.
@@ -43,10 +44,11 @@ pub(super) struct MessageSample {
     texts: usize,
     /// Bodies that are not UTF-8.
     binaries: usize,
+    strays: Strays,
 }
 
 /// The values that were seen at one JSON path. The body is the root field.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct SampledField {
     /// How many messages have a value other than null.
     pub(super) values: usize,
@@ -64,6 +66,24 @@ pub(super) struct SampledField {
 }
 
 impl MessageSample {
+    /// Adds the body of a record, and notes whether it is a stray.
+    pub(super) fn add_record(&mut self, record: &Record) {
+        self.strays.add(record, &self.body);
+        self.add(&record.payload, record.stored_at);
+    }
+
+    /// Leaves rare strays out of the fields, and returns a note about any strays. Call it after the
+    /// last message.
+    pub(super) fn set_strays_aside(&mut self, is_bucket: bool) -> Option<String> {
+        let strays = self.strays.set_aside(&mut self.body, is_bucket)?;
+        let consequence = if self.body.has_columns_within() && !self.keeps_whole_body(is_bucket) {
+            "the columns are for the other payloads"
+        } else {
+            "so the fields of the other payloads get no columns"
+        };
+        Some(format!("{strays}; {consequence}"))
+    }
+
     /// Adds the body of a message. An empty body, as in a delete of a key-value bucket, is ignored.
     pub(super) fn add(&mut self, body: &[u8], stored_at: Timestamp) {
         match JsonBody::new(body).skipping_byte_order_mark().text() {
@@ -93,7 +113,8 @@ impl MessageSample {
     /// Applies the field types from the schema that the message at `sequence` carries. Messages are
     /// not sampled in order, so the sequence decides which schema is the newest and wins.
     pub(super) fn declare(&mut self, sequence: u64, type_of: impl Fn(&str) -> Option<DataType>) {
-        for (name, field) in &mut self.body.children {
+        let bodies = std::iter::once(&mut self.body).chain(&mut self.strays.fields_of_objects);
+        for (name, field) in bodies.flat_map(|body| &mut body.children) {
             let Some(declared) = type_of(name) else {
                 continue;
             };
@@ -226,7 +247,7 @@ impl SampledField {
     }
 
     /// Merges one JSON value into the field and, recursively, into its children.
-    fn add(&mut self, json: &str, stored_at: Timestamp, depth: usize) {
+    pub(super) fn add(&mut self, json: &str, stored_at: Timestamp, depth: usize) {
         if json == "null" {
             return;
         }

@@ -4,7 +4,9 @@ use super::proposal::MessageSample;
 use crate::base::clock::Timestamp;
 use crate::base::value::{DataType, Digits};
 use crate::message::expression::RowExpression;
+use crate::message::record::Record;
 use crate::sinks::{ColumnLimits, TableOutline};
+use crate::testing::builders;
 
 const NOW: Timestamp = Timestamp(1_798_240_615_000_000_000);
 
@@ -70,6 +72,57 @@ fn bodies_without_fields_get_one_column() {
     );
     assert!(proposal(&[b"17,paid"]).ends_with("type = \"text\" }\n"));
     assert!(proposal(&[b"17,paid", b"\xff"]).ends_with("type = \"bytes\" }\n"));
+}
+
+/// Proposes columns for 200 messages. All are objects, except for the `strays` at these sequences.
+/// Returns whether the fields have their columns, and the note.
+fn with_strays(strays: &[(u64, &'static str)], is_bucket: bool) -> (bool, String) {
+    let mut sample = MessageSample::default();
+    for sequence in (1..=200).rev() {
+        let stray = strays.iter().find(|(at, _)| *at == sequence);
+        let usual = if sequence > 100 {
+            r#"{"late":1}"#
+        } else {
+            r#"{"early":1}"#
+        };
+        let message = builders::envelope(sequence).payload(stray.map_or(usual, |(_, body)| body));
+        sample.add_record(&Record::new(message.build()));
+    }
+    let note = sample.set_strays_aside(is_bucket).unwrap_or_default();
+    let columns = sample.proposal(&with_subject(), is_bucket);
+    (
+        columns.contains("payload.early") && columns.contains("payload.late"),
+        note,
+    )
+}
+
+#[test]
+fn strays_are_ignored_up_to_one_in_a_hundred_and_always_noted() {
+    for stray in ["1", "[]", r#""text""#, r#"{"line\nbreak":1}"#] {
+        let (has_fields, note) = with_strays(&[(7, stray), (121, "broken")], false);
+        assert!(has_fields, "{stray}");
+        assert!(
+            note.starts_with("2 of 200") && note.contains("sequence 7;"),
+            "{note}"
+        );
+
+        let (has_fields, note) = with_strays(&[(7, stray), (121, stray), (200, stray)], false);
+        assert!(!has_fields, "{stray}");
+        assert!(
+            note.starts_with("3 of 200") && note.contains("sequence 7;"),
+            "{note}"
+        );
+    }
+}
+
+#[test]
+fn a_bucket_keeps_its_strays_and_empty_bodies_are_none() {
+    let (has_fields, note) = with_strays(&[(121, "1")], true);
+    assert!(!has_fields && note.contains("sequence 121;"), "{note}");
+    assert_eq!(
+        with_strays(&[(7, ""), (8, "null")], false),
+        (true, String::new())
+    );
 }
 
 #[test]

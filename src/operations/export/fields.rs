@@ -43,8 +43,14 @@ pub(super) async fn propose(
         let recent = last::narrow(reader, all, None, stages, DEFAULT_SAMPLE_SIZE).await?;
         reader.read(recent, None, &mut collector).await?;
     }
-    let proposal = collector.proposal;
-    Ok((!proposal.is_empty()).then(|| proposal.finish(request.stream)))
+    if collector.proposal.is_empty() {
+        return Ok(None);
+    }
+    let (table, note) = collector.proposal.finish(request.stream);
+    if let Some(note) = note {
+        reader.progress.say(&format!("Note: {note}."));
+    }
+    Ok(Some(table))
 }
 
 fn fixed_columns(format: ExportFormat) -> TableOutline {
