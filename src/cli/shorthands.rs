@@ -11,6 +11,9 @@ pub(super) fn add_to(command: Command) -> Command {
             Some("yes") => flag.short('y'),
             _ => flag,
         });
+    if command.get_arguments().any(|flag| flag.get_id() == "json") {
+        return command;
+    }
     let format = command
         .get_arguments()
         .find(|flag| is_format_with_json(flag));

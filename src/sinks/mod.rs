@@ -50,6 +50,7 @@ mod shorthand;
 #[cfg(feature = "sqlite")]
 pub mod sqlite;
 pub mod stdout;
+pub(crate) mod stored_columns;
 mod stored_sequences;
 pub(crate) mod table_features;
 pub(crate) mod table_repair;

@@ -57,12 +57,12 @@ pub(super) fn run(arguments: &Arguments, request: &AuditRequest) -> Done {
     for (name, file) in &directory.pipelines {
         let result = audit_file(arguments, request, file)?;
         highest = result.code.max(highest);
-        let printed = output::to_stdout(&result.into_line(name, arguments.format));
+        let printed = output::to_stdout(&result.into_line(name, arguments.format.of_report()));
         if printed != ExitCode::SUCCESS {
             return Err(printed);
         }
     }
-    if highest != 0 && arguments.format == Format::Text {
+    if highest != 0 && arguments.format.of_report() == Format::Text {
         let file = path.join("NAME.toml");
         output::to_stderr(&format!(
             "For the full report of a pipeline, pass -c {}.\n",

@@ -34,7 +34,7 @@ pub(super) async fn run(
     .await;
     connection.close(CLOSE_TIMEOUT).await;
     let report = report?;
-    let printed = match arguments.format {
+    let printed = match arguments.format.of_report() {
         Format::Text => output::to_stdout(&text(&report)),
         Format::Json => output::json_to_stdout(&report),
     };

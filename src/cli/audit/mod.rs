@@ -1,9 +1,11 @@
 //! `jetsink audit`: accounts for every message of a range (docs/guides/audit.md).
 
+mod columns;
 mod directory;
 mod fill;
 mod print;
 mod repair;
+mod run_flags;
 
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
@@ -14,9 +16,10 @@ use std::time::Duration;
 use clap::{Arg, ArgGroup, Args};
 
 use self::print::Printer;
+use self::run_flags::{FormatFlags, IgnoredFlags};
 use super::dlq::parse_range;
 use super::flags::PipelineFlags;
-use super::output::{Format, quoted};
+use super::output::quoted;
 use super::partition::PartitionFlag;
 use super::progress::TerminalProgress;
 use super::{
@@ -86,9 +89,10 @@ pub(super) struct Arguments {
     /// Repair or fill without asking
     #[arg(long, requires = "change")]
     yes: bool,
-    /// The format of the report
-    #[arg(long, value_enum, default_value_t = Format::Text)]
-    format: Format,
+    #[command(flatten)]
+    format: FormatFlags,
+    #[command(flatten)]
+    _ignored: IgnoredFlags,
     #[command(flatten)]
     flags: PipelineFlags,
 }
@@ -136,12 +140,19 @@ enum CommandError {
     /// The operator has not confirmed the repair or the fill.
     #[error("{0}")]
     Declined(String),
+    #[error(
+        "the stored Parquet files have columns that this repair would leave out: {0}. Nothing was written. Repeat the \
+         flags of the pipeline, with --format parquet and each --column, or name its configuration with -c FILE"
+    )]
+    DropsColumns(String),
 }
 
 impl CommandError {
     const fn exit_code(&self) -> u8 {
-        let Self::Audit(error) = self else {
-            return 1;
+        let error = match self {
+            Self::Audit(error) => error,
+            Self::Declined(_) => return 1,
+            Self::DropsColumns(_) => return EXIT_CONFIG,
         };
         match error {
             AuditError::Nats(error) if error.is_configuration() => EXIT_CONFIG,
@@ -161,7 +172,10 @@ impl CommandError {
 }
 
 pub(super) fn run(arguments: &Arguments) -> Done {
-    let mut flags = arguments.flags.with_stored_format();
+    let mut flags = match arguments.format.of_files() {
+        Some(format) => arguments.flags.with_format(format),
+        None => arguments.flags.with_stored_format(),
+    };
     let request = AuditRequest {
         sequences: arguments.sequence.clone(),
         since: flags.take_since(),
@@ -191,7 +205,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         is_clean,
         repair_command,
     };
-    let printed = printer.print(arguments.format);
+    let printed = printer.print(arguments.format.of_report());
     Ok(if is_clean { printed } else { ExitCode::FAILURE })
 }
 
@@ -217,6 +231,9 @@ async fn audit(
             return Ok(auditor.run(request).await?);
         }
         let plan = auditor.plan_repair(&arguments.repair).await?;
+        if plan.writable() > 0 {
+            columns::compare(&settings, arguments.flags.stream().is_some()).await?;
+        }
         repair::confirm(&plan, &settings, arguments.yes)?;
         Ok(auditor.repair(plan).await?)
     }

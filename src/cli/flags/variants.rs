@@ -25,6 +25,13 @@ impl PipelineFlags {
         self.table.as_deref()
     }
 
+    pub(in crate::cli) fn with_format(&self, format: &str) -> Self {
+        Self {
+            format: Some(format.to_owned()),
+            ..self.clone()
+        }
+    }
+
     /// The same flags with `--format parquet`, if the directory of `--to` was written with it. A
     /// command needs this if its own `--format` is that of its report.
     pub(in crate::cli) fn with_stored_format(&self) -> Self {

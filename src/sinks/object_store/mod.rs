@@ -18,7 +18,7 @@ mod read_back;
 mod settings;
 pub(super) mod shorthand;
 mod store;
-mod stored_types;
+pub(super) mod stored_types;
 #[cfg(test)]
 mod tests;
 mod text_index;

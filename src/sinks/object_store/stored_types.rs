@@ -1,5 +1,5 @@
-//! Finds columns whose type differs from that in the stored objects. A query engine takes the types
-//! of one object for all, so it rounds the values of the others, or fails.
+//! Compares the configured columns with those of the stored objects. A query engine takes the
+//! columns of one object for all, so it rounds or misses the values of the others, or fails.
 
 use std::time::Duration;
 
@@ -8,15 +8,16 @@ use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore as _, ObjectStoreExt as _};
 use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
 
-use super::RECENT_NANOS;
 use super::name::Name;
 use super::parquet::ObjectEncoder;
 use super::store::Store;
+use super::{Format, ObjectStoreSettings, RECENT_NANOS};
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::diagnostics::{Code, Finding};
-use crate::sinks::kit::parquet::{ParquetField, stored_type};
+use crate::sinks::kit::parquet::{BUILTIN_COLUMNS, ParquetField, stored_type};
+use crate::sinks::stored_columns::ColumnDifferences;
 
-/// The comparison only gives a warning, so it must not delay the start for long.
+/// The comparison must not delay a start or a repair for long.
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(5);
 /// One page of a listing.
 const MAX_LISTED_OBJECTS: usize = 1000;
@@ -25,29 +26,87 @@ const TAIL_BYTES: u64 = 8;
 /// jetsink writes far smaller footers.
 const MAX_FOOTER_BYTES: u64 = 16 << 20;
 
-/// One warning for each changed column. Objects that cannot be read in time are left out.
+/// A stored Parquet object, and its footer.
+type SampledObject = (Path, ParquetMetaData);
+
+/// One warning for each column whose type has changed.
 pub(super) async fn changed_types(store: &Store) -> Vec<Finding> {
     let encoder = ObjectEncoder::new(&store.settings);
-    let mut unchanged: Vec<_> = encoder.configured_fields().iter().collect();
-    let mut findings = Vec::new();
-    if unchanged.is_empty() {
-        return findings;
+    let fields = encoder.configured_fields();
+    if fields.is_empty() {
+        return Vec::new();
     }
-    let compare = async {
+    type_changes(fields, &read_sample(store).await)
+}
+
+/// How new objects would differ from the stored Parquet objects, as far as those can be read.
+pub(in crate::sinks) async fn column_differences(
+    settings: &ObjectStoreSettings,
+) -> ColumnDifferences {
+    let Ok(store) = Store::open_to_read(settings) else {
+        return ColumnDifferences::default();
+    };
+    let sample = read_sample(&store).await;
+    if sample.is_empty() {
+        return ColumnDifferences::default();
+    }
+    let encoder = ObjectEncoder::new(settings);
+    let fields = encoder.configured_fields();
+    let configured: Vec<_> = fields.iter().map(|field| field.name.as_str()).collect();
+    let stored = typed_columns(&sample);
+    let type_changes = type_changes(fields, &sample);
+    ColumnDifferences {
+        has_configured_columns: !configured.is_empty(),
+        dropped: only_in(&stored, &configured),
+        added: only_in(&configured, &stored),
+        type_changes: type_changes.iter().map(Finding::text).collect(),
+        other_format: (settings.format != Format::Parquet).then(|| settings.format.extension()),
+    }
+}
+
+/// The names of the stored columns that are not built in, each once.
+fn typed_columns(sample: &[SampledObject]) -> Vec<&str> {
+    let mut names = Vec::new();
+    for (_, footer) in sample {
+        for column in footer.file_metadata().schema().get_fields() {
+            let name = column.name();
+            if !BUILTIN_COLUMNS.contains(&name) && !names.contains(&name) {
+                names.push(name);
+            }
+        }
+    }
+    names
+}
+
+/// The `names` that `others` lacks. Query engines ignore the case.
+fn only_in(names: &[&str], others: &[&str]) -> Vec<String> {
+    names
+        .iter()
+        .filter(|name| !others.iter().any(|other| other.eq_ignore_ascii_case(name)))
+        .map(|name| (*name).to_owned())
+        .collect()
+}
+
+fn type_changes(fields: &[ParquetField], sample: &[SampledObject]) -> Vec<Finding> {
+    let first_change = |field: &ParquetField| {
+        let mut objects = sample.iter();
+        objects.find_map(|(object, footer)| type_change(field, footer, object))
+    };
+    fields.iter().filter_map(first_change).collect()
+}
+
+/// Reads the footers of a few objects. Objects that cannot be read in time are left out.
+async fn read_sample(store: &Store) -> Vec<SampledObject> {
+    let mut objects = Vec::new();
+    let read = async {
         for object in sample(store).await {
-            let Some(footer) = read_footer(store, &object).await else {
-                continue;
-            };
-            unchanged.retain(|field| {
-                let finding = type_change(field, &footer, &object.location);
-                let is_same = finding.is_none();
-                findings.extend(finding);
-                is_same
-            });
+            if let Some(footer) = read_footer(store, &object).await {
+                objects.push((object.location, footer));
+            }
         }
     };
-    let _in_time = tokio::time::timeout(COMPARISON_TIMEOUT, compare).await;
-    findings
+    let _in_time = tokio::time::timeout(COMPARISON_TIMEOUT, read).await;
+    objects
 }
 
 /// The oldest and the newest Parquet object of two listings: from the first name on, and from the

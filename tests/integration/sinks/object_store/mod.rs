@@ -13,8 +13,9 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use crate::servers::Bucket;
+use crate::support::shell::{Shell, assert_ended};
 use crate::support::{
-    Daemon, Rig, RigPlan, Settings, ensure, eventually, eventually_promptly, free_port,
+    Daemon, Rig, RigPlan, ServerKind, Settings, ensure, eventually, eventually_promptly, free_port,
     number_from_env, small, tool,
 };
 
@@ -363,4 +364,39 @@ async fn duckdb_reads_times_of_all_years_in_microseconds() {
         "0001-01-01 00:00:00,true,src.a\n2026-12-24 17:00:00.123456,true,src.a\n9999-12-31 23:59:59,true,src.a\n"
     );
     assert_eq!(rig.dead_letters().await, [4], "a time needs its offset");
+}
+
+#[tokio::test]
+async fn a_repair_of_a_bucket_from_flags_needs_the_typed_columns() {
+    let (shell, bucket) = (Shell::new(ServerKind::New).await, Bucket::start().await);
+    let credentials = format!(
+        "export AWS_ENDPOINT={} AWS_ACCESS_KEY_ID=jetsink AWS_SECRET_ACCESS_KEY=$(cat {})",
+        bucket.endpoint(),
+        bucket.key().display()
+    );
+    let run = async |command: &str, flags: &str| {
+        let line = format!(
+            "{credentials}; jetsink {command} --stream ORDERS --to s3://events/archive {flags}"
+        );
+        shell.run(&line).await
+    };
+    let typed = "--format parquet --column id:integer=payload.order --until-end --dlq-init";
+    for _ in 0..2 {
+        shell.publish("orders.new", 1).await;
+        run("run", typed).await.assert_success();
+    }
+    let lose = format!(
+        "rm $(find {} -name '*.parquet' | sort | head -1)",
+        bucket.folder().display()
+    );
+    shell.run(&lose).await.assert_success();
+
+    for format in ["", "--format parquet"] {
+        let refused = run("audit", &format!("{format} --repair 1 --yes")).await;
+        assert_ended(&refused, 78, "leave out: id.");
+    }
+    run("audit", &format!("{typed} --repair 1 --yes"))
+        .await
+        .assert_success();
+    assert_eq!(bucket.select("id", "parquet").await.trim(), "1\n1");
 }

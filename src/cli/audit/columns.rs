@@ -1,0 +1,47 @@
+//! Keeps a repair from writing Parquet files that lack the typed columns of the other files.
+
+use super::CommandError;
+use crate::cli::output::{self, on_one_line};
+use crate::config::Settings;
+use crate::sinks::stored_columns::ColumnDifferences;
+
+/// Warns of each difference from the stored files.
+///
+/// # Errors
+/// The pipeline `is_from_flags` and has no columns, although the stored files have some. An audit
+/// needs no `--column`, so the user has probably left these flags out.
+pub(super) async fn compare(settings: &Settings, is_from_flags: bool) -> Result<(), CommandError> {
+    for pipeline in settings.pipelines() {
+        let differences = Box::pin(ColumnDifferences::of(&pipeline.sink)).await;
+        if is_from_flags && !differences.has_configured_columns && !differences.dropped.is_empty() {
+            let names = differences.dropped.join(", ");
+            return Err(CommandError::DropsColumns(on_one_line(&names)));
+        }
+        for warning in warnings(differences) {
+            output::to_stderr(&format!("warning: {}\n", on_one_line(&warning)));
+        }
+    }
+    Ok(())
+}
+
+fn warnings(differences: ColumnDifferences) -> Vec<String> {
+    let mut warnings = differences.type_changes;
+    if let Some(format) = differences.other_format {
+        warnings.push(format!(
+            "the destination has Parquet files, but the repair writes {format}"
+        ));
+    }
+    if !differences.dropped.is_empty() {
+        warnings.push(format!(
+            "the repair leaves out columns that stored files have: {}",
+            differences.dropped.join(", ")
+        ));
+    }
+    if !differences.added.is_empty() {
+        warnings.push(format!(
+            "the repair writes columns that stored files lack: {}",
+            differences.added.join(", ")
+        ));
+    }
+    warnings
+}
