@@ -63,6 +63,7 @@ pub(super) fn defaulted(places: &Places, needs_large_batches: bool) -> Defaulted
         // The size still gives way, but with the warning that a written size gets.
         batch_size: is_default("delivery.batch_size") && !needs_large_batches,
         batch_bytes: is_default("delivery.batch_bytes"),
+        linger: is_default("delivery.linger"),
         max_in_flight_batches: is_default("delivery.max_in_flight_batches"),
         watch_interval: is_default("delivery.watch_interval"),
     }

@@ -26,6 +26,7 @@ use super::state::{PipelineError, State};
 use crate::base::backoff::Rng;
 use crate::base::clock::SystemClock;
 use crate::base::error::chain;
+use crate::base::value::duration;
 use crate::config::Settings;
 use crate::delivery::Sink;
 use crate::nats::{OwnPulls, SharedPolls};
@@ -126,6 +127,9 @@ impl Task {
                 && let Some(pace) = quiet::pace(&settings, &*sink)
             {
                 health.activity().allow_quiet(pace);
+            }
+            if backfill.is_none() {
+                warn_of_small_files(&settings);
             }
             let ports = Ports {
                 gate: Arc::<Gate>::clone(&gate),
@@ -228,4 +232,15 @@ fn log_totals(metrics: &Metrics) {
         dead_letters = totals.dead_letters,
         "the totals of this run"
     );
+}
+
+/// The default `linger` suits a bucket, but fills a disk with thousands of files a day.
+fn warn_of_small_files(settings: &Settings) {
+    if settings.defaulted.linger && settings.sink.writes_local_objects() {
+        warn!(
+            "while messages trickle in, jetsink writes a small file every {}; for fewer and larger files, set \
+             delivery.linger to the time that a message may wait, such as 10m",
+            duration::format(settings.delivery.linger)
+        );
+    }
 }

@@ -94,15 +94,11 @@ impl Archive {
     /// Reports all records in the scope.
     pub(crate) async fn read(
         &self,
-        #[cfg_attr(
-            not(feature = "object_store"),
-            expect(unused_variables, reason = "only objects are skipped")
-        )]
         scope: &ArchiveScope,
         visitor: &mut dyn ArchiveVisitor,
     ) -> Result<(), ReadBackError> {
         match &self.0 {
-            Location::Local(files) => block_in_place(|| files.read(visitor)),
+            Location::Local(files) => block_in_place(|| files.read(scope, visitor)),
             #[cfg(feature = "object_store")]
             Location::Bucket(bucket) => bucket.read(scope, visitor).await,
         }

@@ -109,6 +109,15 @@ impl super::SinkTable {
         }
     }
 
+    /// Whether each batch becomes a file of its own in a local directory.
+    pub(crate) fn writes_local_objects(&self) -> bool {
+        #[cfg(feature = "object_store")]
+        if self.kind == super::SinkType::object_store {
+            return !self.is_absent && self.object_store.directory.is_some();
+        }
+        false
+    }
+
     /// What to do about a key of the database sinks that another sink with a table lacks.
     pub(crate) fn remedy_if_unsupported(path: &str) -> Option<&'static str> {
         let key = path.strip_prefix("sink.iceberg.")?;

@@ -14,6 +14,8 @@ pub struct Defaulted {
     pub batch_size: bool,
     /// `delivery.batch_bytes`.
     pub batch_bytes: bool,
+    /// `delivery.linger`.
+    pub(crate) linger: bool,
     /// `delivery.max_in_flight_batches`.
     pub max_in_flight_batches: bool,
     /// `delivery.watch_interval`.

@@ -116,6 +116,8 @@ pub(super) async fn scan(
     let scope = ArchiveScope {
         sequences: selection.sequences.clone(),
         since: selection.since,
+        // Among several archives, the name chooses a stream instead.
+        is_stream_named: selection.stream.is_some() && source.archives.places.len() == 1,
     };
     let stream = selection.stream.as_ref();
     let mut scan = ArchiveScan {

@@ -73,7 +73,7 @@ pub struct ObjectStoreSettings {
     pub(super) url_source: UrlSource,
     /// A local directory, instead of `url`. Only one daemon can write to it. The path can have
     /// `{instance}` and `{partition}`, as in the file sink. Example: `"/var/lib/jetsink/orders"`.
-    pub(super) directory: Option<PathBuf>,
+    pub(in crate::sinks) directory: Option<PathBuf>,
     /// The format of the objects, which is also their extension.
     pub format: Format,
     /// What is written for a message: the `full` record, or the `raw` bytes of the payload as a

@@ -5,7 +5,7 @@
 //! no second writer in.
 //!
 //! The file, `.jetsink/lock`, also names the pipeline that owns the directory. Another pipeline is
-//! refused unless the directory is empty.
+//! refused unless the directory holds no records.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use super::error::FileFailure;
 use super::handle::DirectoryHandle;
 use super::name::STATE_DIRECTORY;
+use super::origin::STREAM_FILE;
 use super::{Layout, OutputDirectory};
 use crate::message::envelope::SourceNames;
 #[cfg(feature = "object_store")]
@@ -88,8 +89,15 @@ impl Owner {
     /// The error if the directory at `path` has another owner. Takes no lock and changes nothing.
     pub(in crate::sinks) fn conflict_at(&self, path: &Path) -> Option<OpenError> {
         let (owner, base_dir, state_dir) = Self::read(path)?;
-        (owner != *self && !has_only_lock(&base_dir, &state_dir))
+        (owner != *self && !has_no_records(&base_dir, &state_dir))
             .then(|| owner.conflict_error(self, &base_dir))
+    }
+
+    /// Whether this pipeline would take the directory at `path` over from another owner.
+    pub(super) fn would_take_over(&self, path: &Path) -> bool {
+        Self::read(path).is_some_and(|(owner, base_dir, state_dir)| {
+            owner != *self && has_no_records(&base_dir, &state_dir)
+        })
     }
 
     /// The error for a pipeline that wants the directory of this owner.
@@ -136,7 +144,13 @@ pub(in crate::sinks) fn belongs_to_another(
 
 /// Whether the directory belongs to a pipeline with the object_store sink.
 pub(in crate::sinks) fn holds_objects(path: &Path) -> bool {
-    Owner::read(path).is_some_and(|(owner, ..)| owner.layout == OBJECTS_LAYOUT)
+    stream_of_objects(path).is_some()
+}
+
+/// The name of the stream, if the directory belongs to a pipeline with the object_store sink.
+pub(in crate::sinks) fn stream_of_objects(path: &Path) -> Option<String> {
+    let (owner, ..) = Owner::read(path)?;
+    (owner.layout == OBJECTS_LAYOUT).then_some(owner.stream)
 }
 
 impl Lock {
@@ -165,7 +179,7 @@ impl Lock {
             // written no record yet.
             let owner: Option<Owner> = serde_json::from_slice(&text).ok();
             let is_owner = owner.as_ref() == Some(this_pipeline);
-            let may_use = is_owner || (has_file_lock && has_only_lock(base_dir, state_dir));
+            let may_use = is_owner || (has_file_lock && has_no_records(base_dir, state_dir));
             if let Some(other) = &owner
                 && !may_use
             {
@@ -181,6 +195,11 @@ impl Lock {
                 // Somebody deleted the lock file after jetsink had opened it. So this lock protects
                 // nothing, and jetsink tries again.
                 continue;
+            }
+            if owner.is_some() && !is_owner {
+                // Otherwise the missing durable of this pipeline would look like a deleted one.
+                state_dir.remove(STREAM_FILE)?;
+                state_dir.sync()?;
             }
             if !is_owner {
                 write_owner(&state_dir.open(LOCK_FILE)?, this_pipeline)
@@ -212,19 +231,22 @@ fn refuse_root(base_dir: &DirectoryHandle, state_dir: &DirectoryHandle) -> Resul
     Ok(())
 }
 
-/// Whether the directory contains nothing but the lock, as after a start with a mistyped stream or
-/// consumer.
-fn has_only_lock(base_dir: &DirectoryHandle, state_dir: &DirectoryHandle) -> bool {
-    let contains_only = |directory: &DirectoryHandle, only: &str| {
+/// Whether the directory contains only the files that each start writes, as after a run with a
+/// mistyped consumer or condition.
+fn has_no_records(base_dir: &DirectoryHandle, state_dir: &DirectoryHandle) -> bool {
+    let contains_only = |directory: &DirectoryHandle, only: &[&str]| {
         std::fs::read_dir(directory.path())
             .and_then(|entries| {
                 entries
-                    .map(|entry| Ok(entry?.file_name() == only))
+                    .map(|entry| {
+                        entry.map(|entry| only.iter().any(|name| entry.file_name() == *name))
+                    })
                     .collect::<io::Result<Vec<_>>>()
             })
             .is_ok_and(|entries| entries.into_iter().all(|is_match| is_match))
     };
-    contains_only(base_dir, STATE_DIRECTORY) && contains_only(state_dir, LOCK_FILE)
+    contains_only(base_dir, &[STATE_DIRECTORY])
+        && contains_only(state_dir, &[LOCK_FILE, STREAM_FILE])
 }
 
 fn write_owner(file: &File, this_pipeline: &Owner) -> std::io::Result<()> {

@@ -13,7 +13,7 @@ use super::error::FileFailure;
 use super::handle::DirectoryHandle;
 use super::name::STATE_DIRECTORY;
 
-const NAME: &str = "stream";
+pub(super) const STREAM_FILE: &str = "stream";
 /// jetsink reads no more than this. The number is much shorter.
 const MAX_BYTES: u64 = 64;
 
@@ -30,7 +30,7 @@ pub(in crate::sinks) fn stream_created_at(directory: &Path) -> Option<i64> {
         .ok()?;
     let mut text = String::new();
     state_dir
-        .open_to_read(NAME)
+        .open_to_read(STREAM_FILE)
         .ok()?
         .take(MAX_BYTES)
         .read_to_string(&mut text)
@@ -54,9 +54,9 @@ pub(in crate::sinks) fn note_stream(directory: &Path, created: i64) -> Result<()
         return Ok(());
     }
     let state_dir = DirectoryHandle::open_base(directory)?.subdirectory(STATE_DIRECTORY)?;
-    drop(state_dir.open_or_create(NAME)?);
-    let file = state_dir.open(NAME)?;
-    let path = state_dir.path().join(NAME);
+    drop(state_dir.open_or_create(STREAM_FILE)?);
+    let file = state_dir.open(STREAM_FILE)?;
+    let path = state_dir.path().join(STREAM_FILE);
     file.set_len(0)
         .and_then(|()| file.write_all_at(format!("{created}\n").as_bytes(), 0))
         .and_then(|()| file.sync_all())

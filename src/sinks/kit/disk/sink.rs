@@ -134,6 +134,9 @@ pub(in crate::sinks) fn check_directory(
 /// As [`check_directory`], for any pipeline that wants to own the directory.
 pub(in crate::sinks) fn check_directory_for(path: &Path, owner: &Owner) -> DestinationCheck {
     let past = match stream_created_at(path) {
+        Some(_) if owner.would_take_over(path) => DestinationHistory::New {
+            empty_directory: Some(path.to_owned()),
+        },
         Some(stream_created) => DestinationHistory::FedBy { stream_created },
         None => DestinationHistory::New {
             empty_directory: is_unused(path).then(|| path.to_owned()),

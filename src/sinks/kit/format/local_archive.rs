@@ -5,8 +5,9 @@ use std::io::{self};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::stream_name::WithStreamName;
 use super::{
-    ArchiveVisitor, FileContent, FileEncoding, FileFormat, TEXT_IS_NOT_READ, is_text,
+    ArchiveScope, ArchiveVisitor, FileContent, FileEncoding, FileFormat, TEXT_IS_NOT_READ, is_text,
     refuse_iceberg,
 };
 use crate::message::envelope::SourceNames;
@@ -62,12 +63,19 @@ impl LocalArchive {
     /// Reports all records to the visitor. Blocks.
     pub(in crate::sinks) fn read(
         &self,
+        scope: &ArchiveScope,
         visitor: &mut dyn ArchiveVisitor,
     ) -> Result<(), ReadBackError> {
         match self {
-            Self::File(path, format) => read_listed(path, *format, visitor),
+            Self::File(path, format) => {
+                let limit = scope.is_stream_named.then_some(path.as_path());
+                read_listed(path, *format, &mut WithStreamName::at(path, limit, visitor))
+            }
             Self::Tree(root) => {
-                each_directory_unless(root, &|_| false, &mut |path| read_directory(path, visitor))
+                let limit = scope.is_stream_named.then_some(root.as_path());
+                each_directory_unless(root, &|_| false, &mut |path| {
+                    read_directory(path, &mut WithStreamName::at(path, limit, visitor))
+                })
             }
             Self::Pipeline(directory, source) => {
                 each_directory(directory, source, &mut |path| read_directory(path, visitor))

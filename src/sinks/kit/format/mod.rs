@@ -10,6 +10,7 @@ pub(in crate::sinks) mod ndjson;
 #[cfg(feature = "object_store")]
 mod parquet;
 mod records;
+mod stream_name;
 
 use std::fs::File;
 use std::io::{self, Read};

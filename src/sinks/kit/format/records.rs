@@ -16,6 +16,9 @@ use crate::message::envelope::Identity;
 pub(crate) struct ArchiveScope {
     pub(crate) sequences: RangeInclusive<u64>,
     pub(crate) since: Option<Timestamp>,
+    /// The operator has named the stream of this archive. That name outranks the one in its lock
+    /// file, but not those of the pipelines in its subdirectories.
+    pub(crate) is_stream_named: bool,
 }
 
 /// A message that was read from an archive.

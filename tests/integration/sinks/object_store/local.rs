@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Stdio;
 
+use rustix::process::Signal;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 
@@ -284,4 +285,121 @@ async fn generated_pipelines_are_checked_redriven_repaired_and_restored() {
     .await;
     assert_eq!(stored, "10,4,4");
     assert_eq!(shell.client.messages("COPY").await.len(), 4);
+}
+
+#[tokio::test]
+async fn a_repair_from_flags_refuses_to_leave_out_the_typed_columns() {
+    let shell = Shell::new(ServerKind::New).await;
+    let plain = "--stream ORDERS --to lake";
+    let written = format!(
+        "{plain} --format parquet --column id:integer=payload.order --until-end --dlq-init"
+    );
+    let run = async |line: String| shell.run(&line).await;
+    for _ in 0..3 {
+        shell.publish("orders.new", 1).await;
+        run(format!("jetsink run {written}")).await.assert_success();
+    }
+    let lose = "rm $(ls lake/*/*/*.parquet | head -1)";
+
+    let refused = run(format!("{lose}; jetsink audit {plain} --repair 1 --yes")).await;
+    assert_ended(&refused, 78, "leave out: id.");
+    assert!(refused.err.contains("-c FILE"));
+    assert_each_once(&shell.path("lake"), 2).await;
+    let needless = run(format!("jetsink audit {plain} --repair 2 --yes")).await;
+    needless.assert_success();
+
+    let repaired = run(format!("jetsink audit {written} --repair 1 --yes --json")).await;
+    let repaired = repaired.assert_success();
+    assert!(repaired.out.starts_with(b"{") && !repaired.err.contains("warning"));
+    assert_eq!(select("count(id)", &shell.path("lake")).await, "3");
+
+    let other = "--column other:text=subject --repair 1 --yes";
+    let warned = run(format!("{lose}; jetsink audit {plain} {other}")).await;
+    assert_ended(&warned, 0, "stored files have: id");
+
+    let damage = "for file in lake/*/*/*.parquet; do echo damaged >$file; done";
+    let unblocked = run(format!(
+        "{lose}; {damage}; jetsink audit {plain} --repair 1 --yes"
+    ))
+    .await;
+    assert!(
+        unblocked.combined().contains("Wrote 1 message"),
+        "{unblocked:?}"
+    );
+}
+
+#[tokio::test]
+async fn a_directory_without_records_accepts_another_durable() {
+    let shell = Shell::new(ServerKind::New).await;
+    shell.publish("orders.new", 3).await;
+    for destination in ["lake --format parquet", "lines"] {
+        let run = async |condition: &str| {
+            let flags = format!("--stream ORDERS --to {destination} --until-end --dlq-init");
+            shell
+                .run(&format!(
+                    "jetsink run {flags} --where 'payload.order {condition}'"
+                ))
+                .await
+        };
+        assert_ended(&run("> 5").await, 0, "0 stored");
+        assert_ended(&run("> 0").await, 0, "3 stored");
+        assert_ended(&run("> 5").await, 78, "a directory of its own");
+    }
+}
+
+#[tokio::test]
+async fn a_restore_takes_the_name_of_the_stream_from_the_directory() {
+    let shell = Shell::new(ServerKind::New).await;
+    for (name, subjects) in [("PAYMENTS", "payments.>"), ("COPY", "copy.>")] {
+        let stream = json!({ "name": name, "subjects": [subjects] });
+        shell.client.create_stream(&stream).await;
+    }
+    shell.publish("orders.new", 3).await;
+    shell.publish("payments.new", 2).await;
+    for stream in ["ORDERS", "PAYMENTS"] {
+        let line = format!(
+            "jetsink run --stream {stream} --to lake/{stream} --format parquet --until-end --dlq-init"
+        );
+        shell.run(&line).await.assert_success();
+    }
+    let restore = async |from: &str| {
+        let line = format!(
+            "jetsink restore --from {from} --to COPY --to-subject 'copy.{{subject}}' --yes"
+        );
+        shell.run(&line).await
+    };
+    assert_ended(&restore("lake").await, 1, "choose one with --stream");
+    restore("lake --stream PAYMENTS").await.assert_success();
+    assert_eq!(shell.client.messages("COPY").await.len(), 2);
+    for from in [
+        "lake/ORDERS",
+        "lake/ORDERS/dt=*",
+        "lake/ORDERS --stream RENAMED",
+    ] {
+        shell.client.api("STREAM.DELETE.COPY", &json!(null)).await;
+        let stream = json!({ "name": "COPY", "subjects": ["copy.>"] });
+        shell.client.create_stream(&stream).await;
+        restore(from).await.assert_success();
+        assert_eq!(shell.client.messages("COPY").await.len(), 3, "{from}");
+    }
+}
+
+#[tokio::test]
+async fn only_a_daemon_with_the_default_linger_names_that_setting() {
+    let shell = Shell::new(ServerKind::New).await;
+    let line = "exec jetsink run --stream ORDERS --to lake --format parquet --dlq-init";
+    for (flags, is_named) in [("", true), ("--set delivery.linger=10m", false)] {
+        let job = shell.start(&format!("{line} {flags}"));
+        job.logs("has bound").await;
+        job.signal(Signal::TERM);
+        let ended = job.ends().await.assert_success();
+        assert_eq!(
+            ended.err.contains("delivery.linger"),
+            is_named,
+            "{}",
+            ended.err
+        );
+    }
+    let backfill = shell.run(&format!("{line} --until-end")).await;
+    assert!(!backfill.assert_success().err.contains("delivery.linger"));
 }
