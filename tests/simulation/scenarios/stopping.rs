@@ -304,7 +304,10 @@ async fn writing_singly(seconds_per_write: u64) -> (World, usize) {
         |world| world.warehouses[0].len() >= 6,
     )
     .await;
-    world.pass(Duration::from_millis(500)).await;
+    // The sink stores a record halfway through its write.
+    world
+        .pass(Duration::from_millis(seconds_per_write * 500 + 100))
+        .await;
     let in_memory = usize::try_from(world.in_hand()).unwrap();
     assert!(in_memory >= 3);
     (world, in_memory)
