@@ -59,7 +59,7 @@ async fn a_command_gets_each_payload_unchanged_and_its_exit_code_decides() {
     let mut settings = with_script(&rig, script);
     settings.set("sink.exec.secret_environment.PASSWORD.value_env", "SECRET");
     let environment = [
-        ("HOME", "/home/a"),
+        ("HOME", "/made/up"),
         ("SECRET", "made-up"),
         ("OTHER", "hidden"),
     ];
@@ -70,7 +70,7 @@ async fn a_command_gets_each_payload_unchanged_and_its_exit_code_decides() {
 
     let read = |name: &str| fs::read(rig.folder().join(name)).unwrap();
     assert_eq!(["1", "2", "3", "4", "5"].map(read), payloads);
-    assert_eq!(read("variables-1"), b"SRC src.$(false) /home/a");
+    assert_eq!(read("variables-1"), b"SRC src.$(false) /made/up");
     assert_eq!(rig.dead_letters().await, [6]);
     assert_eq!([read("7"), read("8")].concat(), b"src.flakysrc.killed");
     assert!(!log.contains("made-up") && !log.contains("hidden"), "{log}");
