@@ -5,6 +5,7 @@
 //! The module `proposal` collects the fields of the messages, and `lines` turns them into the
 //! columns of a new table. `existing` and `supply` match them with an existing table instead.
 //! `replica` names what the copy of a source table will lack.
+//! `strays` keeps a few odd messages from spoiling the columns.
 //! `text` formats the result, and `types` infers the types for `--column` flags.
 
 mod existing;
@@ -14,6 +15,7 @@ mod export;
 mod lines;
 mod proposal;
 mod replica;
+mod strays;
 mod supply;
 #[cfg(test)]
 mod tests;
@@ -188,15 +190,17 @@ impl ColumnProposer {
         settings: &Settings,
         messages: u64,
     ) -> Result<Proposal, SampleError> {
-        let sample = self.sample(connection, settings, messages).await?;
+        let mut sample = self.sample(connection, settings, messages).await?;
         let origin = format!(
             "From {} of stream {}",
             counted(sample.messages(), "message"),
             settings.consumer.stream
         );
+        let note = sample.set_strays_aside(bucket_of(&settings.consumer.stream).is_some());
+        self.apply_schemas(settings, &mut sample);
         // The source of a replica can itself be a table of jetsink.
         let is_copy = self.follows_source && sample.has_field("stream_sequence");
-        Ok(match table {
+        let mut proposal = match table {
             Some(table) if !self.table.adds_columns && (is_copy || !has_builtin_columns(table)) => {
                 Proposal {
                     heading: format!("{origin}, for the existing table {}.", table.name),
@@ -207,7 +211,9 @@ impl ColumnProposer {
                 heading: format!("{origin}. Check the types before jetsink creates the table."),
                 ..self.all_fields(&sample, settings, table)
             },
-        })
+        };
+        proposal.notes.extend(note);
+        Ok(proposal)
     }
 
     /// Collects the fields of up to `messages` recent messages. Fails if no message has a body.
@@ -243,7 +249,6 @@ impl ColumnProposer {
                 None => SampleError::Empty(stream.clone()),
             });
         }
-        self.apply_schemas(settings, &mut sample);
         Ok(sample)
     }
 
@@ -396,7 +401,7 @@ impl ColumnProposer {
     fn add(&self, record: &Record, sample: &mut MessageSample) {
         let has_id = record.headers.iter().any(|(name, _)| name == "Nats-Msg-Id");
         sample.message_ids += usize::from(has_id);
-        sample.add(&record.payload, record.stored_at);
+        sample.add_record(record);
         for (name, _) in record
             .headers
             .iter()
