@@ -26,3 +26,6 @@ mod of_f9cc5e0;
 #[rustfmt::skip]
 #[path = "releases/42ee9b5/library/paths.rs"]
 mod of_42ee9b5;
+#[rustfmt::skip]
+#[path = "releases/391b39a/library/paths.rs"]
+mod of_391b39a;

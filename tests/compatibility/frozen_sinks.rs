@@ -24,3 +24,6 @@ mod of_f9cc5e0;
 #[rustfmt::skip]
 #[path = "releases/42ee9b5/library/example_sink.rs"]
 mod of_42ee9b5;
+#[rustfmt::skip]
+#[path = "releases/391b39a/library/example_sink.rs"]
+mod of_391b39a;
