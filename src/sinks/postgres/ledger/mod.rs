@@ -261,7 +261,8 @@ impl LedgerConnection for PostgresLedger {
     }
 
     async fn table_version(&mut self, name: &str) -> Result<String, Fault> {
-        let sql = format!("{}; {}", version_query(name), select_row_security(name));
+        let queries = [version_query, select_row_security, select_unique_indexes];
+        let sql = queries.map(|query| query(name)).join("; ");
         let rows = self.query(&sql).await?;
         Ok(rows.into_iter().flatten().flatten().collect())
     }
@@ -359,6 +360,14 @@ fn from_sequences(name: &str) -> String {
 fn select_row_security(name: &str) -> String {
     format!(
         "SELECT 'secured' WHERE row_security_active(to_regclass({}))",
+        text_literal(&qualified(name))
+    )
+}
+
+/// A query whose result changes with the table's primary key and its other unique indexes.
+fn select_unique_indexes(name: &str) -> String {
+    format!(
+        "SELECT indexrelid FROM pg_index WHERE indrelid = to_regclass({}) AND indisunique ORDER BY 1",
         text_literal(&qualified(name))
     )
 }

@@ -6,6 +6,7 @@ use serde_json::json;
 use super::Replica;
 use crate::guides::blocks;
 use crate::guides::table_recipes::database::Database;
+use crate::servers::Postgres;
 use crate::support::{ensure, eventually};
 
 impl Replica {
@@ -172,4 +173,48 @@ async fn a_redrive_and_a_repair_name_the_field_and_fail() {
         replica.command(line).await.assert_success();
     }
     assert_eq!(replica.users().await, ["1|Ada", "2|Bo"]);
+}
+
+#[tokio::test]
+async fn a_widened_primary_key_holds_the_pipeline_until_the_file_has_it() {
+    let replica = Replica::of_users(Database::Postgres(Postgres::start().await), "name text").await;
+    let widen = "ALTER TABLE users ADD shop int NOT NULL DEFAULT 1, DROP CONSTRAINT users_pkey, ADD PRIMARY KEY (id, shop)";
+    replica
+        .sql(&format!("{widen}, ADD CONSTRAINT one_each UNIQUE (id)"))
+        .await;
+    replica
+        .change(
+            "public.users",
+            "u",
+            json!({ "id": 1, "name": "Ada L.", "shop": 1 }),
+        )
+        .await;
+    replica.backfill().await.assert_success();
+
+    let daemon = replica.start("jetsink run -c pipelines");
+    replica.status_says("Ready: 1 pipeline").await;
+    replica
+        .sql("ALTER TABLE users DROP CONSTRAINT one_each")
+        .await;
+    replica
+        .change(
+            "public.users",
+            "c",
+            json!({ "id": 1, "name": "Bo", "shop": 2 }),
+        )
+        .await;
+    replica.status_says("has the primary key id, shop").await;
+    daemon.signal(Signal::TERM);
+    daemon.ends().await.assert_success();
+
+    replica.edit("users", |text| {
+        text.replace(r#"["id"]"#, r#"["id", "shop"]"#)
+            .replace(r#""payload.id""#, "\"payload.id\"\nshop = \"payload.shop\"")
+    });
+    replica.backfill().await.assert_success();
+    assert_eq!(
+        replica.sql("TABLE users ORDER BY shop").await,
+        ["1|Ada L.|1", "1|Bo|2"]
+    );
+    replica.assert_letters(&[]).await;
 }

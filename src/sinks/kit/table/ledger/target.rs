@@ -54,10 +54,36 @@ pub(super) fn problem(
         };
         return Some(required.description + hint);
     }
+    if layout.follows_source && has_wider_key(table, layout) {
+        return Some(format!(
+            "table {name} has the primary key {}, so different rows would overwrite each other; add its \
+             columns to key and columns, restart jetsink, and see docs/guides/replica.md#migrations",
+            table.primary_key.join(", ")
+        ));
+    }
     let unfit = dialect
         .wrong_letter_case(name, table, layout)
         .or_else(|| unfit_option(name, table, layout));
     unfit.map(|unfit| unfit.description)
+}
+
+/// Returns whether a unique index prevents two rows with the same `key`.
+fn has_unique_key(table: &TableSchema, layout: &TableLayout) -> bool {
+    let mut indexes = table.unique.iter().filter(|index| !index.is_empty());
+    indexes.any(|index| is_subset(index, &layout.key))
+}
+
+/// Returns whether `key` is only a part of the primary key, as after a migration that widens it.
+fn has_wider_key(table: &TableSchema, layout: &TableLayout) -> bool {
+    table.primary_key.len() > layout.key.len()
+        && is_subset(&layout.key, &table.primary_key)
+        && !has_unique_key(table, layout)
+}
+
+fn is_subset(columns: &[String], of: &[String]) -> bool {
+    columns
+        .iter()
+        .all(|column| of.iter().any(|other| other.eq_ignore_ascii_case(column)))
 }
 
 /// Returns notes and warnings about things that work, but perhaps not as the user expects.
@@ -68,14 +94,7 @@ pub(super) fn findings(
     dialect: &Dialect<'_>,
 ) -> Vec<Finding> {
     let mut findings = dialect.type_findings(name, table, layout);
-    let is_in_key = |column: &String| {
-        layout
-            .key
-            .iter()
-            .any(|key| key.eq_ignore_ascii_case(column))
-    };
-    let mut indexes = table.unique.iter().filter(|index| !index.is_empty());
-    if !layout.key.is_empty() && !indexes.any(|index| index.iter().all(is_in_key)) {
+    if !layout.key.is_empty() && !has_unique_key(table, layout) {
         let description = format!(
             "table {name} has no unique index on {}: a message changes every row with its key, and \
              without any index it reads the whole table",

@@ -76,7 +76,7 @@ impl ReplicaWarnings {
             }
             warn!(
                 "table {} loses the values of {}, which no column reads. Message {} is the first such \
-                 event since jetsink started. To keep the values, migrate the table and set \
+                 event since jetsink started, so earlier ones can exist. To keep the values, migrate the table and set \
                  follow_source = true; to get the lost values back, delete the entries of ledger {} from the \
                  first such event on, and repair from there (docs/guides/replica.md#a-replica-with-listed-columns)",
                 table.name,
