@@ -118,6 +118,11 @@ impl super::SinkTable {
         false
     }
 
+    /// Whether the sink runs a command for each message.
+    pub(crate) fn runs_commands(&self) -> bool {
+        self.kind == super::SinkType::exec && !self.is_absent && self.exec.each_message
+    }
+
     /// What to do about a key of the database sinks that another sink with a table lacks.
     pub(crate) fn remedy_if_unsupported(path: &str) -> Option<&'static str> {
         let key = path.strip_prefix("sink.iceberg.")?;

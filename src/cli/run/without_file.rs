@@ -56,6 +56,14 @@ fn describe_pipeline(settings: &Settings, survey: &Survey) -> String {
         None => "is new; it keeps the position for the next run",
     };
     let mut text = format!("{job}\nDurable {durable} {position}.\n");
+    if settings.sink.runs_commands() && survey.durable.is_none() {
+        text.push_str(&format!(
+            "If you change the command line, pass --durable {}, or the whole stream runs again.\n\
+             The command gets the payload on standard input, and only the variables PATH, HOME and MESSAGE_*;\n\
+             sink.exec.pass_environment adds others.\n",
+            shell_word(durable)
+        ));
+    }
     if survey.stream.retention == "interest" {
         text.push_str(&format!(
             "The stream has interest retention, and keeps messages for this durable until you \

@@ -37,7 +37,7 @@ pub struct ExecSettings {
     pub(super) command: Vec<String>,
     /// Run `command` once for each message, with the payload on its standard input, instead of
     /// keeping it running as a plug-in.
-    pub(super) each_message: bool,
+    pub(in crate::sinks) each_message: bool,
     /// Environment variables of the program. Besides these, it gets only `pass_environment` and
     /// `secret_environment`, and with `each_message` also `PATH`, `HOME` and the variables of the
     /// message. Example: `{ DB_USER = "jetsink" }`.

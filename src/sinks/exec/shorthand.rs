@@ -11,13 +11,18 @@ pub(super) const SHORTHAND: Shorthand = Shorthand {
 };
 
 fn read(address: &Address<'_>) -> Result<Destination, InvalidValue> {
+    let is_for_each_message = address.text.starts_with("command:");
     if address
         .rest()
         .contains(['\'', '"', '\\', '|', '<', '>', ';'])
     {
         return Err(InvalidValue::new(
             "has a character that only a shell understands, and the command is only split at spaces",
-            "write sink.exec.command in a configuration file, or put the command into a script",
+            if is_for_each_message {
+                "put the command into a script, and write it like 'command:sh handle.sh'"
+            } else {
+                "write sink.exec.command in a configuration file, or put the command into a script"
+            },
         ));
     }
     let words = address.rest().split_whitespace();
@@ -29,7 +34,7 @@ fn read(address: &Address<'_>) -> Result<Destination, InvalidValue> {
         ));
     }
     let destination = Destination::new(command.join("\n")).with_value("command", command);
-    Ok(if address.text.starts_with("command:") {
+    Ok(if is_for_each_message {
         destination.with_value("each_message", true)
     } else {
         destination

@@ -54,17 +54,19 @@ pub(super) fn check_message(record: &Record, payload_mode: PayloadMode) -> Resul
 fn result_of(status: ExitStatus) -> Result<(), Fault> {
     let detail = match status.code() {
         Some(0) => return Ok(()),
-        Some(code) => format!("the command exited with {code}"),
+        Some(EXIT_REFUSED) => {
+            let detail = format!("the command exited with {EXIT_REFUSED}");
+            return Err(Fault::Refused(Refusal::by_sink(detail)));
+        }
+        Some(code) => {
+            format!("the command exited with {code}; only {EXIT_REFUSED} refuses a bad message")
+        }
         None => format!(
             "signal {} ended the command",
             status.signal().unwrap_or_default()
         ),
     };
-    Err(if status.code() == Some(EXIT_REFUSED) {
-        Fault::Refused(Refusal::by_sink(detail))
-    } else {
-        Fault::transient(detail)
-    })
+    Err(Fault::transient(detail))
 }
 
 impl Writer for CommandSink {

@@ -3,7 +3,7 @@
 use std::fs;
 
 use super::{all_end, runs, settings};
-use crate::support::shell::{Shell, assert_ended};
+use crate::support::shell::{Shell, assert_ended, durable};
 use crate::support::{Daemon, Rig, RigPlan, ServerKind, Settings, ensure, eventually, small};
 
 /// Settings that run this script in the folder of the rig.
@@ -147,7 +147,9 @@ async fn a_missing_program_is_an_outage_and_a_check_runs_no_command() {
     let script =
         r#"printf '#!/bin/sh\ncat >>got\n' >draft && chmod +x draft && mv draft handle.sh"#;
     shell.run(script).await.assert_success();
-    assert_ended(&job.ends().await, 0, "2 stored");
+    let ran = job.ends().await;
+    assert_ended(&ran, 0, "2 stored");
+    assert_ended(&ran, 0, &format!("pass --durable {},", durable(&ran)));
 
     let generated =
         "jetsink init --stream ORDERS --to command:./handle.sh && jetsink check --connect";
