@@ -183,7 +183,9 @@ async fn a_copy_from_real_debezium_equals_its_source() {
         .await
         .assert_success();
     source.server.sql(blocks(&reload, "sql")[0]).await;
-    source.publish_until(&replica, r#""snapshot":"last""#).await;
+    source
+        .publish_until(&replica, r#""after":{"id":9,"position""#)
+        .await;
     let ran = replica
         .shell
         .run(&format!("{run} --until-end"))
