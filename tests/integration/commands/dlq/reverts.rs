@@ -234,6 +234,29 @@ async fn include_uncertain_sends_a_letter_behind_a_gap_but_no_outdated_letter() 
 }
 
 #[tokio::test]
+async fn a_newer_letter_may_be_stored_if_a_try_before_its_refusal_was_unclear() {
+    for (first_status, safety) in [(422, "safe"), (504, "uncertain")] {
+        let (rig, endpoint) = (Rig::start().await, Endpoint::start());
+        let settings = with_put(&rig, &endpoint);
+        rig.reject(&settings, &ORDERS[..1]).await;
+        let has_responded = AtomicBool::new(false);
+        endpoint.answer(move |_| {
+            let is_first = !has_responded.swap(true, Ordering::Relaxed);
+            let status = if is_first { first_status } else { 422 };
+            StatusCode::from_u16(status).unwrap().into_response()
+        });
+        rig.client.publish("src.a", ORDERS[2]).await;
+        jetsink(&settings, &["run", "--until-end"])
+            .await
+            .assert_success();
+        assert_eq!(rig.dead_letters().await, [1, 2]);
+        let dry_run = Jetsink::line("dlq redrive 1 --through-pipeline --dry-run --format json");
+        let ran = dry_run.run_with(&settings).await;
+        assert_eq!(ran.lines()[0]["safety"], safety, "{ran:?}");
+    }
+}
+
+#[tokio::test]
 async fn only_a_patch_stops_behind_a_failed_or_unselected_letter() {
     for (method, flags, left) in [
         ("PATCH", "", vec![1, 3]),

@@ -170,16 +170,16 @@ impl NewerMessageCheck {
         let (target, reaches_sink) = message.map_or((None, false), |message| {
             self.target_of(message.envelope(Arc::clone(&self.source)))
         });
-        // Only a failure at the delivery stage, such as a timeout, leaves open whether the sink has
-        // the message.
-        let was_never_stored = Stage::ALL.iter().any(|stage| {
+        // A failure at the delivery stage, such as a timeout, leaves open whether the sink has the
+        // message. So does an unclear try before a clear rejection.
+        let is_clear_rejection = Stage::ALL.iter().any(|stage| {
             *stage != Stage::Delivery && letter.summary.stage.as_deref() == Some(stage.as_str())
         });
         LetterFacts {
             rejected: version_of(rejected, self.exists_since),
             version: version_of(original, self.exists_since),
             target,
-            may_be_stored: !was_never_stored,
+            may_be_stored: !is_clear_rejection || letter.summary.had_unclear_try,
             is_in_run: is_complete && reaches_sink,
         }
     }
