@@ -1,5 +1,6 @@
 //! `jetsink permissions`: prints the permissions that a configuration needs. It does not connect.
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use clap::Args;
@@ -7,7 +8,7 @@ use clap::Args;
 use super::{ConfigFile, Done, EXIT_CONFIG, directory, fail, one_of, output};
 use crate::base::error::chain;
 use crate::config::Settings;
-use crate::jetstream::preflight::{For, block, needed, needed_for_audit};
+use crate::jetstream::preflight::{For, Plan, block, needed, needed_for_audit};
 use crate::nats::apply_context;
 use crate::pipeline::plan;
 
@@ -92,6 +93,9 @@ pub(super) fn print(arguments: &Arguments) -> Done {
             "# dead_letter.stream is not set: its name is * below; set it, and the block gets smaller\n",
         );
     }
+    if whom == TargetCommand::Command(For::DeadLetters) {
+        text.push_str(&unknown_subjects(&plans));
+    }
     let needed_by = |plan| match whom {
         TargetCommand::Command(command) => needed(plan, command),
         TargetCommand::Audit => needed_for_audit(plan),
@@ -106,4 +110,18 @@ pub(super) fn print(arguments: &Arguments) -> Done {
     }
     text.push_str(&block(&permissions));
     Ok(output::to_stdout(&text))
+}
+
+/// Returns a comment for each stream whose subjects a redrive needs, and the settings do not name.
+fn unknown_subjects(plans: &[Plan]) -> String {
+    let unfiltered = plans
+        .iter()
+        .filter(|plan| plan.dead_letters.is_some() && plan.filters.is_empty());
+    let streams: BTreeSet<_> = unfiltered.map(|plan| &plan.stream).collect();
+    let comment = |stream| {
+        format!(
+            "# consumer.filter_subjects is not set, so the subjects of stream {stream} are missing below: add them to publish, for dlq redrive\n"
+        )
+    };
+    streams.into_iter().map(comment).collect()
 }

@@ -8,7 +8,9 @@ use jetsink::message::envelope::{Envelope, SourceNames};
 use jetsink::testing::builders::envelope;
 use serde_json::{Value, json};
 
-use crate::support::{Daemon, Rig, RigPlan, dlq, ensure, eventually, letter, oversized, records};
+use crate::support::{
+    Daemon, Rig, RigPlan, dlq, ensure, eventually, jetsink, letter, oversized, records,
+};
 
 const POLICY: (Stage, ReasonCode) = (Stage::Size, ReasonCode::PayloadTooLarge);
 
@@ -289,4 +291,23 @@ async fn whoever_waits_learns_what_the_pipeline_made_of_it() {
         (&json!("SRC"), &json!(1))
     );
     daemon.stop().await;
+}
+
+#[tokio::test]
+async fn the_permissions_say_that_they_lack_the_subjects_of_an_unfiltered_durable() {
+    let rig = Rig::start().await;
+    let mut settings = rig.settings();
+    let words = ["permissions", "--for", "dlq"];
+    settings.unset("consumer.filter_subjects");
+    let block = jetsink(&settings, &words).await.assert_success().text();
+    assert!(
+        block.contains("subjects of stream SRC are missing"),
+        "{block}"
+    );
+    settings.set("consumer.filter_subjects", vec!["src.a"]);
+    let block = jetsink(&settings, &words).await.assert_success().text();
+    assert!(
+        block.contains("\"src.a\"") && !block.contains("are missing"),
+        "{block}"
+    );
 }
