@@ -29,6 +29,8 @@ use crate::operations::dead_letters::session::DlqSession;
 
 /// No server accepts a larger message.
 const MAX_PAYLOAD_BYTES: u64 = 64 << 20;
+const NEW_KEY_WARNING: &str = "warning: with --new-key, the API cannot recognize a repeat; if it has \
+    processed an earlier request despite its error or timeout, it processes that message twice";
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {
@@ -55,6 +57,10 @@ pub(in crate::cli) struct Arguments {
     /// drops the message if the id is still in its duplicate window
     #[arg(long)]
     keep_message_id: bool,
+    /// Give each copy a new Idempotency-Key, for an API that repeats its first error. That API may
+    /// then process a message twice; the other pipelines keep their keys
+    #[arg(long, conflicts_with = "through_pipeline")]
+    new_key: bool,
     /// Send the bytes of this file (- for standard input) as the payload of one dead letter, if they pass the checks of its pipeline
     #[arg(
         long,
@@ -107,6 +113,7 @@ impl Arguments {
                 max_redrives: self.max_redrives,
                 keep_message_id: self.keep_message_id,
                 without_headers: self.without_headers,
+                has_new_key: self.new_key,
             };
             RedriveRoute::Publish {
                 options,
@@ -176,6 +183,9 @@ async fn run_on(
     let request = arguments.request()?;
     let how = request.route.in_words();
     let mut plan = request.plan(&session).await?;
+    if arguments.new_key {
+        session.reporter.say(NEW_KEY_WARNING);
+    }
     if !arguments.dry_run && !arguments.change.yes {
         let durables = plan.inspect(&mut session).await?;
         ask(&session, "redrive", &how, &durables)?;

@@ -22,8 +22,8 @@ pub(crate) enum RequestKey {
     Own,
     /// A request with the key of this message may have been delivered, so all copies keep that key.
     Kept(Identity),
-    /// One durable has certainly not delivered the message, and uses the copy's own key, since its
-    /// endpoint may remember a refusal. The other durables of the stream may have delivered it.
+    /// One durable uses the copy's own key, since its endpoint may remember a refusal or an error.
+    /// The other durables of the stream may have delivered the message.
     KeptByOthers(Identity, DurableHash),
 }
 
@@ -59,6 +59,16 @@ impl RequestKey {
             Self::KeptByOthers(earlier, _) => Self::KeptByOthers(earlier, durable),
             Self::Own => Self::KeptByOthers(rejected.identity, durable),
         }
+    }
+
+    /// Chooses a key that is new for the rejecting durable, even if that may have delivered the
+    /// message. The other durables keep theirs.
+    pub(crate) fn renewed(rejected: RejectedRequest<'_>) -> Self {
+        let of_others = match rejected.key.unwrap_or(Self::Own) {
+            Self::Own => rejected.identity,
+            Self::Kept(earlier) | Self::KeptByOthers(earlier, _) => earlier,
+        };
+        Self::KeptByOthers(of_others, DurableHash::of(rejected.durable))
     }
 
     /// Returns the message whose key this durable sends, or `None` for the copy's own key.
@@ -173,6 +183,28 @@ mod tests {
                 expected,
                 "{may_be_delivered:?}"
             );
+        }
+    }
+
+    #[test]
+    fn a_renewed_key_is_new_only_for_the_rejecting_durable() {
+        let first = identity(1);
+        for (key, of_others) in [
+            (None, identity(2)),
+            (Some(RequestKey::Kept(first)), first),
+            (
+                Some(RequestKey::KeptByOthers(first, DurableHash::of("a"))),
+                first,
+            ),
+        ] {
+            let renewed = RequestKey::renewed(RejectedRequest {
+                identity: identity(2),
+                key,
+                durable: "a",
+                may_be_delivered: true,
+            });
+            let kept = ["a", "b"].map(|durable| renewed.kept_for(durable));
+            assert_eq!(kept, [None, Some(of_others)], "{key:?}");
         }
     }
 

@@ -98,6 +98,8 @@ pub(crate) struct PublishOptions {
     /// Repeat the original's `Nats-Msg-Id`.
     pub(crate) keep_message_id: bool,
     pub(crate) without_headers: bool,
+    /// The letter's durable sends the copy with a new `Idempotency-Key`.
+    pub(crate) has_new_key: bool,
 }
 
 impl Default for PublishOptions {
@@ -109,6 +111,7 @@ impl Default for PublishOptions {
             max_redrives: DEFAULT_MAX_REDRIVES,
             keep_message_id: false,
             without_headers: false,
+            has_new_key: false,
         }
     }
 }
@@ -207,19 +210,16 @@ pub(super) fn rebuild(
     Ok(copy)
 }
 
-/// Chooses the key with which the http sink sends the copy of a letter's original, which has these
-/// headers.
+/// Chooses the key with which the http sink sends the unedited copy of a letter's original, which
+/// has these headers.
 pub(super) fn request_key(
     letter: &Summary,
     headers: &Headers,
-    is_edited: bool,
+    has_new_key: bool,
 ) -> Option<RequestKey> {
-    if is_edited {
-        return Some(RequestKey::Own);
-    }
     // Such a message has had no clear response, or its tries are not known.
     let was_given_up = letter.stage.as_deref() == Some(Stage::Delivery.as_str());
-    Some(RequestKey::of_copy(RejectedRequest {
+    let rejected = RejectedRequest {
         identity: Identity {
             sequence: letter.stream_sequence?,
             stored_at: letter.stored_at?,
@@ -227,7 +227,12 @@ pub(super) fn request_key(
         key: RequestKey::read(headers, letter.stream.as_deref()?),
         durable: letter.consumer.as_deref()?,
         may_be_delivered: was_given_up || letter.had_unclear_try,
-    }))
+    };
+    Some(if has_new_key {
+        RequestKey::renewed(rejected)
+    } else {
+        RequestKey::of_copy(rejected)
+    })
 }
 
 /// Returns the subject to publish the copy to. Fails if that is impossible or would do harm.

@@ -142,3 +142,37 @@ async fn a_copy_for_a_refusal_keeps_its_key_in_the_other_pipelines_of_the_stream
     assert_eq!(refusing.key_pattern().await, "ab");
     assert_eq!(slow.key_pattern().await, "aaa");
 }
+
+#[tokio::test]
+async fn a_new_key_is_seen_only_by_the_durable_of_the_letter() {
+    let rig = Rig::start().await;
+    let (failing, healthy) = (Webhook::start(&[500, 500]), Webhook::start(&[]));
+    let settings = failing.settings(&rig);
+    let mut other_settings = healthy.settings(&rig);
+    other_settings
+        .set("consumer.durable", "other")
+        .set("consumer.mode", "create_if_missing");
+    let _daemons = [&settings, &other_settings].map(|settings| Daemon::start(settings, &[]));
+    rig.client.publish("src.a", "[1]").await;
+    await_letters(&rig, &[1]).await;
+
+    let direct = Jetsink::line("dlq redrive --new-key --through-pipeline --yes");
+    let refused = direct.run_with(&settings).await;
+    assert!(refused.code != Some(0) && refused.err.contains("cannot be used with"));
+    let unconfirmed = Jetsink::line("dlq redrive --new-key")
+        .run_with(&settings)
+        .await;
+    assert!(
+        unconfirmed.err.contains("processes that message twice"),
+        "{unconfirmed:?}"
+    );
+
+    let redrive = Jetsink::line("dlq redrive --new-key --yes");
+    redrive.run_with(&settings).await.assert_success();
+    assert_eq!(failing.key_pattern().await, "aab");
+    eventually("the healthy endpoint gets the copy", async || {
+        ensure(healthy.endpoint.accepted().len() == 2, "it has not")
+    })
+    .await;
+    assert_eq!(healthy.key_pattern().await, "aa");
+}

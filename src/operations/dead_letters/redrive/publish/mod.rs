@@ -30,7 +30,7 @@ use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::subject::SubjectPattern;
 use crate::base::text::on_one_line;
 use crate::dead_letter::{Recovered, Summary};
-use crate::message::envelope::Origin;
+use crate::message::envelope::{Origin, RequestKey};
 use crate::nats::{Confirmed, ReadAhead, Requests, Ticket};
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::letter::{FoundLetter, Letter};
@@ -380,7 +380,11 @@ impl CopyPublisher {
             sequence: letter.sequence,
             stored_at: letter.stored_at,
             origin: origin(summary),
-            request_key: request_key(summary, &original.headers, pass.request.edit.is_some()),
+            request_key: if pass.request.edit.is_some() {
+                Some(RequestKey::Own)
+            } else {
+                request_key(summary, &original.headers, self.options.has_new_key)
+            },
             now: SystemClock.now(),
             max_payload: pass.session.connection.max_payload(),
         };
