@@ -21,7 +21,7 @@ use crate::operations::dead_letters::pipelines::{KnownPipeline, KnownPipelines};
 use crate::operations::dead_letters::previewed::PreviewedLetters;
 use crate::operations::dead_letters::reader::LetterReader;
 use crate::operations::dead_letters::redrive::{
-    self, DryRunCallback, PayloadEdit, Prediction, PublishOptions, RedriveRoute, Safety,
+    self, DryRunCallback, Locking, PayloadEdit, Prediction, PublishOptions, RedriveRoute, Safety,
     SafetyCounts,
 };
 use crate::operations::dead_letters::selection::ChosenLetters;
@@ -296,6 +296,7 @@ impl Work {
                     accepted: Safety::Safe,
                     edit: edit.clone(),
                     rate: *rate,
+                    locking: Locking::WaitForLock,
                     is_dry_run: true,
                 };
                 let planned: &mut DryRunCallback<'_> = &mut |letter, _, destination| {
@@ -347,6 +348,7 @@ impl Work {
                     accepted: Safety::Safe,
                     edit: edit.clone(),
                     rate: *rate,
+                    locking: Locking::WaitForLock,
                     is_dry_run: false,
                 };
                 Box::pin(run_redrive(request, &mut session, figures)).await?

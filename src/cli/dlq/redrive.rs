@@ -22,8 +22,9 @@ use crate::operations::arguments::parse_publish_subject;
 use crate::operations::dead_letters::KeepReason;
 use crate::operations::dead_letters::letter::Letter;
 use crate::operations::dead_letters::redrive::{
-    DEFAULT_MAX_REDRIVES, PayloadEdit, PublishOptions, RedriveCounts, RedriveDestination,
-    RedrivePlan, RedriveReport, RedriveRequest, RedriveRoute, Safety, VerdictCounts,
+    DEFAULT_MAX_REDRIVES, Locking, PayloadEdit, PublishOptions, RedriveCounts,
+    RedriveDestination, RedrivePlan, RedriveReport, RedriveRequest, RedriveRoute, 
+    Safety, VerdictCounts,
 };
 use crate::operations::dead_letters::session::DlqSession;
 
@@ -78,6 +79,9 @@ pub(in crate::cli) struct Arguments {
     /// Send each dead letter through the checks of its own pipeline (-c) and into that sink; no other consumer sees it
     #[arg(long, conflicts_with_all = ["to", "to_stream", "keep_message_id", "without_headers", "max_redrives"])]
     through_pipeline: bool,
+    /// Do not wait for another redrive. If both select the same dead letters, they can send them twice
+    #[arg(long)]
+    no_lock: bool,
     /// Only report what would be done
     #[arg(long)]
     dry_run: bool,
@@ -138,6 +142,11 @@ impl Arguments {
                 .map(|path| read_edit(path, self.force_payload))
                 .transpose()?,
             rate: self.rate,
+            locking: if self.no_lock {
+                Locking::WithoutLock
+            } else {
+                Locking::WaitForLock
+            },
             is_dry_run: self.dry_run,
         })
     }

@@ -79,6 +79,12 @@ impl LockConsumer {
         })
     }
 
+    /// Returns the description that the present owner has given the consumer.
+    pub(crate) async fn description(&self) -> Result<String, ApiError> {
+        let info = self.api.consumer(&self.stream, REDRIVE_LOCK).await?;
+        Ok(info.config.description)
+    }
+
     /// Waits until the consumer of another client, which is gone now, can have a successor.
     pub(crate) async fn await_cleanup(&self) {
         if self.is_in_old_cluster {
@@ -87,10 +93,10 @@ impl LockConsumer {
     }
 
     /// Asks the server to create the consumer. Only [`owner`](Self::owner) proves who has the lock.
-    pub(crate) async fn create(&self) -> Result<(), ApiError> {
+    pub(crate) async fn create(&self, description: &str) -> Result<(), ApiError> {
         let config = json!({
             "name": REDRIVE_LOCK,
-            "description": "The lock of jetsink dlq redrive",
+            "description": description,
             "deliver_policy": "by_start_sequence",
             "opt_start_seq": self.token,
             "ack_policy": "none",

@@ -41,6 +41,7 @@ use tokio::time::Instant;
 
 pub(crate) use self::edit::PayloadEdit;
 pub(crate) use self::forecast::{Prediction, forecast};
+pub(crate) use self::lock::Locking;
 use self::lock::RedriveLock;
 pub(crate) use self::message::{DEFAULT_MAX_REDRIVES, PublishOptions};
 use self::overwrites::{OverwriteChecks, survey};
@@ -80,6 +81,7 @@ pub(crate) struct RedriveRequest {
     pub(crate) edit: Option<PayloadEdit>,
     /// The most messages to send in a second. Not zero.
     pub(crate) rate: Option<u32>,
+    pub(crate) locking: Locking,
     /// Only report what would be done.
     pub(crate) is_dry_run: bool,
 }
@@ -257,7 +259,7 @@ impl RedrivePlan {
             let mut lock = RedriveLock::FOR_DRY_RUN;
             return Box::pin(self.send(session, &mut lock, planned)).await;
         }
-        let mut acquired = Box::pin(lock::acquire(session)).await?;
+        let mut acquired = Box::pin(lock::acquire(session, &self.request)).await?;
         let report = async {
             if acquired.has_waited {
                 self.choose_remaining(session).await?;

@@ -38,13 +38,15 @@ async fn consumers(rig: &Rig) -> Value {
     rig.client.stream_info("DLQ").await["state"]["consumer_count"].take()
 }
 
-async fn says_that_it_waits(redrive: &mut Child) {
+/// Returns the line in which the redrive says so.
+async fn says_that_it_waits(redrive: &mut Child) -> String {
     let mut lines = BufReader::new(redrive.stderr.as_mut().unwrap()).lines();
     let line = timeout(DEADLINE, lines.next_line()).await.unwrap().unwrap();
     assert!(
         line.as_ref().is_some_and(|line| line.contains(WAITING)),
         "{line:?}"
     );
+    line.unwrap()
 }
 
 async fn ended(redrive: Child) -> Output {
@@ -121,6 +123,33 @@ async fn five_redrives_send_each_letter_once_although_one_is_killed() {
         assert_eq!(consumers(&rig).await, 0);
     };
     tokio::join!(run(ServerKind::New), run(ServerKind::Old));
+}
+
+#[tokio::test]
+async fn a_waiting_redrive_names_the_holder_and_no_lock_runs_beside_it() {
+    on_both(async |kind| {
+        let rig = RigPlan::default().on(kind).start().await;
+        store_letters(&rig, 1..=1000).await;
+        let flags = ["--rate", "1", "--subject", ">", "--sequence", "..999"];
+        let holder = start_dlq(&rig.server, &[&REDRIVE[..], &flags].concat());
+        rig.client.has_stored("SRC", 1).await;
+        let mut waiting = start_dlq(&rig.server, &[&REDRIVE[..], &["1000"]].concat());
+        let said = says_that_it_waits(&mut waiting).await;
+        let process = format!("process {} on host ", holder.id().unwrap());
+        for part in [&process, ", since 20", "with --subject '>'", "--no-lock"] {
+            assert!(said.contains(part), "{said}");
+        }
+
+        let ran = dlq(
+            &rig.server,
+            &[&REDRIVE[..], &["1000", "--no-lock"]].concat(),
+        )
+        .await;
+        assert!(ran.assert_success().err.contains("can send them twice"));
+        assert!(!rig.dead_letters().await.contains(&1000));
+        assert_eq!(consumers(&rig).await, 1);
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::RedriveLock;
 use super::lease::HeldLock;
+use super::{Locking, RedriveLock, holder};
 use crate::base::backoff::{Backoff, Rng};
 use crate::jetstream::api::StreamConfig;
 use crate::nats::{ApiError, LOCK_LIFETIME, LockConsumer, LockOwner, NatsError};
+use crate::operations::dead_letters::redrive::RedriveRequest;
 use crate::operations::dead_letters::session::DlqSession;
 use crate::operations::dead_letters::{DlqError, OverlapError};
 
@@ -30,13 +31,14 @@ enum Attempt {
     Busy { token: u64 },
 }
 
-/// Returns when the redrive may begin: with the lock, or with a warning that it cannot have one.
-pub(crate) async fn acquire(session: &DlqSession) -> Result<AcquiredLock, DlqError> {
+/// Returns when the redrive may begin: with the lock, or with a warning that it has none.
+pub(crate) async fn acquire(
+    session: &DlqSession,
+    request: &RedriveRequest,
+) -> Result<AcquiredLock, DlqError> {
     let stream = session.connection.stream(session.pages.stream()).await;
     let stream = stream.map_err(NatsError::from)?;
-    if !stream.config.tolerates_temporary_consumers() {
-        let cause =
-            "a consumer could harm a work queue, an interest stream or a stream with max_consumers";
+    if let Some(cause) = reason_against_lock(request.locking, &stream.config) {
         return Ok(AcquiredLock {
             lock: unlocked(session, &stream.config, cause),
             has_waited: false,
@@ -44,16 +46,21 @@ pub(crate) async fn acquire(session: &DlqSession) -> Result<AcquiredLock, DlqErr
     }
     let consumer = LockConsumer::new(&session.connection, &stream);
     let mut wait: Option<LockWait> = None;
+    let mut announced = None;
     let mut failing_since = None;
     let mut attempts = 0;
     let lock = loop {
-        match attempt(&consumer, wait.is_some()).await {
+        let description = holder::describe(&request.chosen);
+        match attempt(&consumer, &description, wait.is_some()).await {
             Ok(Attempt::Taken { renewed_at }) => {
                 break RedriveLock::Held(Box::new(HeldLock::new(consumer, renewed_at)));
             }
             Ok(Attempt::Busy { token }) => {
                 failing_since = None;
-                let wait = wait.get_or_insert_with(|| begin_wait(session));
+                if announced.replace(token) != Some(token) {
+                    announce_wait(session, &consumer).await;
+                }
+                let wait = wait.get_or_insert_with(|| LockWait::new(Instant::now()));
                 wait.observe(progress(session, token).await, Instant::now())?;
             }
             Err(error) => {
@@ -80,14 +87,31 @@ pub(crate) async fn acquire(session: &DlqSession) -> Result<AcquiredLock, DlqErr
     })
 }
 
-async fn attempt(consumer: &LockConsumer, has_seen_other: bool) -> Result<Attempt, ApiError> {
+fn reason_against_lock(locking: Locking, stream: &StreamConfig) -> Option<&'static str> {
+    match locking {
+        Locking::WithoutLock => Some(
+            "with --no-lock, two redrives that select the same dead letters can send them twice, \
+             and two that write to the same URL or key can set its value back",
+        ),
+        Locking::WaitForLock if !stream.tolerates_temporary_consumers() => Some(
+            "a consumer could harm a work queue, an interest stream or a stream with max_consumers",
+        ),
+        Locking::WaitForLock => None,
+    }
+}
+
+async fn attempt(
+    consumer: &LockConsumer,
+    description: &str,
+    has_seen_other: bool,
+) -> Result<Attempt, ApiError> {
     match consumer.owner().await? {
         LockOwner::Other(token) => return Ok(Attempt::Busy { token }),
         LockOwner::Nobody => {
             if has_seen_other {
                 consumer.await_cleanup().await;
             }
-            consumer.create().await?;
+            consumer.create(description).await?;
         }
         // An earlier attempt has created the consumer, and then failed.
         LockOwner::This => {}
@@ -135,13 +159,16 @@ fn unlocked(session: &DlqSession, stream: &StreamConfig, cause: &str) -> Redrive
     }
 }
 
-fn begin_wait(session: &DlqSession) -> LockWait {
+async fn announce_wait(session: &DlqSession, consumer: &LockConsumer) {
+    let description = consumer.description().await.unwrap_or_default();
+    let holder = holder::named_in(&description).map(|holder| format!(" ({holder})"));
     session.reporter.say(&format!(
-        "waiting for another redrive of stream {}; if it was killed, its lock expires after {LOCK_LIFETIME:?}",
-        session.pages.stream()
+        "waiting for another redrive of stream {}{}; if it was killed, its lock expires after {LOCK_LIFETIME:?}; \
+         if it sends other dead letters, jetsink dlq redrive --no-lock runs beside it",
+        session.pages.stream(),
+        holder.unwrap_or_default()
     ));
     session.reporter.begin("waiting for another redrive", None);
-    LockWait::new(Instant::now())
 }
 
 /// `None` if the stream cannot be read now.

@@ -1,9 +1,10 @@
 //! Keeps two redrives of one dead-letter stream from sending the same letter (adr/0038).
 //!
-//! `acquire` waits for the stream's lock, and `lease` keeps it. A redrive that cannot have the lock
-//! runs without it, and stops at the first sign of another redrive.
+//! `acquire` waits for the stream's lock, `holder` says in it who has it, and `lease` keeps it. A
+//! redrive that runs without the lock stops at the first sign of another redrive.
 
 mod acquire;
+mod holder;
 pub(super) mod lease;
 
 use std::time::Duration;
@@ -13,6 +14,13 @@ use self::lease::HeldLock;
 use crate::base::clock::Timestamp;
 use crate::operations::dead_letters::OverlapError;
 use crate::operations::dead_letters::letter::Letter;
+
+/// Whether a redrive asks for the lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Locking {
+    WaitForLock,
+    WithoutLock,
+}
 
 /// What protects a redrive from other redrives.
 pub(crate) enum RedriveLock {
