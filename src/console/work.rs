@@ -440,6 +440,7 @@ async fn run_redrive(
     figures.problem("kept", outcome.kept);
     figures.problem("may have replaced a newer value", outcome.raced);
     figures.problem("sent and not deleted", outcome.not_deleted);
+    session.say_all(&report.failures.remarks());
     report.ended?;
     Ok(outcome.redriven + outcome.kept + outcome.not_deleted)
 }

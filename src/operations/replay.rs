@@ -17,7 +17,7 @@ use crate::diagnostics::NotReady;
 use crate::message::envelope::SourceNames;
 use crate::nats::Connection;
 use crate::pipeline::{OpenSinkError, open_sink};
-use crate::runner::{Ports, Replay};
+use crate::runner::{DeliverySettings, FailurePolicy, Ports, Replay};
 use crate::sinks::OpenError;
 use crate::telemetry::{Health, Metrics};
 
@@ -25,12 +25,13 @@ use crate::telemetry::{Health, Metrics};
 const REDRIVE_OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The file sink reads all its indexes when it opens for a repair.
 const REPAIR_OPEN_TIMEOUT: Duration = Duration::from_secs(300);
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The least time that the sink gets to close. `delivery.shutdown_timeout` can allow more.
+const MIN_CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What the sink is opened for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReplayPurpose {
-    /// The sink opens as it does for a daemon. A failing destination does not stop the others.
+    /// The sink opens as it does for a daemon. A failure does not always end the replay.
     Redrive,
     /// The sink also writes messages that its index lists as stored. The first failure ends the
     /// replay.
@@ -70,6 +71,7 @@ pub(crate) struct CloseError(String);
 pub(crate) struct OpenReplay {
     pub(crate) replay: Replay,
     sink: Arc<dyn Sink>,
+    close_timeout: Duration,
 }
 
 impl OpenReplay {
@@ -108,27 +110,39 @@ impl OpenReplay {
             clock: Arc::new(SystemClock),
             spans: None,
         };
-        let delivery = &settings.delivery;
-        // Concurrent requests could reorder two messages for the same URL. Only a redrive keeps
-        // such messages in separate batches, so only a redrive may write in any order.
-        let order = if purpose == ReplayPurpose::Redrive && delivery.allows_concurrent_requests() {
-            Order::Any
-        } else {
-            Order::Stream
-        };
-        let replay = Replay::new(ports, delivery.rate_limit, order, &Arc::new(metrics));
-        let replay = match purpose {
-            ReplayPurpose::Redrive => replay.passing_over_failing_destinations(),
-            ReplayPurpose::Repair | ReplayPurpose::Restore(_) => replay,
-        };
-        Ok(Self { replay, sink })
+        let (delivery, policy) = replay_rules(settings, purpose);
+        Ok(Self {
+            replay: Replay::new(ports, &delivery, policy, &Arc::new(metrics)),
+            sink,
+            close_timeout: MIN_CLOSE_TIMEOUT.max(delivery.shutdown_timeout),
+        })
     }
 
     /// Closes the sink. A lock on the destination is released when this value is dropped.
     pub(crate) async fn close(&self) -> Result<(), CloseError> {
-        let closed = self.sink.close(CLOSE_TIMEOUT).await;
+        let closed = self.sink.close(self.close_timeout).await;
         closed.map_err(|fault| CloseError(fault.detail().to_owned()))
     }
+}
+
+/// Returns the pipeline's settings as far as a replay can follow them, and its failure policy.
+fn replay_rules(settings: &Settings, purpose: ReplayPurpose) -> (DeliverySettings, FailurePolicy) {
+    let mut delivery = settings.delivery.clone();
+    if settings.sink.chosen().has_request_per_message() {
+        // The destination sees no batches, so a small one would only lower the concurrency.
+        delivery.batch_size = usize::MAX;
+    }
+    // Concurrent requests could reorder two messages for the same URL. Only a redrive keeps such
+    // messages in separate batches, so only a redrive may write in any order.
+    let policy;
+    (delivery.order, policy) = match purpose {
+        ReplayPurpose::Redrive if delivery.allows_concurrent_requests() => {
+            (Order::Any, FailurePolicy::PassRecords)
+        }
+        ReplayPurpose::Redrive => (Order::Stream, FailurePolicy::PassDestinations),
+        ReplayPurpose::Repair | ReplayPurpose::Restore(_) => (Order::Stream, FailurePolicy::End),
+    };
+    (delivery, policy)
 }
 
 /// Stands in for a stream that no longer exists. It reports the highest possible last sequence, so

@@ -42,7 +42,7 @@
 //! | `batch_log.rs` | logs each step of each batch at debug level |
 //! | `freeze.rs` | notices that the process stood still for longer than the ack wait |
 //! | `unfinished.rs` | reports what a stop could not store |
-//! | `replay.rs` | runs the same checks and rounds for `--through-pipeline` and `audit --repair`, and gives up where the loop would wait |
+//! | `replay/` | runs the same checks and rounds for `--through-pipeline` and `audit --repair`, and gives up where the loop would wait |
 
 mod backfill;
 mod batch_log;
@@ -83,7 +83,7 @@ pub use self::event_loop::Runner;
 pub(crate) use self::limits::{WAITING_ROOM, ack_pending_for_large_batches};
 pub use self::outcome::{Ended, RunError};
 pub use self::ports::Ports;
-pub(crate) use self::replay::{Added, Replay, WriteCheck};
+pub(crate) use self::replay::{Added, FailurePolicy, Flushed, Replay, WriteCheck};
 pub use self::settings::{
     AckConfirmation, BreakerSettings, DeliverySettings, Order, RejectionSettings,
     TemporaryFailureAction,

@@ -98,6 +98,11 @@ pub trait SinkSettings: Send + Sync {
         None
     }
 
+    /// Whether the sink sends each message in a request of its own.
+    fn has_request_per_message(&self) -> bool {
+        false
+    }
+
     /// Whether the open sink has
     /// [`Guarantee::OnceWithOneWriter`](crate::delivery::Guarantee::OnceWithOneWriter). jetsink
     /// then warns of `delivery.in_progress = false`.

@@ -3,17 +3,22 @@
 
 use std::future::pending;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::low_level::{emulate_default_handler, exit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// How long the work may continue after the signal. A second signal ends it at once.
-const GRACE_PERIOD: Duration = Duration::from_secs(5);
+/// How long the work may continue after its last write has ended, to delete the letters, close the
+/// sinks and release the lock. A second signal ends it at once.
+const CLEANUP_TIME: Duration = Duration::from_secs(30);
+/// Signals within this time of the first count as one.
+pub(super) const SAME_SIGNAL_WINDOW: Duration = Duration::from_millis(500);
 
 /// The default handles no signals.
 #[derive(Clone, Default)]
@@ -21,6 +26,7 @@ pub(super) struct Interrupts {
     /// Cancelled by the first signal.
     pub(super) stop: CancellationToken,
     work: TaskTracker,
+    write_timeout: Arc<Mutex<Duration>>,
 }
 
 impl Interrupts {
@@ -36,8 +42,14 @@ impl Interrupts {
         Ok(interrupts)
     }
 
-    /// Runs work that gets a grace period. Does not return if there was a signal.
-    pub(super) async fn with_grace<T>(&self, work: impl Future<Output = T>) -> T {
+    /// Runs work whose writes can take `write_timeout` after a signal. Does not return if there was
+    /// a signal.
+    pub(super) async fn with_grace<T>(
+        &self,
+        write_timeout: Duration,
+        work: impl Future<Output = T>,
+    ) -> T {
+        *self.write_timeout.lock() = write_timeout;
         let output = self.work.track_future(work).await;
         if self.stop.is_cancelled() {
             pending::<()>().await;
@@ -49,9 +61,10 @@ impl Interrupts {
         let number = signals.next().await;
         self.stop.cancel();
         self.work.close();
+        let grace_period = self.write_timeout.lock().saturating_add(CLEANUP_TIME);
         tokio::select! {
-            _finished = timeout(GRACE_PERIOD, self.work.wait()) => {}
-            _second = signals.next() => {}
+            _finished = timeout(grace_period, self.work.wait()) => {}
+            () = signals.second() => {}
         }
         // The first process of a container cannot end by its own signal.
         if std::process::id() != 1 {
@@ -74,5 +87,13 @@ impl Signals {
             Some(()) = self.terminate.recv() => SIGTERM,
             else => pending().await,
         }
+    }
+
+    /// Waits for another signal after the first.
+    async fn second(&mut self) {
+        // `timeout` sends its signal to the process and then to its group.
+        let deadline = Instant::now() + SAME_SIGNAL_WINDOW;
+        while timeout_at(deadline, self.next()).await.is_ok() {}
+        self.next().await;
     }
 }

@@ -8,6 +8,7 @@
 //! | `print` | formats dead letters as a table or as JSON |
 //! | `terminal` | writes results, notes and progress |
 //! | `interrupt` | lets a redrive finish its writes after Ctrl-C |
+//! | `resume` | the command that continues a redrive behind its failing letters |
 //!
 //! The other files are one command each: its flags and its output. The work is done in
 //! `operations::dead_letters`.
@@ -20,6 +21,7 @@ mod interrupt;
 mod ls;
 mod print;
 mod redrive;
+mod resume;
 mod selection;
 mod show;
 mod source_stream;

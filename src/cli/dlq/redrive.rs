@@ -4,13 +4,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use serde::Serialize;
 use serde_json::json;
 
 use super::interrupt::Interrupts;
 use super::print::json_line;
 use super::selection::{Change, ask};
 use super::target::Target;
-use super::{Failure, Terminal, close};
+use super::{Failure, Terminal, close, resume};
 use crate::base::input::Input;
 use crate::base::text::on_one_line;
 use crate::cli::decrypt::Keys;
@@ -22,10 +23,11 @@ use crate::operations::arguments::parse_publish_subject;
 use crate::operations::dead_letters::KeepReason;
 use crate::operations::dead_letters::letter::Letter;
 use crate::operations::dead_letters::redrive::{
-    DEFAULT_MAX_REDRIVES, Locking, PayloadEdit, PublishOptions, RedriveCounts,
-    RedriveDestination, RedrivePlan, RedriveReport, RedriveRequest, RedriveRoute, 
+    DEFAULT_MAX_REDRIVES, FailedLetters, Locking, PayloadEdit, PublishOptions, RedriveCounts,
+    RedriveDestination, RedrivePlan, RedriveReport, RedriveRequest, RedriveRoute, ResumePoint,
     Safety, VerdictCounts,
 };
+use crate::operations::dead_letters::selection::ChosenLetters;
 use crate::operations::dead_letters::session::DlqSession;
 
 /// No server accepts a larger message.
@@ -200,8 +202,9 @@ async fn run_on(
         ask(&session, "redrive", &how, &durables)?;
     }
     session.stop = interrupts.stop.clone();
+    let write_timeout = plan.write_timeout(&session);
     let work = run_plan(arguments, plan, session, &terminal, &how);
-    interrupts.with_grace(Box::pin(work)).await
+    interrupts.with_grace(write_timeout, Box::pin(work)).await
 }
 
 /// Runs the redrive, and prints its result. `how` says where the messages go.
@@ -223,6 +226,7 @@ async fn run_plan(
         };
     let RedriveReport {
         outcome,
+        failures,
         durables,
         tally,
         uses_stdout,
@@ -239,13 +243,17 @@ async fn run_plan(
     } else if uses_stdout {
         session
             .reporter
-            .say(summary(&outcome, arguments.format).trim_end());
+            .say(summary(&outcome, &failures, arguments.format).trim_end());
     } else {
-        terminal.print(&summary(&outcome, arguments.format))?;
+        terminal.print(&summary(&outcome, &failures, arguments.format))?;
     }
     terminal.flush()?;
     durables.report(&session);
     session.say_all(&tally.remarks(session.pages.stream()));
+    session.say_all(&failures.remarks());
+    if let Some(point) = failures.resume {
+        advise_resuming(arguments, &session, point);
+    }
     close(session).await;
     ended?;
     if arguments.dry_run {
@@ -257,6 +265,20 @@ async fn run_plan(
     Failure::unless_none_left(
         outcome.kept + outcome.raced + outcome.not_deleted + unaccepted + tally.newer,
     )
+}
+
+/// Prints the command that begins at `point`, unless the operator has named each letter.
+fn advise_resuming(arguments: &Arguments, session: &DlqSession, point: ResumePoint) {
+    let Ok(ChosenLetters::Selected(selection)) = arguments.change.chosen.chosen() else {
+        return;
+    };
+    let words = std::env::args_os().skip(1);
+    let words: Vec<_> = words
+        .map(|word| word.to_string_lossy().into_owned())
+        .collect();
+    if let Some(advice) = resume::advice(&words, session.pages.stream(), &selection, point) {
+        session.reporter.say(&advice);
+    }
 }
 
 fn dry_run_summary(outcome: &RedriveCounts, how: &str, has_pipelines: bool) -> String {
@@ -286,9 +308,18 @@ fn dry_run_summary(outcome: &RedriveCounts, how: &str, has_pipelines: bool) -> S
     text + "\n"
 }
 
-fn summary(outcome: &RedriveCounts, format: Format) -> String {
+#[derive(Serialize)]
+struct JsonSummary<'a> {
+    #[serde(flatten)]
+    outcome: &'a RedriveCounts,
+    #[serde(flatten)]
+    failures: Option<&'a FailedLetters>,
+}
+
+fn summary(outcome: &RedriveCounts, failures: &FailedLetters, format: Format) -> String {
     if format == Format::Json {
-        return json_line(json!(outcome));
+        let failures = (!failures.is_empty()).then_some(failures);
+        return json_line(json!(JsonSummary { outcome, failures }));
     }
     let mut text = format!("redriven {}", outcome.redriven);
     if outcome.already_there > 0 {

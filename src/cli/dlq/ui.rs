@@ -9,17 +9,17 @@ use futures_util::future::try_join_all;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, timeout, timeout_at};
 
+use super::interrupt::SAME_SIGNAL_WINDOW;
 use super::target::Target;
 use super::{Failure, Terminal, close};
 use crate::cli::decrypt::Keys;
 use crate::cli::output::to_stderr;
 use crate::console::{Options, Server};
 use crate::operations::dead_letters::discard::open_audit_file;
+use crate::operations::dead_letters::redrive::longest_write_timeout;
 
-/// How long a stop waits for a redrive or discard to complete what is in flight.
+/// How long a stop waits for a redrive or discard, beyond the timeout of the writes in flight.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
-/// Signals within this time of the first count as one.
-const SAME_SIGNAL_WINDOW: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Args)]
 #[command(mut_arg("keys", Keys::with_short_name))]
@@ -96,8 +96,9 @@ async fn run_on(arguments: &Arguments, target: Target) -> Result<(), Failure> {
         while timeout_at(deadline, next_signal()).await.is_ok() {}
         next_signal().await;
     };
+    let stop_timeout = longest_write_timeout(&session.pipelines) + STOP_TIMEOUT;
     let is_complete = tokio::select! {
-        stopped = timeout(STOP_TIMEOUT, jobs.stop()) => stopped.is_ok(),
+        stopped = timeout(stop_timeout, jobs.stop()) => stopped.is_ok(),
         () = second_signal => false,
     };
     if !is_complete {

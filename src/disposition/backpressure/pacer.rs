@@ -11,6 +11,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
+use tokio_util::sync::CancellationToken;
 
 use super::limits::{Feedback, to_count};
 use super::shares::{CallRoute, CallTicket, CapacityShares, DeferReason, SlotDecision};
@@ -31,6 +32,7 @@ pub(crate) struct Pacer {
     /// Wakes a call that has left the queue, because its share of the slots was used up.
     share_freed: Notify,
     last_accepted: Mutex<Instant>,
+    closed: CancellationToken,
 }
 
 /// The right to make one call to the destination. Dropping it ends the call.
@@ -50,7 +52,23 @@ impl Pacer {
             call_ended: Notify::new(),
             share_freed: Notify::new(),
             last_accepted: Mutex::new(now),
+            closed: CancellationToken::new(),
         }
+    }
+
+    /// Lets no further call begin. The calls in flight go on.
+    pub(crate) fn close(&self) {
+        self.closed.cancel();
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.closed.is_cancelled()
+    }
+
+    /// Waits for `ready`. Returns `None` if the pacer is closed before or meanwhile.
+    pub(crate) async fn while_open<T>(&self, ready: impl Future<Output = T>) -> Option<T> {
+        let ready = self.closed.run_until_cancelled(ready).await;
+        ready.filter(|_| !self.is_closed())
     }
 
     /// Waits until a call with up to `wanted` requests can begin. `concurrency` is the limit of the

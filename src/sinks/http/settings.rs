@@ -393,6 +393,10 @@ impl SinkSettings for HttpSettings {
         Some(self.concurrency)
     }
 
+    fn has_request_per_message(&self) -> bool {
+        self.batch == Batching::None
+    }
+
     fn keys_reading_body(&self) -> Vec<String> {
         let url =
             matches!(self.url_template(), Ok(UrlTemplate::PerMessage(url)) if url.reads_body());

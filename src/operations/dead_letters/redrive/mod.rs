@@ -14,6 +14,7 @@ mod audience;
 mod copies;
 pub(super) mod destinations;
 mod edit;
+mod failed_letters;
 mod forecast;
 mod last_check;
 mod lock;
@@ -32,6 +33,7 @@ mod skips;
 mod verdicts;
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,6 +42,7 @@ use roaring::RoaringTreemap;
 use tokio::time::Instant;
 
 pub(crate) use self::edit::PayloadEdit;
+pub(crate) use self::failed_letters::{FailedLetters, ResumePoint};
 pub(crate) use self::forecast::{Prediction, forecast};
 pub(crate) use self::lock::Locking;
 use self::lock::RedriveLock;
@@ -48,6 +51,7 @@ use self::overwrites::{OverwriteChecks, survey};
 pub(crate) use self::pass::RedriveCounts;
 use self::pass::RedrivePass;
 use self::pipeline::ThroughPipeline;
+pub(crate) use self::pipeline::longest_write_timeout;
 use self::publish::CopyPublisher;
 pub(crate) use self::safety::{Safety, SafetyCounts};
 pub(crate) use self::verdicts::VerdictCounts;
@@ -110,6 +114,7 @@ pub(crate) struct RedrivePlan {
 /// How a redrive ended.
 pub(crate) struct RedriveReport {
     pub(crate) outcome: RedriveCounts,
+    pub(crate) failures: FailedLetters,
     /// The confirmed messages, or those that a dry run would send, counted by durable.
     pub(crate) durables: CountsByDurable,
     pub(crate) tally: ReadTally,
@@ -249,6 +254,14 @@ impl RedrivePlan {
         Ok(durables)
     }
 
+    /// Returns how long the writes in flight can take after a stop.
+    pub(crate) fn write_timeout(&self, session: &DlqSession) -> Duration {
+        match self.request.route {
+            RedriveRoute::Publish { .. } => session.request_timeout,
+            RedriveRoute::ThroughPipeline => longest_write_timeout(&session.pipelines),
+        }
+    }
+
     /// Waits for other redrives, and sends the messages. An error means that nothing was sent.
     pub(crate) async fn run(
         mut self,
@@ -260,13 +273,18 @@ impl RedrivePlan {
             return Box::pin(self.send(session, &mut lock, planned)).await;
         }
         let mut acquired = Box::pin(lock::acquire(session, &self.request)).await?;
+        let announcement = announce_stop(session, self.write_timeout(session));
         let report = async {
             if acquired.has_waited {
                 self.choose_remaining(session).await?;
             }
             self.send(session, &mut acquired.lock, planned).await
         };
-        let report = Box::pin(report).await;
+        let report = tokio::select! {
+            biased;
+            never = announcement => match never {},
+            report = Box::pin(report) => report,
+        };
         acquired.lock.release().await;
         report
     }
@@ -313,6 +331,7 @@ impl RedrivePlan {
             request: &request,
             is_dry_run: request.is_dry_run,
             outcome: RedriveCounts::default(),
+            failures: FailedLetters::default(),
             safety: Safety::Safe,
             safety_counts: SafetyCounts::default(),
             durables: CountsByDurable::default(),
@@ -350,6 +369,7 @@ impl RedrivePlan {
         pass.finish();
         Ok(RedriveReport {
             outcome: pass.outcome,
+            failures: pass.failures,
             durables: pass.durables,
             tally: survey_tally.unwrap_or_else(|| letters.tally()),
             uses_stdout: matches!(&sender, RedriveSender::Pipeline(pipeline) if pipeline.writes_to_stdout()),
@@ -425,8 +445,11 @@ impl RedriveRequest {
             let Some((letter, message)) = letters.next(pass.session).await? else {
                 break;
             };
+            let stop = &pass.session.stop;
+            if stop.run_until_cancelled(pacer.wait()).await.is_none() {
+                break;
+            }
             selected.insert(letter.sequence);
-            pacer.wait().await;
             pass.safety = Safety::Safe;
             let destination = match sender.redrive(pass, (letter.clone(), message)).await {
                 Err(DlqError::Stalled(cause)) => {
@@ -457,6 +480,21 @@ impl RedriveRequest {
             }
         }
         Ok(())
+    }
+}
+
+/// Tells the operator at a stop why the redrive does not end at once.
+fn announce_stop(
+    session: &DlqSession,
+    write_timeout: Duration,
+) -> impl Future<Output = Infallible> + use<> {
+    let (stop, reporter) = (session.stop.clone(), Arc::clone(&session.reporter));
+    async move {
+        stop.cancelled().await;
+        reporter.say(&format!(
+            "stopping: the redrive sends nothing more, and waits up to {write_timeout:?} for the writes in flight"
+        ));
+        std::future::pending().await
     }
 }
 

@@ -6,6 +6,7 @@
 use serde::Serialize;
 use tokio::time::Instant;
 
+use super::failed_letters::FailedLetters;
 use super::lock::RedriveLock;
 use super::overwrites::{OverwriteChecks, OverwriteVerdict};
 use super::verdicts::VerdictCounts;
@@ -67,6 +68,7 @@ pub(super) struct RedrivePass<'a> {
     pub(super) requests: Requests,
     pub(super) is_dry_run: bool,
     pub(super) outcome: RedriveCounts,
+    pub(super) failures: FailedLetters,
     /// The risk that the current letter replaces a newer value.
     pub(super) safety: Safety,
     pub(super) safety_counts: SafetyCounts,

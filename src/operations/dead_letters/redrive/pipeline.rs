@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::time::Duration;
 
 use super::RedriveDestination;
 use super::pass::RedrivePass;
@@ -15,7 +16,9 @@ use super::pipeline_redrive::PipelineRedrive;
 use crate::base::error::chain;
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::letter::FoundLetter;
+use crate::operations::dead_letters::pipelines::KnownPipelines;
 use crate::operations::dead_letters::session::DlqSession;
+use crate::runner::Replay;
 
 /// Sends the originals of dead letters into the sinks of their pipelines.
 pub(super) struct ThroughPipeline {
@@ -94,4 +97,11 @@ impl ThroughPipeline {
             redrive.close(session).await;
         }
     }
+}
+
+/// Returns how long a write into the sink of any of these pipelines can take.
+pub(crate) fn longest_write_timeout(pipelines: &KnownPipelines) -> Duration {
+    let all = pipelines.all().iter();
+    let timeouts = all.map(|pipeline| Replay::write_timeout(&pipeline.settings().delivery));
+    timeouts.max().unwrap_or_default()
 }

@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use super::last_check::{LastCheck, max_overwriting};
+use super::last_check::{LastCheck, max_batched, max_overwriting};
 use super::overwrites::OverwriteVerdict;
 use super::pass::{PendingLetter, RedrivePass, RedrivenLetter};
 use super::{Prediction, RedriveDestination, skips};
@@ -28,7 +28,7 @@ use crate::operations::preview::{
     PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
 };
 use crate::operations::replay::{OpenReplay, ReplayError, ReplayPurpose};
-use crate::runner::Added;
+use crate::runner::{Added, Flushed};
 use crate::stages::Gate;
 
 /// How many dead letters are deleted together if the sink has their messages already.
@@ -42,6 +42,7 @@ pub(super) struct PipelineRedrive {
     mode: SinkAccess,
     /// The dead letters whose messages wait in the current batch.
     batched: Vec<(Identity, PendingLetter)>,
+    max_batched: usize,
     /// The most messages in a batch that can replace a value.
     max_overwriting: usize,
     /// The dead letters whose messages are in the sink. They are not deleted yet.
@@ -87,13 +88,16 @@ impl PipelineRedrive {
                 previewer.map_err(|error| DlqError::refused(chain(&error)))?,
             ))
         } else {
-            SinkAccess::Write(Box::new(open(session, pipeline).await?))
+            let mut opened = Box::new(open(session, pipeline).await?);
+            opened.replay.stop_on(session.stop.clone());
+            SinkAccess::Write(opened)
         };
         Ok(Self {
             pipeline: pipeline.clone(),
             has_failed: false,
             mode,
             batched: Vec::new(),
+            max_batched: max_batched(settings),
             max_overwriting: max_overwriting(settings),
             stored: Vec::new(),
         })
@@ -216,7 +220,9 @@ impl PipelineRedrive {
             .batched
             .iter()
             .filter(|(_, pending)| pending.verdict.can_overwrite());
-        overwriting.count() < self.max_overwriting && open.replay.has_room_for(envelope)
+        self.batched.len() < self.max_batched
+            && overwriting.count() < self.max_overwriting
+            && open.replay.has_room_for(envelope)
     }
 
     /// Writes the batch, and deletes the dead letters whose messages are committed.
@@ -242,6 +248,7 @@ impl PipelineRedrive {
             batched: &mut self.batched,
         };
         let flushed = open.replay.flush_checked(&mut last_check).await;
+        self.note_failures(pass, &flushed);
         let mut confirmed = Vec::new();
         for (identity, pending) in std::mem::take(&mut self.batched) {
             let mut refusals = flushed.refused.iter();
@@ -255,11 +262,6 @@ impl PipelineRedrive {
             {
                 let Rejection { reason, detail, .. } = rejected.rejection();
                 pass.keep(&pending.letter, &refused(*reason, detail));
-            } else if let Some((_, error)) =
-                flushed.left_out.iter().find(|(left, _)| *left == identity)
-            {
-                let why = format!("its destination still fails: {error}");
-                pass.keep(&pending.letter, &why);
             } else {
                 pass.outcome.kept += 1;
             }
@@ -275,6 +277,22 @@ impl PipelineRedrive {
                 format!("stopped; the other dead letters stay: {error}"),
             )
         })
+    }
+
+    /// Adds the letters of the batch that still fail to the summary.
+    fn note_failures(&self, pass: &mut RedrivePass<'_>, flushed: &Flushed) {
+        pass.failures.add_passed_over(flushed.left_out);
+        let mut last = None;
+        for (failed, error) in &flushed.failed {
+            let mut batched = self.batched.iter();
+            if let Some((_, pending)) = batched.find(|(identity, _)| identity == failed) {
+                pass.failures.add(pending.letter.sequence, error);
+                last = Some(&pending.letter);
+            }
+        }
+        if let Some(letter) = last.filter(|_| flushed.error.is_some()) {
+            pass.failures.end_at(letter, pass.overwrites.needs_order());
+        }
     }
 
     /// Handles a failure of the sink. With a single configuration file, returns an error that ends

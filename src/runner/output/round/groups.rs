@@ -103,7 +103,8 @@ impl Round<'_> {
         let outcome = &self.outcome;
         let seems_down = outcome.failed && (has_more || self.began.elapsed() > WRITE_TIME_SLICE);
         let is_decided = match outcome.purpose {
-            RoundPurpose::Store | RoundPurpose::Retry | RoundPurpose::Replay => seems_down,
+            RoundPurpose::Store | RoundPurpose::Retry => seems_down,
+            RoundPurpose::Replay => seems_down || self.executor.writer.pacer().is_closed(),
             RoundPurpose::Trial => outcome.committed,
         };
         // Only the loop can wait for the requests in flight.

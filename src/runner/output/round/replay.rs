@@ -3,6 +3,8 @@
 //! Such a *replay* stores messages that no durable has delivered, so nothing is acknowledged.
 //! Rejected messages go to the queue for dead letters, from which the command takes them.
 
+use tokio_util::sync::CancellationToken;
+
 use super::{RoundExecutor, RoundPurpose};
 use crate::delivery::{Admitted, Committed, Received};
 use crate::runner::output::admit::CheckThreads;
@@ -18,13 +20,23 @@ impl RoundExecutor {
     }
 
     /// Tries once to store the records. Returns the stored records, and the records that can be
-    /// tried again. A record that the sink refuses is rejected, and is in neither list.
+    /// tried again. A record that the sink refuses is rejected, and is in neither list. After
+    /// `stop`, the requests in flight are completed, and no other begins.
     pub(in crate::runner) async fn replay(
         &self,
         records: Vec<Admitted>,
+        stop: &CancellationToken,
     ) -> (Vec<Committed>, Vec<PendingRetry>) {
         let batch = ReadyBatch::out_of_turn(records.into_iter().map(Work::untried).collect());
-        let outcome = self.run(batch, RoundPurpose::Replay).await;
+        let mut round = std::pin::pin!(self.run(batch, RoundPurpose::Replay));
+        let outcome = tokio::select! {
+            biased;
+            () = stop.cancelled() => {
+                self.writer.pacer().close();
+                round.await
+            }
+            outcome = &mut round => outcome,
+        };
         let failed = outcome.retries.into_iter().filter_map(Work::into_retry);
         (outcome.unacknowledged, failed.collect())
     }

@@ -262,16 +262,17 @@ impl<'a> RequestSender<'a> {
         }
     }
 
-    /// Waits for `ready`. Returns `None` if the write has been halted or its time is over, so no
-    /// call may begin.
+    /// Waits for `ready`. Returns `None` if the write has been halted, its time is over or the
+    /// pacer is closed, so no call may begin.
     async fn before_slice_ends<T>(&self, ready: impl Future<Output = T>) -> Option<T> {
         let is_halted = || self.state.lock().halted_by.is_some();
         if is_halted() || self.slice_end.is_some_and(|end| end <= Instant::now()) {
             return None;
         }
+        let ready = self.pacing.pacer.while_open(ready);
         let ready = match self.slice_end {
-            Some(end) => timeout_at(end, ready).await.ok(),
-            None => Some(ready.await),
+            Some(end) => timeout_at(end, ready).await.ok().flatten(),
+            None => ready.await,
         };
         if is_halted() { None } else { ready }
     }

@@ -34,7 +34,7 @@ pub(super) async fn delete_lock(rig: &Rig) {
     rig.client.api(&operation, &Value::Null).await;
 }
 
-async fn consumers(rig: &Rig) -> Value {
+pub(super) async fn consumers(rig: &Rig) -> Value {
     rig.client.stream_info("DLQ").await["state"]["consumer_count"].take()
 }
 
@@ -49,12 +49,12 @@ async fn says_that_it_waits(redrive: &mut Child) -> String {
     line.unwrap()
 }
 
-async fn ended(redrive: Child) -> Output {
+pub(super) async fn ended(redrive: Child) -> Output {
     let output = timeout(DEADLINE, redrive.wait_with_output()).await;
     output.expect("the redrive does not end").unwrap()
 }
 
-fn signal(redrive: &Child, signal: Signal) {
+pub(super) fn signal(redrive: &Child, signal: Signal) {
     let id = Pid::from_raw(redrive.id().unwrap().try_into().unwrap()).unwrap();
     kill_process(id, signal).unwrap();
 }
@@ -68,7 +68,7 @@ async fn slow_redrive(rig: &Rig) -> Child {
 }
 
 /// Rejects this many messages of a pipeline that posts to the endpoint.
-async fn reject_posts(rig: &Rig, endpoint: &Endpoint, letters: usize) -> Settings {
+pub(super) async fn reject_posts(rig: &Rig, endpoint: &Endpoint, letters: usize) -> Settings {
     let mut settings = rig.settings();
     settings
         .unset("sink")

@@ -3,10 +3,12 @@
 mod console;
 mod edge_cases;
 mod edit;
+mod failing_letters;
 mod folder;
 mod idempotency_keys;
 mod incident;
 mod init;
+mod interrupted;
 pub(crate) mod list;
 mod lock;
 mod manage;

@@ -438,6 +438,9 @@ impl CopyPublisher {
         original: Option<OriginalId>,
     ) -> Result<(), DlqError> {
         pass.lock.permit_write().await?;
+        if pass.session.stop.is_cancelled() {
+            return Err(DlqError::kept("the redrive was stopped"));
+        }
         let message = &addressed.message;
         let alone = must_go_alone(message);
         if message.is_bare() {

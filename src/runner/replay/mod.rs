@@ -3,14 +3,18 @@
 //!
 //! They pass the same checks and rounds as deliveries. Nothing is settled and no dead letter is
 //! published: the caller gets the proofs and the rejections. A command must end, so a replay does
-//! not wait for a sink that fails, as the loop would.
+//! not wait for a sink that fails, as the loop would. `failures.rs` decides when it gives up.
 
-use std::collections::BTreeMap;
+mod failures;
+
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::failures::FailurePolicy;
+use self::failures::{EndCause, Failures, LoneFailure};
 use super::context::RunnerContext;
 use super::dead_letters::DeadLetters;
 use super::output::RoundExecutor;
@@ -19,33 +23,34 @@ use super::ports::Ports;
 use super::settings::DeliverySettings;
 use super::work::PendingRetry;
 use crate::base::activity::Activity;
-use crate::delivery::{Admitted, BoxFuture, Committed, Order, Recalled, Received, Rejected, Sink};
-use crate::disposition::{Destination, RetryCause};
+use crate::delivery::{Admitted, BoxFuture, Committed, Recalled, Received, Rejected, Sink};
+use crate::disposition::RetryCause;
 use crate::message::envelope::{Envelope, Identity};
 use crate::telemetry::Metrics;
 
-const BATCH_SIZE: usize = 200;
-const BATCH_BYTES: usize = 4 << 20;
-const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long the sink can take to say whether it has a message.
-const RECALL_TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_BATCH_SIZE: usize = 200;
+const MAX_BATCH_BYTES: usize = 4 << 20;
+/// A replay has only two tries for a record, so it waits longer than a daemon may be set to.
+const MIN_WRITE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The least time that the sink gets to say whether it has a message.
+const MIN_RECALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a throttled record is sent again. The pause grows by a second each time.
 const THROTTLED_RETRIES: u64 = 8;
-/// With more destinations that fail, the whole sink counts as down.
-const MAX_FAILING_DESTINATIONS: usize = 100;
 
 /// Checks messages, and writes them in batches.
 pub(crate) struct Replay {
     /// Records that have passed the checks, for the next [`flush`](Self::flush).
     batch: Vec<Admitted>,
     bytes: usize,
+    max_records: usize,
+    max_bytes: usize,
+    recall_timeout: Duration,
     sink: Arc<dyn Sink>,
     rounds: Arc<RoundExecutor>,
     dead_letters: DeadLetters,
     context: Arc<RunnerContext>,
-    /// The destinations that have failed, with their errors. `None`: the first failure ends the
-    /// replay.
-    failing: Option<BTreeMap<Destination, Arc<str>>>,
+    failures: Failures,
+    stop: CancellationToken,
 }
 
 /// What [`Replay::add`] has done with a message.
@@ -66,18 +71,21 @@ pub(crate) enum Added {
 pub(crate) struct Flushed {
     pub(crate) stored: Vec<Committed>,
     pub(crate) refused: Vec<Rejected>,
-    /// The records whose destination fails while the replay goes on, with its error.
-    pub(crate) left_out: Vec<(Identity, Arc<str>)>,
-    /// Why the rest was given up.
+    /// The records that have failed alone too, with their errors.
+    pub(crate) failed: Vec<(Identity, Arc<str>)>,
+    /// How many records were left out, because another record of their destination has failed.
+    pub(crate) left_out: u64,
+    /// Why the rest was given up after the last of `failed`.
     pub(crate) error: Option<WriteError>,
 }
 
-/// The sink fails for a record without refusing it.
+/// The sink fails without refusing the records, so that the replay ends.
 #[derive(Debug, thiserror::Error)]
-#[error("the {sink} sink: {detail}")]
+#[error("the {sink} sink: {detail}{}", .cause.remark())]
 pub(crate) struct WriteError {
     sink: &'static str,
     detail: Arc<str>,
+    cause: EndCause,
 }
 
 /// The sink does not say in time whether it has a message.
@@ -99,18 +107,18 @@ impl WriteCheck for PermitAll {
 }
 
 impl Replay {
-    /// Creates a replay. `rate_limit` is `delivery.rate_limit`, and `order` applies within each
-    /// batch.
+    /// Creates a replay with the rate limit, the order, the batch limits and the write timeout of
+    /// `delivery`. The order applies within each batch.
     pub(crate) fn new(
         ports: Ports,
-        rate_limit: Option<f64>,
-        order: Order,
+        delivery: &DeliverySettings,
+        policy: FailurePolicy,
         metrics: &Arc<Metrics>,
     ) -> Self {
         let settings = DeliverySettings {
-            rate_limit,
-            order,
-            write_timeout: WRITE_TIMEOUT,
+            rate_limit: delivery.rate_limit,
+            order: delivery.order,
+            write_timeout: Self::write_timeout(delivery),
             // Without a delivery there is no lease to extend, and no ownership to wait for.
             in_progress: false,
             ..DeliverySettings::default()
@@ -118,29 +126,41 @@ impl Replay {
         // The seed is for the jitter of retry delays, and a replay has fixed delays.
         let unused_seed = 0;
         let parts = RunnerParts::new(&ports, settings, metrics, Activity::default(), unused_seed);
+        let limits = ports.sink.limits();
         Self {
             batch: Vec::new(),
             bytes: 0,
+            max_records: MAX_BATCH_SIZE
+                .min(limits.max_records)
+                .min(delivery.batch_size),
+            max_bytes: MAX_BATCH_BYTES
+                .min(limits.max_bytes)
+                .min(delivery.batch_bytes),
+            recall_timeout: MIN_RECALL_TIMEOUT.max(delivery.write_timeout),
             sink: ports.sink,
             rounds: parts.output.into_rounds(),
             dead_letters: parts.dead_letters,
             context: parts.context,
-            failing: None,
+            failures: Failures::new(policy),
+            stop: CancellationToken::new(),
         }
     }
 
-    /// Lets the replay go on if one destination of several fails.
-    pub(crate) fn passing_over_failing_destinations(mut self) -> Self {
-        self.failing = Some(BTreeMap::new());
-        self
+    /// Returns how long a replay with these settings waits for the response to a request.
+    pub(crate) fn write_timeout(delivery: &DeliverySettings) -> Duration {
+        delivery.write_timeout.max(MIN_WRITE_TIMEOUT)
+    }
+
+    /// Lets the replay begin no request once `stop` is cancelled.
+    pub(crate) fn stop_on(&mut self, stop: CancellationToken) {
+        self.stop = stop;
     }
 
     /// Returns whether the batch can take this message. It cannot have the same message twice.
     pub(crate) fn has_room_for(&self, envelope: &Envelope) -> bool {
-        let limits = self.sink.limits();
         let identity = envelope.identity();
-        self.batch.len() < BATCH_SIZE.min(limits.max_records)
-            && self.bytes + envelope.weight() <= BATCH_BYTES.min(limits.max_bytes)
+        self.batch.len() < self.max_records
+            && self.bytes + envelope.weight() <= self.max_bytes
             && self
                 .batch
                 .iter()
@@ -149,7 +169,7 @@ impl Replay {
 
     /// Checks a message and adds it to the batch, unless the sink has it already.
     pub(crate) async fn add(&mut self, received: Received) -> Result<Added, RecallError> {
-        let received = match received.recall(&*self.sink, RECALL_TIMEOUT).await {
+        let received = match received.recall(&*self.sink, self.recall_timeout).await {
             Recalled::Stored(proof) => return Ok(Added::AlreadyStored(proof)),
             Recalled::Unknown(received) => *received,
             Recalled::NoAnswer(_) => return Err(RecallError),
@@ -176,75 +196,92 @@ impl Replay {
 
     /// As [`flush`](Self::flush), but drops each record that `check` no longer permits.
     pub(crate) async fn flush_checked(&mut self, check: &mut dyn WriteCheck) -> Flushed {
-        let batch = std::mem::take(&mut self.batch);
+        let mut batch = std::mem::take(&mut self.batch);
         self.bytes = 0;
         let mut flushed = Flushed::default();
+        if self.failures.has_down_destinations() {
+            // The order key of the http sink names the record's destination before any write.
+            let is_down = |record: &mut Admitted| {
+                let key = self.sink.order_key(record.record());
+                key.is_some_and(|key| self.failures.is_down(key))
+            };
+            flushed.left_out = batch.extract_if(.., is_down).count() as u64;
+        }
         for (retry, _) in self.round(batch, check, &mut flushed).await {
-            let identity = retry.record.identity();
-            let destination = retry.record.destination();
-            let known = self.failing.as_ref().and_then(|all| all.get(&destination));
-            if let Some(detail) = known {
-                flushed.left_out.push((identity, Arc::clone(detail)));
+            if self.failures.is_given_up(retry.record.destination()) {
+                flushed.left_out += 1;
                 continue;
             }
-            let Err(error) = self.retry_alone(retry.record, check, &mut flushed).await else {
+            let identity = retry.record.identity();
+            let Some((failure, detail)) = self.retry_alone(retry.record, check, &mut flushed).await
+            else {
                 continue;
             };
-            let failing = self.failing.as_mut().filter(|all| {
-                destination != Destination::default() && all.len() < MAX_FAILING_DESTINATIONS
-            });
-            let Some(failing) = failing else {
-                flushed.error = Some(error);
+            flushed.failed.push((identity, Arc::clone(&detail)));
+            if let Err(cause) = self.failures.note(failure) {
+                let sink = self.sink.name();
+                flushed.error = Some(WriteError {
+                    sink,
+                    detail,
+                    cause,
+                });
                 break;
-            };
-            failing.insert(destination, Arc::clone(&error.detail));
-            flushed.left_out.push((identity, error.detail));
+            }
         }
         flushed
     }
 
-    /// Writes one record, and repeats that a few times while the destination throttles. Returns an
-    /// error if the record is neither stored nor refused.
+    /// Writes one record, and repeats that a few times while the destination throttles. Returns the
+    /// failure and its text, unless the record is stored, refused or no longer to be written.
     async fn retry_alone(
-        &self,
+        &mut self,
         mut record: Admitted,
         check: &mut dyn WriteCheck,
         flushed: &mut Flushed,
-    ) -> Result<(), WriteError> {
+    ) -> Option<(LoneFailure, Arc<str>)> {
         let mut pauses = (1..=THROTTLED_RETRIES).map(Duration::from_secs);
-        while let Some((retry, detail)) = self.round(vec![record], check, flushed).await.pop() {
-            let is_throttled = retry.history.cause() == Some(RetryCause::Throttled);
-            match pauses.next() {
-                Some(pause) if is_throttled => sleep(pause).await,
-                Some(_) | None => {
-                    let sink = self.sink.name();
-                    return Err(WriteError { sink, detail });
-                }
+        loop {
+            let began = Instant::now();
+            let (retry, detail) = self.round(vec![record], check, flushed).await.pop()?;
+            if self.stop.is_cancelled() {
+                return None;
             }
+            let cause = retry.history.cause().unwrap_or(RetryCause::Unclear);
+            let Some(pause) = pauses.next().filter(|_| cause == RetryCause::Throttled) else {
+                let failure = LoneFailure {
+                    destination: retry.record.destination(),
+                    cause,
+                    has_timed_out: began.elapsed() >= self.context.settings.write_timeout,
+                };
+                return Some((failure, detail));
+            };
+            self.stop.run_until_cancelled(sleep(pause)).await?;
             record = retry.record;
         }
-        Ok(())
     }
 
     /// Tries once to store the records. Adds the stored and the refused records to `flushed`, and
     /// returns the others with their errors.
     async fn round(
-        &self,
+        &mut self,
         candidates: Vec<Admitted>,
         check: &mut dyn WriteCheck,
         flushed: &mut Flushed,
     ) -> Vec<(PendingRetry, Arc<str>)> {
         let mut records = Vec::with_capacity(candidates.len());
         for record in candidates {
-            if check.permits(record.identity()).await {
+            if !self.stop.is_cancelled() && check.permits(record.identity()).await {
                 records.push(record);
             }
         }
-        if records.is_empty() {
+        if records.is_empty() || self.stop.is_cancelled() {
             return Vec::new();
         }
         let identities: Vec<_> = records.iter().map(Admitted::identity).collect();
-        let (stored, failed) = self.rounds.replay(records).await;
+        let (stored, failed) = self.rounds.replay(records, &self.stop).await;
+        if !stored.is_empty() {
+            self.failures.note_stored();
+        }
         flushed.stored.extend(stored);
         flushed
             .refused
@@ -271,7 +308,7 @@ mod tests {
     use super::*;
     use crate::base::clock::SystemClock;
     use crate::base::reason::ReasonCode;
-    use crate::delivery::{Guarantee, SinkLimits, Turn, WriteBatch, WriteReport};
+    use crate::delivery::{Guarantee, Order, SinkLimits, Turn, WriteBatch, WriteReport};
     use crate::disposition::{Fault, Refusal};
     use crate::stages::{Gate, GateSettings};
     use crate::testing::builders;
@@ -328,8 +365,11 @@ mod tests {
         }
     }
 
-    /// Replays the messages 1 to `count` as one batch. Also returns the number of writes.
-    async fn replay(count: u64, script: Script) -> (Flushed, usize) {
+    fn open(
+        script: Script,
+        delivery: &DeliverySettings,
+        policy: FailurePolicy,
+    ) -> (Replay, Arc<ScriptedSink>) {
         let sink = Arc::new(ScriptedSink {
             script,
             writes: Mutex::new(0),
@@ -340,12 +380,23 @@ mod tests {
             clock: Arc::new(SystemClock),
             spans: None,
         };
-        let mut replay = Replay::new(
-            ports,
-            None,
-            Order::Stream,
-            &Arc::new(Metrics::new().unwrap()),
-        );
+        let metrics = Arc::new(Metrics::new().unwrap());
+        (Replay::new(ports, delivery, policy, &metrics), sink)
+    }
+
+    async fn replay(count: u64, script: Script) -> (Flushed, usize) {
+        let delivery = DeliverySettings {
+            order: Order::Stream,
+            ..DeliverySettings::default()
+        };
+        flush(count, open(script, &delivery, FailurePolicy::End)).await
+    }
+
+    /// Replays the messages 1 to `count` as one batch. Also returns the number of writes.
+    async fn flush(
+        count: u64,
+        (mut replay, sink): (Replay, Arc<ScriptedSink>),
+    ) -> (Flushed, usize) {
         for sequence in 1..=count {
             let received = builders::envelope(sequence).received();
             assert!(replay.has_room_for(received.envelope()));
@@ -401,6 +452,51 @@ mod tests {
         .await;
         assert_eq!(flushed.stored.len(), 3);
         assert!(flushed.error.is_none());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_record_that_still_fails_is_passed_after_two_tries() {
+        let script: Script = |sequences, _| sequences.contains(&2).then(|| Fault::transient("500"));
+        let opened = open(
+            script,
+            &DeliverySettings::default(),
+            FailurePolicy::PassRecords,
+        );
+        let (flushed, writes) = flush(3, opened).await;
+        let failed = Vec::from_iter(flushed.failed.iter().map(|(failed, _)| failed.sequence));
+        assert_eq!((failed, flushed.stored.len(), writes), (vec![2], 2, 4));
+        assert!(flushed.error.is_none());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stop_ends_the_pause_of_a_throttled_record_without_blaming_it() {
+        let script: Script = |_, _| Some(Fault::throttled("429"));
+        let mut opened = open(script, &DeliverySettings::default(), FailurePolicy::End);
+        let stop = CancellationToken::new();
+        opened.0.stop_on(stop.clone());
+        let interrupt = async {
+            sleep(Duration::from_millis(500)).await;
+            stop.cancel();
+        };
+        let began = Instant::now();
+        let ((flushed, writes), ()) = tokio::join!(flush(3, opened), interrupt);
+        assert_eq!((writes, began.elapsed().as_millis()), (2, 500));
+        assert!(flushed.failed.is_empty() && flushed.error.is_none());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_settings_limit_a_batch_and_only_lengthen_the_write_timeout() {
+        for (configured, expected) in [(5, 60), (180, 180)] {
+            let delivery = DeliverySettings {
+                batch_size: 1,
+                write_timeout: Duration::from_secs(configured),
+                ..DeliverySettings::default()
+            };
+            let (mut replay, _) = open(|_, _| None, &delivery, FailurePolicy::End);
+            assert_eq!(replay.context.settings.write_timeout.as_secs(), expected);
+            replay.add_missing(builders::envelope(1).received()).await;
+            assert!(!replay.has_room_for(&builders::envelope(2).build()));
+        }
     }
 
     #[tokio::test(start_paused = true)]
