@@ -68,6 +68,9 @@
 //! - The only global mutable state is a cache of the system's CA certificates, and the name of each
 //!   thread's pipeline.
 
+// The proof that a pipeline's task is `Send` can exceed the default in an incremental build.
+#![recursion_limit = "256"]
+
 #[doc(hidden)]
 pub mod admin;
 pub mod app;
