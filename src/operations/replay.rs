@@ -134,15 +134,14 @@ fn replay_rules(settings: &Settings, purpose: ReplayPurpose) -> (DeliverySetting
     }
     // Concurrent requests could reorder two messages for the same URL. Only a redrive keeps such
     // messages in separate batches, so only a redrive may write in any order.
-    let policy;
-    (delivery.order, policy) = match purpose {
+    let (order, policy) = match purpose {
         ReplayPurpose::Redrive if delivery.allows_concurrent_requests() => {
             (Order::Any, FailurePolicy::PassRecords)
         }
         ReplayPurpose::Redrive => (Order::Stream, FailurePolicy::PassDestinations),
         ReplayPurpose::Repair | ReplayPurpose::Restore(_) => (Order::Stream, FailurePolicy::End),
     };
-    (delivery, policy)
+    (DeliverySettings { order, ..delivery }, policy)
 }
 
 /// Stands in for a stream that no longer exists. It reports the highest possible last sequence, so
