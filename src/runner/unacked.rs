@@ -132,6 +132,8 @@ struct UnackedState {
     unsettled: usize,
     /// The failed messages that wait for a retry, with their errors.
     waiting: RetryWaits,
+    /// The stop has left the rejected messages to the ack wait.
+    lets_rejected_expire: bool,
 }
 
 #[derive(Debug, Default)]
@@ -566,10 +568,15 @@ impl UnackedMessages {
         self.lock().usage
     }
 
+    /// Ends the extension of the leases of rejected messages, for the stop.
+    pub(super) fn let_rejected_expire(&self) {
+        self.lock().lets_rejected_expire = true;
+    }
+
     /// Takes the leases that were not extended for `period`, and counts them as extended now.
     /// Leaves out a message that has been in memory for `cap`, if `may_let_lease_expire` allows it
     /// for its number of deliveries. A message that waits for its dead letter or for a verdict is
-    /// never left out: another daemon would decide about it too.
+    /// not left out before the stop: another daemon would decide about it too.
     pub(super) fn due_leases(
         &self,
         now: Instant,
@@ -579,11 +586,15 @@ impl UnackedMessages {
     ) -> Vec<Lease> {
         let mut due = Vec::new();
         let UnackedState {
-            entries, waiting, ..
+            entries,
+            waiting,
+            lets_rejected_expire,
+            ..
         } = &mut *self.lock();
         // In order, since the server delivers again in the order in which the leases end.
         for (identity, entry) in entries {
-            if now.duration_since(entry.last_extension) < period {
+            let must_expire = *lets_rejected_expire && entry.rejected.is_some();
+            if must_expire || now.duration_since(entry.last_extension) < period {
                 continue;
             }
             let keeps_lease = entry.rejected.is_some()

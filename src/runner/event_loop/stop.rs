@@ -116,6 +116,9 @@ impl Runner {
                 // good messages reach their crash limit.
                 if !self.intake.has_open_pulls() {
                     self.intake.note_last_pull_ended();
+                    if self.dead_letters.stalled() > 0 {
+                        self.output.give_back_behind_rejected();
+                    }
                     self.intake.flush_probation_batch(&mut self.output);
                     self.intake.catch_up_mut().give_back(&mut self.output);
                     self.give_back_what_cannot_be_written();

@@ -49,6 +49,8 @@ pub(super) struct Output {
     /// `delivery.dead_letter_sequences`, as of the last reload.
     dead_letter_sequences: watch::Receiver<Vec<u64>>,
     phase: OutputPhase,
+    /// When the messages that are given back come again.
+    redelivery: Redelivery,
     /// Work on messages in memory. A graceful stop waits for these tasks.
     tasks: JoinSet<FinishedTask>,
     /// The running probes. A graceful stop does not wait for them.
@@ -119,6 +121,7 @@ impl Output {
             wait_report: WaitReport::new(context, Instant::now()),
             dead_letter_sequences: watch::channel(settings.dead_letter_sequences.clone()).1,
             phase: OutputPhase::Running,
+            redelivery: Redelivery::Now,
             tasks: JoinSet::new(),
             probes: JoinSet::new(),
             running: RunningRounds::default(),
@@ -593,7 +596,17 @@ impl Output {
     /// Gives messages back to the server. A message that the stream may have removed is queued
     /// again.
     pub(super) fn give_back(&mut self, work: Vec<Work>) {
-        self.start_giving_back(work, Redelivery::Now);
+        self.start_giving_back(work, self.redelivery);
+    }
+
+    /// Makes all messages that are given back from now on come again after the rejected messages,
+    /// which the stop leaves to the ack wait. Otherwise the next daemon would get them first, and
+    /// only its catch-up would keep them from overtaking a rejected message of their key.
+    pub(super) fn give_back_behind_rejected(&mut self) {
+        if self.queues.key_order.is_some() {
+            self.context.unacked.let_rejected_expire();
+            self.redelivery = Redelivery::AfterFullAckWait;
+        }
     }
 
     /// Drops the waiting messages that the stream still has. A nak would take them from a daemon

@@ -43,6 +43,8 @@ pub(super) enum Redelivery {
     Now,
     /// When its next try is due.
     WhenDue,
+    /// One ack wait from now, and so after each message whose lease is no longer extended.
+    AfterFullAckWait,
     /// After the ack wait: jetsink sends nothing.
     Silently,
 }
@@ -237,6 +239,10 @@ impl Settler {
             .map(|message| message.envelope().identity())
             .collect();
         let presence = self.context.binding.presence(&identities).await;
+        let bound = self.context.binding.get();
+        let common_delay = bound
+            .map(|bound| bound.durable.ack_wait)
+            .filter(|_| redelivery == Redelivery::AfterFullAckWait);
         let mut kept = Vec::new();
         let mut naks = Vec::new();
         for (message, presence) in work.into_iter().zip(presence) {
@@ -246,15 +252,16 @@ impl Settler {
                 kept.push(message);
                 continue;
             }
-            let mut delay = None;
+            let mut delay = common_delay;
             if let Work::Again(retry) = &message
                 && retry.history.failures > 0
             {
                 self.returned_histories
                     .lock()
                     .insert(identity, retry.history);
-                delay = (redelivery == Redelivery::WhenDue)
-                    .then(|| retry.due.duration_since(Instant::now()));
+                if redelivery == Redelivery::WhenDue {
+                    delay = Some(retry.due.duration_since(Instant::now()));
+                }
             }
             naks.push(message.release(delay));
             // A copy of the message is a delivery too, so it is given back as well.
