@@ -106,8 +106,15 @@ fn good_ones_keep_order(entries: &[Entry], doomed: &HashSet<Identity>) -> Vec<Vi
     order_is_kept(&of_good, |_| ())
 }
 
+/// A run without a violation.
+pub(crate) struct PassedRun {
+    pub(crate) digest: u64,
+    /// I15 has exempted no message.
+    pub(crate) is_fully_checked: bool,
+}
+
 /// Runs the seed on the paused clock of the current runtime.
-pub(crate) async fn run(seed: u64) -> Result<u64, Failure> {
+pub(crate) async fn run(seed: u64) -> Result<PassedRun, Failure> {
     let rng = &mut Rng::seeded(seed);
     let pipeline = pick(rng, &PIPELINES);
     let mut world = world(seed, pipeline, rng);
@@ -151,18 +158,21 @@ pub(crate) async fn run(seed: u64) -> Result<u64, Failure> {
     }
 
     let entries = world.journal().entries();
-    let mut violations = Vec::new();
     // A daemon with little memory can report that it gives up the order after a restart.
-    if world.abandoned_catch_ups() == 0 {
-        violations.extend(keys_wait_for_letters(&entries, |identity| keys[&identity]));
-        if world.setup.delivery.strict && world.setup.delivery.order == Order::Stream {
-            violations.extend(good_ones_keep_order(&entries, &doomed));
-        }
+    let gave_up = world.daemons_that_gave_up();
+    let overtakings = keys_wait_for_letters(&entries, |identity| keys[&identity], &gave_up);
+    let mut violations = overtakings.violations;
+    let delivery = &world.setup.delivery;
+    if gave_up.is_empty() && delivery.strict && delivery.order == Order::Stream {
+        violations.extend(good_ones_keep_order(&entries, &doomed));
     }
     violations.extend(world.check(&world.expectations(doomed)));
     problems.extend(violations.iter().take(10).map(ToString::to_string));
     if problems.is_empty() {
-        return Ok(entries.len() as u64);
+        return Ok(PassedRun {
+            digest: entries.len() as u64,
+            is_fully_checked: overtakings.exempt == 0,
+        });
     }
     let text = format!(
         "seed {seed}, {pipeline:?}, {key_count} keys, {:?}\n{}\n\n{}",
@@ -171,4 +181,38 @@ pub(crate) async fn run(seed: u64) -> Result<u64, Failure> {
         trace(&entries, &violations)
     );
     Err(Failure { seed, text })
+}
+
+/// Each stop costs the waiting messages a delivery. Near the crash limit a daemon gives up its
+/// catch-up, so only the order of the redeliveries keeps the newer message behind.
+#[tokio::test(start_paused = true)]
+async fn repeated_stops_keep_a_message_behind_a_rejected_one_of_its_key() {
+    for pipeline in PIPELINES {
+        let mut world = world(1, pipeline, &mut Rng::seeded(1));
+        world.setup.delivery.crash_limit = 10;
+        world.server.set_dead_letters(DeadLetterConduct::Full);
+        let refused = world.publish_for("src.a", false, Treatment::Keep);
+        world.warehouses[0].set_record_fault(refused.sequence, Some(RecordFault::Refused));
+        world.publish_for("src.a", false, Treatment::Keep);
+        for _ in 0..8 {
+            world.start_all();
+            world.pass(Duration::from_secs(12)).await;
+            assert!(world.stop(0).await.is_some_and(|ended| ended.drained));
+        }
+        let doomed = HashSet::from([refused]);
+        repair(&world, &doomed);
+        world.server.set_dead_letters(DeadLetterConduct::Works);
+        world.start_all();
+        assert!(world.settle_down(RECOVERY_TIMEOUT).await, "{pipeline:?}");
+        assert!(world.abandoned_catch_ups() > 0, "{pipeline:?}");
+
+        let entries = world.journal().entries();
+        let mut violations = keys_wait_for_letters(&entries, |_| (), &HashSet::new()).violations;
+        violations.extend(world.check(&world.expectations(doomed)));
+        assert!(
+            violations.is_empty(),
+            "{pipeline:?}\n{}",
+            trace(&entries, &violations)
+        );
+    }
 }

@@ -16,7 +16,7 @@
 //! | I12 | With `give_up_after`, the messages for healthy destinations are stored within a bound and get no dead letter, while other destinations refuse, hang, throttle or are down, also across restarts that leave room for witnesses. |
 //! | I13 | With a sink that has keys and one daemon, the messages of each key are first stored in order, however the sink fails. |
 //! | I14 | Refused messages delay good ones by at most `give_up_after`, and are sent only a few times. |
-//! | I15 | Where URLs or keys keep their order, with or without `strict`, a message is stored only when each older message of its key is stored or has its dead letter, unless a daemon reports that it gave up. |
+//! | I15 | Where URLs or keys keep their order, with or without `strict`, a message is stored only when each older message of its key is stored or has its dead letter, unless that message was missing in a catch-up that the daemon gave up. |
 //!
 //! I9 and I10 have seeds of their own (`blame.rs`), without crashes. So do I12 (`destinations.rs`),
 //! with the real driver and pacer, I13 (`keys.rs`), I14 (`bursts.rs`) and I15 (`held_keys.rs`).
@@ -121,18 +121,38 @@ pub(crate) fn key_order_is_kept<Key: Eq + Hash>(
     violations
 }
 
+/// The result of I15.
+#[derive(Debug, Default)]
+pub(crate) struct Overtakings {
+    pub(crate) violations: Vec<Violation>,
+    /// How many messages were overtaken because they were missing in an abandoned catch-up.
+    pub(crate) exempt: usize,
+}
+
 /// I15: a message is stored only when each older message with the same `key` is stored or has its
-/// dead letter.
+/// dead letter. One daemon runs at a time. A daemon in `gave_up` has abandoned a catch-up, so it may
+/// overtake an earlier daemon's message that it did not get before the newer one.
 pub(crate) fn keys_wait_for_letters<Key: Eq + Hash>(
     entries: &[Entry],
     key: impl Fn(Identity) -> Key,
-) -> Vec<Violation> {
+    gave_up: &HashSet<u32>,
+) -> Overtakings {
     let mut open: HashMap<Key, BTreeSet<Identity>> = HashMap::new();
-    let mut violations = Vec::new();
-    for entry in entries {
+    let mut first_receivers = HashMap::new();
+    let mut arrivals = HashMap::new();
+    let mut running = 0;
+    let mut found = Overtakings::default();
+    for (position, entry) in entries.iter().enumerate() {
         match entry.step {
+            Step::Started { daemon, .. } => running = daemon,
             Step::Stored { identity } => {
                 open.entry(key(identity)).or_default().insert(identity);
+            }
+            Step::Delivered {
+                identity, daemon, ..
+            } => {
+                first_receivers.entry(identity).or_insert(daemon);
+                arrivals.entry((daemon, identity)).or_insert(position);
             }
             Step::DeadLettered { identity, .. } => {
                 open.entry(key(identity)).or_default().remove(&identity);
@@ -140,15 +160,24 @@ pub(crate) fn keys_wait_for_letters<Key: Eq + Hash>(
             Step::Committed { identity } => {
                 let open = open.entry(key(identity)).or_default();
                 open.remove(&identity);
-                if let Some(older) = open.first().filter(|older| **older < identity) {
-                    let detail = format!("{identity} has overtaken {older}");
-                    violations.push(about("I15", *older, detail));
+                let arrival = |message| arrivals.get(&(running, message)).unwrap_or(&usize::MAX);
+                for older in open.range(..identity) {
+                    let was_missing = first_receivers
+                        .get(older)
+                        .is_some_and(|first| *first != running)
+                        && arrival(*older) > arrival(identity);
+                    if was_missing && gave_up.contains(&running) {
+                        found.exempt += 1;
+                    } else {
+                        let detail = format!("{identity} has overtaken {older}");
+                        found.violations.push(about("I15", *older, detail));
+                    }
                 }
             }
             _ => {}
         }
     }
-    violations
+    found
 }
 
 fn about(invariant: &'static str, identity: Identity, detail: String) -> Violation {
@@ -628,6 +657,39 @@ mod tests {
         let bad = HashSet::from([identity(2)]);
         assert!(no_good_dead_letter(&journal, &bad).is_empty());
         assert!(stored_in_time(&journal, &bad, second, 2 * second).is_empty());
+    }
+
+    #[test]
+    fn an_abandoned_catch_up_excuses_only_the_overtaking_of_a_missing_message() {
+        let to = |daemon, sequence| Step::Delivered {
+            identity: identity(sequence),
+            reply: Bytes::new(),
+            incarnation: Incarnation(0),
+            count: 1,
+            daemon,
+        };
+        for (deliveries, gave_up, expected) in [
+            (vec![to(1, 1), to(2, 2)], 2, (0, 1)),
+            (vec![to(1, 1), to(2, 2)], 1, (1, 0)),
+            (vec![to(1, 1), to(2, 1), to(2, 2)], 2, (1, 0)),
+            (vec![to(2, 2)], 2, (1, 0)),
+        ] {
+            let mut steps = vec![
+                Step::Stored {
+                    identity: identity(1),
+                },
+                Step::Started {
+                    daemon: 2,
+                    in_hand_limit: 10,
+                },
+            ];
+            steps.extend(deliveries);
+            steps.push(Step::Committed {
+                identity: identity(2),
+            });
+            let found = keys_wait_for_letters(&entries(steps), |_| (), &HashSet::from([gave_up]));
+            assert_eq!((found.violations.len(), found.exempt), expected);
+        }
     }
 
     #[test]

@@ -83,7 +83,7 @@ mod seeds {
     }
 
     /// Runs the seeds on two threads. Prints the shortest failure, and only the seeds of the others.
-    fn run_all(seeds: &[u64], run: fn(u64) -> Result<u64, Failure>) {
+    fn run_all(seeds: &[u64], run: impl Fn(u64) -> Result<u64, Failure> + Sync) {
         let next = AtomicU64::new(0);
         let digest = AtomicU64::new(0);
         let stop = AtomicBool::new(false);
@@ -170,7 +170,20 @@ mod seeds {
     #[test]
     fn seeded_runs_let_nothing_overtake_a_rejected_message_of_its_key() {
         let seeds = seeds(200);
-        run_all(&seeds, |seed| runtime().block_on(held_keys::run(seed)));
+        let with_exemptions = Mutex::new(Vec::new());
+        run_all(&seeds, |seed| {
+            let passed = runtime().block_on(held_keys::run(seed))?;
+            if !passed.is_fully_checked {
+                with_exemptions.lock().unwrap().push(seed);
+            }
+            Ok(passed.digest)
+        });
+        let with_exemptions = with_exemptions.into_inner().unwrap();
+        println!("I15 has exempted messages in the seeds {with_exemptions:?}");
+        assert!(
+            2 * with_exemptions.len() <= seeds.len(),
+            "I15 was fully checked in under half of the runs"
+        );
     }
 
     #[test]

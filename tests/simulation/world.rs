@@ -223,8 +223,8 @@ pub(crate) struct World {
     /// The numbers of journal entries and of failures at the last check.
     checked: Mutex<Option<(usize, usize)>>,
     starts: u64,
-    /// Of every daemon that has run.
-    all_metrics: Vec<Arc<Metrics>>,
+    /// Of every daemon that has run, with its number.
+    all_metrics: Vec<(u32, Arc<Metrics>)>,
 }
 
 /// How long the supervisor waits before it starts a daemon again that ended by itself.
@@ -365,7 +365,8 @@ impl World {
         if self.setup.allows_quiet {
             jetsink::testing::allow_quiet(&health);
         }
-        self.all_metrics.push(Arc::clone(&metrics));
+        self.all_metrics
+            .push((connection.id().0, Arc::clone(&metrics)));
         let mut runner = Runner::new(
             ports,
             self.setup.delivery.clone(),
@@ -571,7 +572,16 @@ impl World {
     /// How often daemons have reported that they cannot keep the order.
     pub(crate) fn abandoned_catch_ups(&self) -> u64 {
         let all = self.all_metrics.iter();
-        all.map(|metrics| metrics.catch_ups_abandoned.value()).sum()
+        all.map(|(_, metrics)| metrics.catch_ups_abandoned.value())
+            .sum()
+    }
+
+    /// The numbers of the daemons that have abandoned a catch-up.
+    pub(crate) fn daemons_that_gave_up(&self) -> HashSet<u32> {
+        let all = self.all_metrics.iter();
+        all.filter(|(_, metrics)| metrics.catch_ups_abandoned.value() > 0)
+            .map(|(number, _)| *number)
+            .collect()
     }
 
     /// Supervises until everything is settled, or until `time_limit` is over; says whether it is.
