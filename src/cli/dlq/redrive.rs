@@ -4,13 +4,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use serde::Serialize;
 use serde_json::json;
 
 use super::interrupt::Interrupts;
 use super::print::json_line;
 use super::selection::{Change, ask};
 use super::target::Target;
-use super::{Failure, Terminal, close};
+use super::{Failure, Terminal, close, resume};
 use crate::base::input::Input;
 use crate::base::text::on_one_line;
 use crate::cli::decrypt::Keys;
@@ -22,13 +23,17 @@ use crate::operations::arguments::parse_publish_subject;
 use crate::operations::dead_letters::KeepReason;
 use crate::operations::dead_letters::letter::Letter;
 use crate::operations::dead_letters::redrive::{
-    DEFAULT_MAX_REDRIVES, PayloadEdit, PublishOptions, RedriveCounts, RedriveDestination,
-    RedrivePlan, RedriveReport, RedriveRequest, RedriveRoute, Safety, VerdictCounts,
+    DEFAULT_MAX_REDRIVES, FailedLetters, Locking, PayloadEdit, PublishOptions, RedriveCounts,
+    RedriveDestination, RedrivePlan, RedriveReport, RedriveRequest, RedriveRoute, ResumePoint,
+    Safety, VerdictCounts,
 };
+use crate::operations::dead_letters::selection::ChosenLetters;
 use crate::operations::dead_letters::session::DlqSession;
 
 /// No server accepts a larger message.
 const MAX_PAYLOAD_BYTES: u64 = 64 << 20;
+const NEW_KEY_WARNING: &str = "warning: with --new-key, the API cannot recognize a repeat; if it has \
+    processed an earlier request despite its error or timeout, it processes that message twice";
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {
@@ -55,6 +60,10 @@ pub(in crate::cli) struct Arguments {
     /// drops the message if the id is still in its duplicate window
     #[arg(long)]
     keep_message_id: bool,
+    /// Give each copy a new Idempotency-Key, for an API that repeats its first error. That API may
+    /// then process a message twice; the other pipelines keep their keys
+    #[arg(long, conflicts_with = "through_pipeline")]
+    new_key: bool,
     /// Send the bytes of this file (- for standard input) as the payload of one dead letter, if they pass the checks of its pipeline
     #[arg(
         long,
@@ -72,6 +81,9 @@ pub(in crate::cli) struct Arguments {
     /// Send each dead letter through the checks of its own pipeline (-c) and into that sink; no other consumer sees it
     #[arg(long, conflicts_with_all = ["to", "to_stream", "keep_message_id", "without_headers", "max_redrives"])]
     through_pipeline: bool,
+    /// Do not wait for another redrive. If both select the same dead letters, they can send them twice
+    #[arg(long)]
+    no_lock: bool,
     /// Only report what would be done
     #[arg(long)]
     dry_run: bool,
@@ -107,6 +119,7 @@ impl Arguments {
                 max_redrives: self.max_redrives,
                 keep_message_id: self.keep_message_id,
                 without_headers: self.without_headers,
+                has_new_key: self.new_key,
             };
             RedriveRoute::Publish {
                 options,
@@ -131,6 +144,11 @@ impl Arguments {
                 .map(|path| read_edit(path, self.force_payload))
                 .transpose()?,
             rate: self.rate,
+            locking: if self.no_lock {
+                Locking::WithoutLock
+            } else {
+                Locking::WaitForLock
+            },
             is_dry_run: self.dry_run,
         })
     }
@@ -176,13 +194,17 @@ async fn run_on(
     let request = arguments.request()?;
     let how = request.route.in_words();
     let mut plan = request.plan(&session).await?;
+    if arguments.new_key {
+        session.reporter.say(NEW_KEY_WARNING);
+    }
     if !arguments.dry_run && !arguments.change.yes {
         let durables = plan.inspect(&mut session).await?;
         ask(&session, "redrive", &how, &durables)?;
     }
     session.stop = interrupts.stop.clone();
+    let write_timeout = plan.write_timeout(&session);
     let work = run_plan(arguments, plan, session, &terminal, &how);
-    interrupts.with_grace(Box::pin(work)).await
+    interrupts.with_grace(write_timeout, Box::pin(work)).await
 }
 
 /// Runs the redrive, and prints its result. `how` says where the messages go.
@@ -204,6 +226,7 @@ async fn run_plan(
         };
     let RedriveReport {
         outcome,
+        failures,
         durables,
         tally,
         uses_stdout,
@@ -220,13 +243,17 @@ async fn run_plan(
     } else if uses_stdout {
         session
             .reporter
-            .say(summary(&outcome, arguments.format).trim_end());
+            .say(summary(&outcome, &failures, arguments.format).trim_end());
     } else {
-        terminal.print(&summary(&outcome, arguments.format))?;
+        terminal.print(&summary(&outcome, &failures, arguments.format))?;
     }
     terminal.flush()?;
     durables.report(&session);
     session.say_all(&tally.remarks(session.pages.stream()));
+    session.say_all(&failures.remarks());
+    if let Some(point) = failures.resume {
+        advise_resuming(arguments, &session, point);
+    }
     close(session).await;
     ended?;
     if arguments.dry_run {
@@ -238,6 +265,20 @@ async fn run_plan(
     Failure::unless_none_left(
         outcome.kept + outcome.raced + outcome.not_deleted + unaccepted + tally.newer,
     )
+}
+
+/// Prints the command that begins at `point`, unless the operator has named each letter.
+fn advise_resuming(arguments: &Arguments, session: &DlqSession, point: ResumePoint) {
+    let Ok(ChosenLetters::Selected(selection)) = arguments.change.chosen.chosen() else {
+        return;
+    };
+    let words = std::env::args_os().skip(1);
+    let words: Vec<_> = words
+        .map(|word| word.to_string_lossy().into_owned())
+        .collect();
+    if let Some(advice) = resume::advice(&words, session.pages.stream(), &selection, point) {
+        session.reporter.say(&advice);
+    }
 }
 
 fn dry_run_summary(outcome: &RedriveCounts, how: &str, has_pipelines: bool) -> String {
@@ -267,9 +308,18 @@ fn dry_run_summary(outcome: &RedriveCounts, how: &str, has_pipelines: bool) -> S
     text + "\n"
 }
 
-fn summary(outcome: &RedriveCounts, format: Format) -> String {
+#[derive(Serialize)]
+struct JsonSummary<'a> {
+    #[serde(flatten)]
+    outcome: &'a RedriveCounts,
+    #[serde(flatten)]
+    failures: Option<&'a FailedLetters>,
+}
+
+fn summary(outcome: &RedriveCounts, failures: &FailedLetters, format: Format) -> String {
     if format == Format::Json {
-        return json_line(json!(outcome));
+        let failures = (!failures.is_empty()).then_some(failures);
+        return json_line(json!(JsonSummary { outcome, failures }));
     }
     let mut text = format!("redriven {}", outcome.redriven);
     if outcome.already_there > 0 {
