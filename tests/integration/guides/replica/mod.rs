@@ -11,8 +11,8 @@ mod nightly;
 mod truncates;
 mod values;
 
-use std::cell::Cell;
 use std::fs;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use jetsink::disposition::Rng;
@@ -150,15 +150,17 @@ impl Replica {
 
     /// Waits for these pipelines. Meanwhile, runs the next migration whenever `status` asks for it.
     async fn drained(&self, durables: &[String], migrated: &mut usize) {
-        let is_drained = Cell::new(false);
+        let is_drained = AtomicBool::new(false);
         let wait = async {
             for durable in durables {
                 self.shell.client.drained("CDC", durable).await;
             }
-            is_drained.set(true);
+            is_drained.store(true, Ordering::Relaxed);
         };
         let migrate = async {
-            while let Some((request, sql)) = MIGRATIONS.get(*migrated).filter(|_| !is_drained.get())
+            while let Some((request, sql)) = MIGRATIONS
+                .get(*migrated)
+                .filter(|_| !is_drained.load(Ordering::Relaxed))
             {
                 if self.status().await.contains(request) {
                     self.sql(sql).await;
