@@ -1,13 +1,14 @@
 //! Lets an interrupted redrive finish its writes and release its lock. The process then still ends
 //! by the signal, which shells and service managers tell from a failure.
 
+use std::fs::read_to_string;
 use std::future::pending;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use signal_hook::consts::{SIGINT, SIGTERM};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::low_level::{emulate_default_handler, exit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -30,15 +31,19 @@ pub(super) struct Interrupts {
 }
 
 impl Interrupts {
-    /// Handles SIGINT and SIGTERM from now on.
+    /// Handles SIGINT, SIGTERM and the SIGHUP of a closed terminal from now on.
     pub(super) fn listen() -> io::Result<Self> {
         let signals = Signals {
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
         };
+        let hangup = is_hangup_fatal().then(|| signal(SignalKind::hangup()));
         let interrupts = Self::default();
+        let ending = interrupts
+            .clone()
+            .end_process_after(signals, hangup.transpose()?);
         // A task of its own also runs while the command waits for an answer on standard input.
-        let _ends_with_runtime = tokio::spawn(interrupts.clone().end_process_after(signals));
+        let _ends_with_runtime = tokio::spawn(ending);
         Ok(interrupts)
     }
 
@@ -57,8 +62,12 @@ impl Interrupts {
         output
     }
 
-    async fn end_process_after(self, mut signals: Signals) {
-        let number = signals.next().await;
+    async fn end_process_after(self, mut signals: Signals, mut hangup: Option<Signal>) {
+        // A closed terminal can cause several hangups, so none counts as a second signal.
+        let number = tokio::select! {
+            number = signals.next() => number,
+            Some(()) = async { hangup.as_mut()?.recv().await } => SIGHUP,
+        };
         self.stop.cancel();
         self.work.close();
         let grace_period = self.write_timeout.lock().saturating_add(CLEANUP_TIME);
@@ -72,6 +81,14 @@ impl Interrupts {
         }
         exit(128 + number);
     }
+}
+
+/// Returns whether SIGHUP is known to end this process. Otherwise a handler could undo `nohup`.
+fn is_hangup_fatal() -> bool {
+    let status = read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let ignored = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
+    ignored.is_some_and(|ignored| ignored & (1 << (SIGHUP - 1)) == 0)
 }
 
 struct Signals {

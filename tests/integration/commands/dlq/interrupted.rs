@@ -138,3 +138,40 @@ async fn a_second_signal_ends_the_wait_unless_it_comes_with_the_first() {
     );
     assert_eq!(rig.dead_letters().await, [1]);
 }
+
+#[tokio::test]
+async fn a_hangup_stops_the_redrive_unless_it_runs_under_nohup() {
+    let cases: [(&[&str], _, &[u8]); 2] = [
+        (
+            &["env", "--default-signal=HUP"],
+            Some(Signal::HUP.as_raw()),
+            b"redriven 1,",
+        ),
+        (&["nohup"], None, b"redriven 3,"),
+    ];
+    for (launcher, ending_signal, summary) in cases {
+        let (rig, endpoint) = (Rig::start().await, Endpoint::start());
+        let mut settings = reject_posts(&rig, &endpoint, 3).await;
+        settings.set("sink.http.concurrency", 1);
+        let file = rig.folder().join("redrive.toml");
+        std::fs::write(&file, settings.text()).unwrap();
+        let held = endpoint.hold_next();
+        let mut redrive = Jetsink::under(launcher)
+            .args(REDRIVE.split(' '))
+            .config(file)
+            .spawn();
+        held.has_arrived().await;
+        signal(&redrive, Signal::HUP);
+        if ending_signal.is_some() {
+            says_that_it_stops(&mut redrive).await;
+        }
+        held.release();
+        let output = ended(redrive).await;
+        assert_eq!(output.status.signal(), ending_signal);
+        assert!(output.stdout.starts_with(summary), "{output:?}");
+        assert_eq!(
+            endpoint.accepted().len() + rig.dead_letters().await.len(),
+            3
+        );
+    }
+}
