@@ -34,6 +34,8 @@ use crate::operations::dead_letters::session::DlqSession;
 const MAX_PAYLOAD_BYTES: u64 = 64 << 20;
 const NEW_KEY_WARNING: &str = "warning: with --new-key, the API cannot recognize a repeat; if it has \
     processed an earlier request despite its error or timeout, it processes that message twice";
+const NEW_KEY_HINT: &str = "if the API only repeats an old error for each Idempotency-Key, use --new-key \
+    in place of --through-pipeline";
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {
@@ -251,6 +253,9 @@ async fn run_plan(
     durables.report(&session);
     session.say_all(&tally.remarks(session.pages.stream()));
     session.say_all(&failures.remarks());
+    if !failures.is_empty() && sends_requests(&session) {
+        session.reporter.say(NEW_KEY_HINT);
+    }
     if let Some(point) = failures.resume {
         advise_resuming(arguments, &session, point);
     }
@@ -265,6 +270,11 @@ async fn run_plan(
     Failure::unless_none_left(
         outcome.kept + outcome.raced + outcome.not_deleted + unaccepted + tally.newer,
     )
+}
+
+fn sends_requests(session: &DlqSession) -> bool {
+    let mut pipelines = session.pipelines.all().iter();
+    pipelines.any(|pipeline| pipeline.settings().sink.chosen().has_request_per_message())
 }
 
 /// Prints the command that begins at `point`, unless the operator has named each letter.

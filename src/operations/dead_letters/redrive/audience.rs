@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use roaring::RoaringTreemap;
 
+use super::message::PublishOptions;
 use super::recipients::is_from_watcher;
 use crate::base::clock::Timestamp;
 use crate::base::text::{counted, on_one_line};
@@ -56,12 +57,13 @@ struct ReceivingConsumer {
 }
 
 impl Audience {
-    pub(super) fn new(session: &DlqSession, keeps_ids: bool) -> Self {
+    pub(super) fn new(session: &DlqSession, options: &PublishOptions) -> Self {
         Self {
             reader: FactsReader::new(&session.connection, session.request_timeout),
             streams: BTreeMap::new(),
-            has_recommended: false,
-            knows_of_kept_ids: keeps_ids,
+            // `--through-pipeline` cannot change a key.
+            has_recommended: options.has_new_key,
+            knows_of_kept_ids: options.keep_message_id,
             has_warned_of_repeats: false,
         }
     }

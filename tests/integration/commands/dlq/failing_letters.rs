@@ -50,6 +50,7 @@ async fn one_run_delivers_the_good_letters_behind_a_thousand_that_fail() {
         assert_eq!(summary["first_failures"][0]["sequence"], 1);
         let first = format!("  1: the endpoint responds with status {status}");
         assert!(ran.err.contains(&first), "{ran:?}");
+        assert!(ran.err.contains("use --new-key"), "{ran:?}");
     }
 }
 

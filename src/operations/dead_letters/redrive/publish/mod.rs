@@ -115,7 +115,7 @@ impl CopyPublisher {
         };
         let subjects = session.state.subjects.iter();
         Ok(Self {
-            audience: Audience::new(session, options.keep_message_id),
+            audience: Audience::new(session, &options),
             options,
             forbidden: subjects
                 .filter_map(|subject| SubjectPattern::parse(subject).ok())
