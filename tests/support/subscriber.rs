@@ -80,7 +80,8 @@ impl Subscriber {
             *markers += 1;
             format!("marker/{markers}")
         };
-        let mut client = MqttClient::connect(self.port, "marker").await;
+        // The gateway turns away a client id that has replaced its own connection a moment ago.
+        let mut client = MqttClient::connect(self.port, &marker.replace('/', "-")).await;
         client.publish(&MqttPublish::new(&marker, 1, b"")).await;
         eventually("the subscriber hears its marker", async || {
             let mut heard = self.so_far();
