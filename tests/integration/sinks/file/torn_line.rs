@@ -134,8 +134,9 @@ async fn a_killed_daemon_frees_its_directory_at_once() {
 #[tokio::test]
 async fn another_pipeline_is_refused_on_a_directory_that_has_an_owner() {
     let rig = Rig::start().await;
-    let mut daemon = rig.daemon();
-    daemon.ready().await;
+    rig.client.publish_many("src.a", small(1)).await;
+    let daemon = rig.daemon();
+    rig.drained().await;
     daemon.stop().await;
     let other = serde_json::json!({ "durable_name": "other", "ack_policy": "explicit", "deliver_policy": "all",
                                     "replay_policy": "instant" });
