@@ -118,9 +118,14 @@ impl super::SinkTable {
         false
     }
 
-    /// Whether the sink runs a command for each message.
-    pub(crate) fn runs_commands(&self) -> bool {
-        self.kind == super::SinkType::exec && !self.is_absent && self.exec.each_message
+    /// If the sink runs a command for each message, says what that command gets.
+    pub(crate) fn input_of_command(&self) -> Option<&'static str> {
+        let runs_commands =
+            self.kind == super::SinkType::exec && !self.is_absent && self.exec.each_message;
+        runs_commands.then_some(
+            "The command gets the payload on standard input, and only the variables PATH, HOME and MESSAGE_*;\n\
+             sink.exec.pass_environment adds others.",
+        )
     }
 
     /// What to do about a key of the database sinks that another sink with a table lacks.

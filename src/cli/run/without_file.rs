@@ -56,11 +56,11 @@ fn describe_pipeline(settings: &Settings, survey: &Survey) -> String {
         None => "is new; it keeps the position for the next run",
     };
     let mut text = format!("{job}\nDurable {durable} {position}.\n");
-    if settings.sink.runs_commands() && survey.durable.is_none() {
+    if let Some(input) = settings.sink.input_of_command()
+        && survey.durable.is_none()
+    {
         text.push_str(&format!(
-            "If you change the command line, pass --durable {}, or the whole stream runs again.\n\
-             The command gets the payload on standard input, and only the variables PATH, HOME and MESSAGE_*;\n\
-             sink.exec.pass_environment adds others.\n",
+            "If you change the command line, pass --durable {}, or the whole stream runs again.\n{input}\n",
             shell_word(durable)
         ));
     }
