@@ -1,6 +1,7 @@
 //! Warns of two ways in which a replica comes to differ from its source without any error: a field
 //! that no column reads, and a second snapshot.
 
+use std::borrow::Cow;
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -55,17 +56,19 @@ impl ReplicaWarnings {
         &self,
         context: &LedgerContext,
         table: &TargetTable,
-        records: impl Iterator<Item = &'a Record>,
+        records: impl Iterator<Item = &'a Record> + Clone,
     ) {
         let mut seen = self.seen_fields.lock();
         // The sequence of a redriven or repaired event says nothing about the source's migration.
-        for record in
-            records.filter(|record| is_source_row(record) && original_of(record).is_none())
-        {
+        let rows = records.filter(|record| is_source_row(record) && original_of(record).is_none());
+        // A new field is in all later events too, so the last row shows whether there is any.
+        let last_row = rows.clone().last();
+        if last_row.is_none_or(|row| field_names(row).all(|name| seen.contains(&*name))) {
+            return;
+        }
+        for record in rows {
             let mut unread = Vec::new();
-            for name in
-                Members::of(record.json().unwrap_or_default()).filter_map(|member| member.name())
-            {
+            for name in field_names(record) {
                 if seen.len() < MAX_FIELDS && !seen.contains(&*name) {
                     seen.insert(name.to_string());
                     unread.extend(is_unread(&name, context, table).then_some(name));
@@ -89,6 +92,10 @@ impl ReplicaWarnings {
             );
         }
     }
+}
+
+fn field_names(record: &Record) -> impl Iterator<Item = Cow<'_, str>> {
+    Members::of(record.json().unwrap_or_default()).filter_map(|member| member.name())
 }
 
 fn is_source_row(record: &Record) -> bool {
