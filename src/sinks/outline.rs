@@ -3,12 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde::Deserialize;
-
 use super::ReadBackError;
 use super::catalog::{ExistingTable, TableCatalog};
 use super::connection_limits::SinkConnections;
-use crate::base::value::{DataType, Digits};
+use crate::base::value::{ColumnOptions, DataType, Digits};
 use crate::message::expression::RowExpression;
 use crate::message::record::FieldPath;
 
@@ -38,17 +36,7 @@ pub struct TableOutline {
     /// The configured columns, in the order of the file.
     pub(crate) values: Vec<(String, RowExpression)>,
     /// The options of those columns that have any.
-    #[cfg(feature = "object_store")]
-    pub(crate) options: BTreeMap<String, super::kit::table::ColumnOptions>,
-}
-
-/// A column as `jetsink columns` writes it.
-#[derive(Deserialize)]
-struct WrittenColumn {
-    from: RowExpression,
-    #[cfg(feature = "object_store")]
-    #[serde(flatten)]
-    options: super::kit::table::ColumnOptions,
+    pub(crate) options: BTreeMap<String, ColumnOptions>,
 }
 
 impl TableOutline {
@@ -58,35 +46,14 @@ impl TableOutline {
         super::kit::parquet::outline(&super::kit::table::DeclaredColumns::default())
     }
 
-    /// Adds the columns of a proposal, which has one line of TOML for each, in their order.
-    pub(crate) fn add_proposed_columns(&mut self, proposal: &str) {
-        let lines = proposal
-            .lines()
-            .flat_map(toml::from_str::<BTreeMap<String, WrittenColumn>>);
-        for (name, column) in lines.flatten() {
-            #[cfg(feature = "object_store")]
-            self.options.insert(name.clone(), column.options);
-            self.values.push((name, column.from));
-        }
-    }
-
     /// Adds a column at the end.
-    #[cfg_attr(
-        not(feature = "object_store"),
-        expect(unused_variables, reason = "only Parquet has types")
-    )]
     pub(crate) fn add_column(
         &mut self,
         name: String,
         value: RowExpression,
-        data_type: Option<&DataType>,
+        options: ColumnOptions,
     ) {
-        #[cfg(feature = "object_store")]
-        if data_type.is_some() {
-            let options = super::kit::table::ColumnOptions::default();
-            self.options
-                .insert(name.clone(), options.with_type(data_type.cloned()));
-        }
+        self.options.insert(name.clone(), options);
         self.values.push((name, value));
     }
 

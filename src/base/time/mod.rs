@@ -41,7 +41,18 @@ impl Unit {
         }
     }
 
-    const fn nanoseconds(self) -> i128 {
+    /// The name in a configuration.
+    pub(crate) const fn as_str(self) -> &'static str {
+        match self {
+            Self::Days => "days",
+            Self::S => "s",
+            Self::Ms => "ms",
+            Self::Us => "us",
+            Self::Ns => "ns",
+        }
+    }
+
+    pub(crate) const fn nanoseconds(self) -> i128 {
         match self {
             Self::Days => 86_400 * NANOSECONDS,
             Self::S => NANOSECONDS,

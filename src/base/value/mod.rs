@@ -2,6 +2,7 @@
 
 pub(crate) mod address;
 mod checks;
+pub(crate) mod column_options;
 mod data_type;
 mod defaulted;
 pub mod duration;
@@ -14,6 +15,7 @@ mod url;
 use std::path::Path;
 
 pub use checks::{Checks, Mistake};
+pub(crate) use column_options::ColumnOptions;
 pub(crate) use data_type::DataType;
 pub(crate) use data_type::Digits;
 pub use defaulted::Defaulted;

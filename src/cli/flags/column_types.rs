@@ -9,12 +9,13 @@ use std::time::Duration;
 use super::command_line::CommandLine;
 use super::{Draft, PipelineFlags};
 use crate::base::error::chain;
-use crate::base::value::DataType;
+use crate::base::value::{ColumnOptions, DataType};
 use crate::cli::{EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail, refuse};
 use crate::config::Settings;
+use crate::message::proposal::column::{ColumnSyntax, ProposedColumn};
 use crate::message::record::ValueType;
 use crate::operations::arguments::ColumnFlag;
-use crate::operations::columns::{ColumnProposer, SampledType};
+use crate::operations::columns::ColumnProposer;
 use crate::pipeline::proposal_advice;
 use crate::sinks::catalog::{ColumnContent, ExistingTable};
 use crate::sinks::table_repair::TableRepair;
@@ -22,8 +23,8 @@ use crate::sinks::{ReadBackError, TableOutline};
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The type of each column in the recent messages. `None` if no message has its value.
-type Sample = Vec<Option<SampledType>>;
+/// The options that suit each column in the recent messages. `None` if no message has its value.
+type Sample = Vec<Option<ColumnOptions>>;
 
 /// Compares the columns of the flags with their table and with recent messages.
 struct ColumnReview<'a> {
@@ -86,7 +87,7 @@ impl ColumnReview<'_> {
         for (column, sampled) in columns.iter().zip(&mut sample) {
             if sampled.is_none() && column.data_type.is_none() && lacks_types(columns) {
                 problems.push(format!("No recent message has {}.", column.value));
-                *sampled = Some(SampledType::TEXT);
+                *sampled = Some(ColumnOptions::default().with_type(Some(DataType::Text)));
             }
             let has_unit = sampled
                 .as_ref()
@@ -139,7 +140,7 @@ impl ColumnReview<'_> {
     /// Reports the problems with the corrected command. Without any, returns that command.
     fn conclude(
         &self,
-        sample: &[Option<SampledType>],
+        sample: &[Option<ColumnOptions>],
         mut problems: Vec<String>,
     ) -> Result<CommandLine, ExitCode> {
         let command = self.corrected(sample);
@@ -160,7 +161,7 @@ impl ColumnReview<'_> {
     }
 
     /// The user's command with the sampled types and without reserved names. A written type stays.
-    fn corrected(&self, sample: &[Option<SampledType>]) -> CommandLine {
+    fn corrected(&self, sample: &[Option<ColumnOptions>]) -> CommandLine {
         let renamed = self.flags.renaming(&self.reserved);
         let mut command = self.command.clone();
         command.remove("column");
@@ -169,17 +170,14 @@ impl ColumnReview<'_> {
             let sampled = sampled.filter(|_| column.data_type.is_none() || is_time(column));
             let data_type = column
                 .data_type
-                .as_ref()
-                .or_else(|| Some(&sampled?.data_type));
-            let data_type = data_type.map(|name| format!(":{name}")).unwrap_or_default();
-            command.add(
-                "column",
-                Some(&format!("{}{data_type}={}", column.name, column.value)),
-            );
-            if let Some(sampled) = sampled.filter(|_| self.takes_options(column)) {
-                for option in sampled.options() {
-                    command.add("set", Some(&self.option_key(column, &option)));
-                }
+                .clone()
+                .or_else(|| sampled?.data_type.clone());
+            let options = sampled.filter(|_| self.takes_options(column));
+            let options = options.cloned().unwrap_or_default().with_type(data_type);
+            let proposed = ProposedColumn::new(&column.name, &column.value.to_string(), options);
+            let key = &self.key_of(column);
+            for (flag, value) in proposed.print(ColumnSyntax::Flags { key }) {
+                command.add(&flag, Some(&value));
             }
         }
         command.remove("key");
@@ -191,19 +189,15 @@ impl ColumnReview<'_> {
 
     /// Whether the user has left open how the values of this column are read.
     fn takes_options(&self, column: &ColumnFlag) -> bool {
-        ["unit", "format"].iter().all(|option| {
-            self.flags
-                .set_value(&self.option_key(column, option))
-                .is_none()
-        })
+        let key = self.key_of(column);
+        ["unit", "format"]
+            .iter()
+            .all(|option| self.flags.set_value(&format!("{key}.{option}")).is_none())
     }
 
-    fn option_key(&self, column: &ColumnFlag, option: &str) -> String {
-        format!(
-            "sink.{}.columns.{}.{option}",
-            self.settings.sink.name(),
-            column.name_in_table()
-        )
+    fn key_of(&self, column: &ColumnFlag) -> String {
+        let sink = self.settings.sink.name();
+        format!("sink.{sink}.columns.{}", column.name_in_table())
     }
 
     /// A sample that cannot be read is empty, unless it `is_needed`.

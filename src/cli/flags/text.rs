@@ -21,6 +21,9 @@ const HEADERS_VARIABLE: &str = "WEBHOOK_HEADERS";
 const SECRET_COMMENT: &str =
     "The secret is not in this file: set the variable that this key names.";
 
+/// How the dotted key of a column begins, in the section of a sink.
+const COLUMNS_PREFIX: &str = "columns.";
+
 /// A configuration that is being written.
 pub(in crate::cli) struct Text {
     lines: Vec<Line>,
@@ -198,16 +201,19 @@ impl Text {
         }
         // TOML allows no section for a table that dotted keys have begun.
         let is_column =
-            |line: &mut Line| line.section == of_sink && line.text.starts_with("columns.");
+            |line: &mut Line| line.section == of_sink && line.text.starts_with(COLUMNS_PREFIX);
         let configured: Vec<_> = self.lines.extract_if(.., is_column).collect();
-        let configured = configured
-            .iter()
-            .filter_map(|line| line.text.strip_prefix("columns."));
         self.section(&format!("{of_sink}.columns"));
         self.comment(&on_one_line(&proposal.heading));
-        for line in proposal.columns.lines().chain(configured) {
-            let parsed = line.parse::<toml::Table>().unwrap_or_default();
-            self.push(parsed.keys().next().map(String::as_str), line.to_owned());
+        for line in proposal.columns.lines() {
+            let key = line.column().map(|column| entry_key(&column.name));
+            self.push(key.as_deref(), line.to_string());
+        }
+        for Line { key, text, .. } in &configured {
+            let key = key
+                .as_ref()
+                .and_then(|key| key.strip_prefix(COLUMNS_PREFIX));
+            self.push(key, text.replacen(COLUMNS_PREFIX, "", 1));
         }
         self.may_lack_columns = false;
     }
@@ -322,11 +328,19 @@ fn section_and_key(setting: &Override) -> (&str, String) {
     let dot = path.match_indices('.').take(depth).last();
     let (section, key) = path.split_at(dot.map_or(0, |(index, _)| index));
     let key = key.trim_start_matches('.');
-    let is_bare = |sign: char| sign.is_ascii_alphanumeric() || "_-".contains(sign);
     let key = match &setting.entry {
-        Some(entry) if entry.chars().all(is_bare) => format!("{key}.{entry}"),
-        Some(entry) => format!("{key}.{}", Value::from(entry.as_str())),
+        Some(entry) => format!("{key}.{}", entry_key(entry)),
         None => key.to_owned(),
     };
     (section, key)
+}
+
+/// The name of a map's entry as TOML writes it.
+fn entry_key(entry: &str) -> String {
+    let is_bare = |sign: char| sign.is_ascii_alphanumeric() || "_-".contains(sign);
+    if entry.chars().all(is_bare) {
+        entry.to_owned()
+    } else {
+        Value::from(entry).to_string()
+    }
 }

@@ -3,16 +3,11 @@
 use crate::base::clock::Timestamp;
 use crate::base::json;
 use crate::base::text::is_uuid;
-use crate::base::time::WrittenTime;
-use crate::base::value::DataType;
+use crate::base::time::{Unit, WrittenTime};
+use crate::base::value::{ColumnOptions, DataType};
 
-/// The units of `unit`, each with its number of nanoseconds.
-const UNITS: [(&str, i128); 4] = [
-    ("s", 1_000_000_000),
-    ("ms", 1_000_000),
-    ("us", 1_000),
-    ("ns", 1),
-];
+/// The units in which a number can be a time.
+const UNITS: [Unit; 4] = [Unit::S, Unit::Ms, Unit::Us, Unit::Ns];
 const DAY_NANOS: i128 = 86_400_000_000_000;
 /// A number is a time, whatever its name, if it is always this close to when its message was stored.
 const NEAR: i128 = 31 * DAY_NANOS;
@@ -49,7 +44,7 @@ enum UnixTime {
     #[default]
     Unknown,
     Plausible {
-        unit: &'static str,
+        unit: Unit,
         /// The greatest distance from the time of the message, in nanoseconds.
         distance: i128,
     },
@@ -104,7 +99,7 @@ impl Shape {
     }
 
     /// The options of a column for this field. `name` is in snake case.
-    pub(crate) fn options(&self, name: &str) -> String {
+    pub(crate) fn options(&self, name: &str) -> ColumnOptions {
         self.options_with(name, &self.data_type())
     }
 
@@ -119,7 +114,7 @@ impl Shape {
     }
 
     /// The unit, if a field of this name with these numbers is a time since 1970.
-    pub(crate) fn unit(&self, name: &str) -> Option<&'static str> {
+    pub(crate) fn unit(&self, name: &str) -> Option<Unit> {
         self.unix_time.unit(name).filter(|_| self.arrays == 0)
     }
 
@@ -133,15 +128,14 @@ impl Shape {
     }
 
     /// The options with another type for these values.
-    pub(crate) fn options_with(&self, name: &str, data_type: &DataType) -> String {
-        let mut options = match self.unit(name) {
-            Some(unit) => format!("type = \"timestamp\", unit = \"{unit}\""),
-            None => format!("type = \"{data_type}\""),
-        };
-        if self.needs_empty_is_null(data_type) {
-            options.push_str(", empty_is_null = true");
+    pub(crate) fn options_with(&self, name: &str, data_type: &DataType) -> ColumnOptions {
+        let unit = self.unit(name);
+        ColumnOptions {
+            data_type: Some(unit.map_or_else(|| data_type.clone(), |_| DataType::Timestamp)),
+            unit,
+            empty_is_null: self.needs_empty_is_null(data_type),
+            ..ColumnOptions::default()
         }
-        options
     }
 
     fn widen(&mut self, other: DataType) {
@@ -167,10 +161,10 @@ impl UnixTime {
         let Some(number) = whole.filter(|_| !json.contains(['e', 'E'])) else {
             return Self::No;
         };
-        let distances = UNITS.map(|(unit, nanoseconds)| {
+        let distances = UNITS.map(|unit| {
             (
                 unit,
-                (i128::from(number) * nanoseconds - i128::from(stored_at.0)).abs(),
+                (i128::from(number) * unit.nanoseconds() - i128::from(stored_at.0)).abs(),
             )
         });
         let Some((unit, distance)) = distances.into_iter().find(|(_, distance)| *distance <= FAR)
@@ -190,16 +184,16 @@ impl UnixTime {
         }
     }
 
-    fn unit(self, name: &str) -> Option<&'static str> {
+    fn unit(self, name: &str) -> Option<Unit> {
         let Self::Plausible { unit, distance } = self else {
             return None;
         };
-        let is_unit = |word: &&str| UNITS.iter().any(|(unit, _)| unit == word);
+        let is_unit = |word: &&str| UNITS.iter().any(|unit| unit.as_str() == *word);
         let last_word = name.rsplit('_').find(|word| !is_unit(word)).unwrap_or(name);
         let has_time_name = name.split('_').any(|word| TIME_WORDS.contains(&word))
             || TIME_ENDINGS.contains(&last_word);
         // Generated ids of 19 digits can be near too, and a column of times would cut their last three.
-        let is_near = distance <= NEAR && unit != "ns";
+        let is_near = distance <= NEAR && unit != Unit::Ns;
         ((has_time_name || is_near) && !ID_ENDINGS.contains(&last_word)).then_some(unit)
     }
 }
@@ -245,13 +239,13 @@ fn time_of(text: &str) -> Option<WrittenTime> {
 }
 
 /// The options for a type that a schema gives. Such messages have their bytes in base64.
-pub(crate) fn declared_options(data_type: &DataType) -> String {
+pub(crate) fn declared_options(data_type: &DataType) -> ColumnOptions {
     let has_bytes = *data_type == DataType::Bytes
         || matches!(data_type, DataType::Array(element) if **element == DataType::Bytes);
-    let format = if has_bytes {
-        ", format = \"base64\""
+    let options = if has_bytes {
+        ColumnOptions::base64()
     } else {
-        ""
+        ColumnOptions::default()
     };
-    format!("type = \"{data_type}\"{format}")
+    options.with_type(Some(data_type.clone()))
 }

@@ -4,14 +4,15 @@
 //! redelivered messages. It does so by its own bookkeeping columns if the table has them. Otherwise
 //! the proposal adds a *ledger*, a separate table that lists the applied messages.
 
-use super::lines::ProposedColumn;
+use super::lines::NewColumn;
 use super::proposal::MessageSample;
 use super::replica;
 use super::supply::{SuppliedValue, SuppliedValues};
 use super::text::{Proposal, TableMisfit};
 use crate::base::text::counted;
-use crate::base::value::DataType;
-use crate::message::proposal::names::{snake_case, toml_key, toml_string};
+use crate::base::value::{ColumnOptions, DataType};
+use crate::message::proposal::column::ProposedColumn;
+use crate::message::proposal::names::snake_case;
 use crate::sinks::TableOutline;
 use crate::sinks::catalog::{ColumnContent, ColumnFallback, ExistingColumn, ExistingTable};
 
@@ -66,12 +67,9 @@ impl<'a> TableFit<'a> {
             if proposal.follows_source && !is_key {
                 continue;
             }
-            let path = toml_string(&value.path);
-            let setting = match self.options(column, value).join(", ").as_str() {
-                "" => path,
-                options => format!("{{ from = {path}, {options} }}"),
-            };
-            proposal.columns += &format!("{} = {setting}\n", toml_key(&column.name));
+            let options = self.options(column, value);
+            let column = ProposedColumn::new(&column.name, &value.path, options);
+            proposal.columns.add(column);
         }
         if proposal.follows_source {
             proposal.notes = replica::differences(self.sample, self.table, self.outline);
@@ -89,7 +87,7 @@ impl<'a> TableFit<'a> {
 
     /// Returns the table's columns for which the messages have a value, each with that value.
     /// `lines` are the columns that a new table would get.
-    fn supplied_columns(&self, lines: &[ProposedColumn]) -> Vec<SuppliedColumn<'a>> {
+    fn supplied_columns(&self, lines: &[NewColumn]) -> Vec<SuppliedColumn<'a>> {
         let has_rows = self.outline.rows.is_some();
         let values = SuppliedValues::new(self.sample, lines, has_rows, self.is_bucket);
         let bucket_key = self.bucket_key(&values);
@@ -228,13 +226,13 @@ impl<'a> TableFit<'a> {
         (!columns.is_empty()).then_some(TableMisfit::Unsupplied { table, columns })
     }
 
-    /// Returns the TOML options, such as `unit` or `format`, that converting the value needs in
-    /// addition to the column's type.
-    fn options(&self, column: &ExistingColumn, value: &SuppliedValue<'_>) -> Vec<String> {
+    /// Returns the options, such as `unit` or `format`, that converting the value needs in addition
+    /// to the column's type.
+    fn options(&self, column: &ExistingColumn, value: &SuppliedValue<'_>) -> ColumnOptions {
+        let mut options = ColumnOptions::default();
         let Some(field) = value.field else {
-            return Vec::new();
+            return options;
         };
-        let mut options = Vec::new();
         // The messages are Debezium change events, so the table mirrors a source table.
         let is_change = self.sample.has_changes;
         let has_bytes = match &field.declared {
@@ -243,19 +241,19 @@ impl<'a> TableFit<'a> {
             None => is_change,
         };
         match column.content {
-            ColumnContent::Bytes if has_bytes => options.push("format = \"base64\"".to_owned()),
+            ColumnContent::Bytes if has_bytes => options = ColumnOptions::base64(),
             ColumnContent::Time if !is_change => {
                 // The column proves that the field is a time, whatever its name is.
-                let unit = field.shape.unit("time");
-                options.extend(unit.map(|unit| format!("unit = \"{unit}\"")));
+                options.unit = field.shape.unit("time");
             }
             // jetsink creates text columns for the types that a database lacks. New rows must
             // spell such values as the earlier rows do.
             ColumnContent::Text if self.has_columns_of_jetsink() => {
-                options.extend(field.options_in_text(&snake_case(&column.name)));
+                let in_text = field.options_in_text(&snake_case(&column.name));
+                options = in_text.unwrap_or_default();
             }
             ColumnContent::Text if field.declared == Some(DataType::Json) => {
-                options.push("type = \"json\"".to_owned());
+                options.data_type = Some(DataType::Json);
             }
             ColumnContent::Text
             | ColumnContent::Uuid
@@ -264,24 +262,20 @@ impl<'a> TableFit<'a> {
             | ColumnContent::Time
             | ColumnContent::Other => {}
         }
-        if column.content.refuses_empty_string() && field.shape.has_empty_strings() {
-            options.push("empty_is_null = true".to_owned());
-        }
+        options.empty_is_null |=
+            column.content.refuses_empty_string() && field.shape.has_empty_strings();
         // The NULL of a source table must stay NULL in its copy.
         let is_optional = !value.is_always_set && !is_change;
-        if is_optional
+        options.use_default = is_optional
             && column.fallback == ColumnFallback::Default
-            && !self.outline.key.contains(&column.name)
-        {
-            options.push("use_default = true".to_owned());
-        }
+            && !self.outline.key.contains(&column.name);
         options
     }
 
     /// Adds a comment for each field that no column stores, in the form that a new column needs.
     fn list_unstored_fields(
         &self,
-        lines: &[ProposedColumn],
+        lines: &[NewColumn],
         supplied_columns: &[SuppliedColumn<'_>],
         proposal: &mut Proposal,
     ) {
@@ -292,12 +286,12 @@ impl<'a> TableFit<'a> {
             .filter_map(|(_, value)| value.as_path());
         let mut stored: Vec<_> = configured.map(ToString::to_string).collect();
         stored.extend(supplied_columns.iter().map(|(_, value)| value.path.clone()));
-        let is_unstored = |line: &&ProposedColumn| {
+        let is_unstored = |line: &&NewColumn| {
             let mut remainders = stored
                 .iter()
-                .filter_map(|path| line.path.strip_prefix(path.as_str()));
+                .filter_map(|path| line.column.from.strip_prefix(path.as_str()));
             line.is_in_body
-                && self.table.column(&line.name).is_none()
+                && self.table.column(&line.column.name).is_none()
                 && !remainders.any(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
         };
         let unstored: Vec<_> = lines.iter().filter(is_unstored).collect();
@@ -309,10 +303,11 @@ impl<'a> TableFit<'a> {
             self.table.name,
             counted(unstored.len(), "field")
         ));
-        proposal.columns +=
-            "# The table has no columns for these fields, so they are not stored:\n";
+        proposal
+            .columns
+            .add_comment("The table has no columns for these fields, so they are not stored:");
         for line in unstored {
-            proposal.columns += &format!("# {} = {}\n", toml_key(&line.name), line.value);
+            proposal.columns.add_disabled(line.column.clone());
         }
     }
 }

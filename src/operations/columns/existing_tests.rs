@@ -84,7 +84,7 @@ state = { from = "payload.state", use_default = true }
 # The table has no columns for these fields, so they are not stored:
 # gift = { from = "payload.gift", type = "boolean" }
 "#;
-    assert_eq!(proposal.columns, expected);
+    assert_eq!(proposal.columns.to_string(), expected);
 }
 
 #[test]
@@ -128,7 +128,10 @@ fn the_copy_of_a_source_table_gets_neither_defaults_nor_another_key() {
         ..FitScenario::default()
     };
     let proposal = case.propose("a unique, b default, payload", &[r#"{"a":1,"b":null}"#]);
-    assert_eq!(proposal.columns, "a = \"payload.a\"\nb = \"payload.b\"\n");
+    assert_eq!(
+        proposal.columns.to_string(),
+        "a = \"payload.a\"\nb = \"payload.b\"\n"
+    );
     assert!(proposal.key.is_empty());
 }
 
@@ -139,7 +142,10 @@ fn the_key_of_a_bucket_goes_into_a_unique_column_without_a_default() {
         ..FitScenario::default()
     };
     let proposal = case.propose("id primary default, name unique, value", &[r#"{"name":1}"#]);
-    assert_eq!(proposal.columns, "name = \"kv_key\"\nvalue = \"payload\"\n");
+    assert_eq!(
+        proposal.columns.to_string(),
+        "name = \"kv_key\"\nvalue = \"payload\"\n"
+    );
     assert_eq!(proposal.key, ["name"]);
 }
 
@@ -179,7 +185,7 @@ fn a_replica_lists_only_its_key_and_names_what_differs() {
         &[r#"{"id":1,"stream":"a","stream_sequence":2,"timestamp":3,"fullName":"b","twice":2,"phone":null}"#],
     );
     assert!(proposal.follows_source && proposal.ledger.is_some());
-    assert_eq!(proposal.columns, "id = \"payload.id\"\n");
+    assert_eq!(proposal.columns.to_string(), "id = \"payload.id\"\n");
     let [without_column, without_field] = proposal.notes.as_slice() else {
         panic!("{:?}", proposal.notes);
     };
@@ -196,5 +202,5 @@ fn a_replica_lists_only_its_key_and_names_what_differs() {
         "id primary, name, stream_sequence, stream_created",
         &[r#"{"id":1,"name":"a"}"#],
     );
-    assert!(!of_jetsink.follows_source && of_jetsink.columns.contains("name = "));
+    assert!(!of_jetsink.follows_source && of_jetsink.columns.to_string().contains("name = "));
 }

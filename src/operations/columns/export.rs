@@ -2,9 +2,11 @@
 
 use super::proposal::MessageSample;
 use super::{ColumnProposer, UnsuitableConfiguration};
+use crate::base::text::on_one_line;
 use crate::config::Settings;
 use crate::dead_letter::Redaction;
 use crate::message::envelope::bucket_of;
+use crate::message::expression::RowExpression;
 use crate::message::record::Record;
 use crate::sinks::TableOutline;
 
@@ -47,16 +49,24 @@ impl<'a> ExportProposal<'a> {
         self.sample.messages() == 0
     }
 
-    /// Returns the table with a column for each field, and a note about payloads without fields.
-    pub(crate) fn finish(mut self, stream: &str) -> (TableOutline, Option<String>) {
+    /// Returns the table with a column for each field, and notes about what gets no column.
+    pub(crate) fn finish(mut self, stream: &str) -> (TableOutline, Vec<String>) {
         let is_bucket = bucket_of(stream).is_some();
-        let note = self.sample.set_strays_aside(is_bucket);
+        let mut notes = Vec::from_iter(self.sample.set_strays_aside(is_bucket));
         if let Some(settings) = self.pipeline {
             self.proposer.apply_schemas(settings, &mut self.sample);
         }
         let mut table = self.proposer.table;
-        let columns = self.sample.proposal(&table, is_bucket);
-        table.add_proposed_columns(&columns);
-        (table, note)
+        let lines = self.sample.proposal(&table, is_bucket);
+        for column in lines.columns().cloned() {
+            match RowExpression::parse(&column.from) {
+                Ok(value) => table.add_column(column.name, value, column.options),
+                Err(_) => notes.push(format!(
+                    "{} gets no column, because no field path can name it",
+                    on_one_line(&column.from)
+                )),
+            }
+        }
+        (table, notes)
     }
 }

@@ -1,13 +1,13 @@
 //! Turns the fields of sampled messages into the columns of a new table. Each column gets a unique
-//! name and a line of TOML, such as `buyer_name = { from = "payload.buyer.name", type = "text" }`.
+//! name and a type, as in `buyer_name = { from = "payload.buyer.name", type = "text" }`.
 
 use std::collections::BTreeSet;
 
+use super::column_lines::ColumnLines;
 use super::proposal::SampledField;
-use crate::base::value::DataType;
-use crate::message::proposal::names::{
-    RESERVED, is_system_column, numbered, snake_case, toml_key, toml_string,
-};
+use crate::base::value::{ColumnOptions, DataType};
+use crate::message::proposal::column::ProposedColumn;
+use crate::message::proposal::names::{RESERVED, is_system_column, numbered, snake_case, toml_key};
 use crate::message::proposal::shape::declared_options;
 use crate::message::record::{FieldPath, child_path};
 use crate::sinks::TableOutline;
@@ -22,18 +22,14 @@ pub(super) struct NewTableColumns<'a> {
     table: &'a TableOutline,
     /// Whether the stream is a key-value bucket.
     is_bucket: bool,
-    lines: Vec<ProposedColumn>,
+    lines: Vec<NewColumn>,
     /// The names that no field gets: those of jetsink's columns, and of the key of a bucket.
     reserved: BTreeSet<String>,
 }
 
 /// A column of a new table.
-pub(super) struct ProposedColumn {
-    pub(super) name: String,
-    /// The field path of its value.
-    pub(super) path: String,
-    /// The TOML after the equals sign, including any comment.
-    pub(super) value: String,
+pub(super) struct NewColumn {
+    pub(super) column: ProposedColumn,
     /// The column's share of the database's limit on the size of a row.
     width: usize,
     /// Whether a column for the whole body would keep this value too.
@@ -81,11 +77,9 @@ impl<'a> NewTableColumns<'a> {
     }
 
     /// Adds one column for the whole body, for messages that are not JSON.
-    pub(super) fn add_whole_body(&mut self, data_type: &str) {
-        self.lines.push(ProposedColumn {
-            name: self.unused_name("body", "payload"),
-            path: "payload".to_owned(),
-            value: format!("{{ from = \"payload\", type = \"{data_type}\" }}"),
+    pub(super) fn add_whole_body(&mut self, data_type: DataType) {
+        self.lines.push(NewColumn {
+            column: self.whole_body(data_type),
             width: 0,
             is_in_body: true,
         });
@@ -108,7 +102,7 @@ impl<'a> NewTableColumns<'a> {
         let is_read = self
             .lines
             .iter()
-            .any(|line| ["subject", "kv_key"].contains(&line.path.as_str()));
+            .any(|line| ["subject", "kv_key"].contains(&line.column.from.as_str()));
         if !is_read && !self.table.has_builtin("subject") {
             let name = self.unused_name("subject", "nats");
             self.lines.push(self.text_line(&name, "subject"));
@@ -146,60 +140,59 @@ impl<'a> NewTableColumns<'a> {
             (None, Some(sized)) => field.shape.options_with(name, &sized),
             (None, None) => field.shape.options(name),
         };
-        let note = note(field, root.count);
-        self.lines.push(ProposedColumn {
-            name: self.unused_name(name, root.path),
-            path: path.to_owned(),
-            value: format!("{{ from = {}, {options} }}{note}", toml_string(path)),
+        self.lines.push(NewColumn {
+            column: ProposedColumn {
+                remark: remark(field, root.count),
+                ..ProposedColumn::new(&self.unused_name(name, root.path), path, options)
+            },
             is_in_body: true,
             width: (limits.width_of)(&data_type),
         });
     }
 
     /// Returns all columns, ignoring the database's limit on the size of a row.
-    pub(super) fn into_columns(mut self) -> Vec<ProposedColumn> {
+    pub(super) fn into_columns(mut self) -> Vec<NewColumn> {
         self.complete_key();
         self.add_subject();
         self.lines
     }
 
-    /// Returns the columns as TOML. Fields that exceed the row size limit are commented out, and
-    /// one JSON column then keeps the whole payload.
-    pub(super) fn finish(mut self) -> String {
+    /// Returns the columns. Fields that exceed the row size limit are commented out, and one JSON
+    /// column then keeps the whole payload.
+    pub(super) fn finish(mut self) -> ColumnLines {
         let notes = self.complete_key();
         self.add_subject();
         let is_needed =
-            |line: &ProposedColumn| !line.is_in_body || self.table.key.contains(&line.name);
+            |line: &NewColumn| !line.is_in_body || self.table.key.contains(&line.column.name);
         let limits = &self.table.limits;
         let needed = self.lines.iter().filter(|line| is_needed(line));
         let mut width =
             (limits.width_of)(&DataType::Json) + needed.map(|line| line.width).sum::<usize>();
-        let mut text = String::new();
-        let mut left_out = String::new();
+        let mut columns = ColumnLines::default();
+        let mut left_out = ColumnLines::default();
         for line in &self.lines {
             width += if is_needed(line) { 0 } else { line.width };
-            let written = format!("{} = {}\n", toml_key(&line.name), line.value);
             if is_needed(line) || width <= limits.row_width {
-                text.push_str(&written);
+                columns.add(line.column.clone());
             } else {
-                left_out.push_str(&format!("# {written}"));
+                left_out.add_disabled(line.column.clone());
             }
         }
-        if !left_out.is_empty() {
-            text.push_str(&format!(
-                "{} = {{ from = \"payload\", type = \"json\" }}\n\
-                 # These fields are too many for a row of this database, so the line above keeps the whole payload.\n\
-                 {left_out}",
-                self.unused_name("body", "payload")
-            ));
+        if !left_out.lines().is_empty() {
+            columns.add(self.whole_body(DataType::Json));
+            columns.add_comment(
+                "These fields are too many for a row of this database, so the line above keeps the whole payload.",
+            );
+            columns.append(left_out);
         }
-        text + &notes
+        columns.append(notes);
+        columns
     }
 
-    /// Adds the columns that the setting `key` names and no field has supplied. Returns a TOML
+    /// Adds the columns that the setting `key` names and no field has supplied. Returns a
     /// comment for each key column whose value cannot be guessed.
-    fn complete_key(&mut self) -> String {
-        let mut notes = String::new();
+    fn complete_key(&mut self) -> ColumnLines {
+        let mut notes = ColumnLines::default();
         let mut bucket_key = (self.is_bucket && self.table.key.len() > 1).then_some("kv_key");
         for name in &self.table.key {
             if self.reserved.contains(name) || self.has_column(name) {
@@ -208,8 +201,8 @@ impl<'a> NewTableColumns<'a> {
             let named = NAMED_PATHS.into_iter().find(|path| path == name);
             match named.or_else(|| bucket_key.take()) {
                 Some(path) => self.lines.insert(0, self.text_line(name, path)),
-                None => notes.push_str(&format!(
-                    "# No field has the name {} of the setting key: add that column, or rename one.\n",
+                None => notes.add_comment(format!(
+                    "No field has the name {} of the setting key: add that column, or rename one.",
                     toml_key(name)
                 )),
             }
@@ -217,18 +210,22 @@ impl<'a> NewTableColumns<'a> {
         notes
     }
 
-    fn text_line(&self, name: &str, path: &str) -> ProposedColumn {
-        ProposedColumn {
-            name: name.to_owned(),
-            path: path.to_owned(),
-            value: format!("{{ from = {}, type = \"text\" }}", toml_string(path)),
+    fn whole_body(&self, data_type: DataType) -> ProposedColumn {
+        let options = ColumnOptions::default().with_type(Some(data_type));
+        ProposedColumn::new(&self.unused_name("body", "payload"), "payload", options)
+    }
+
+    fn text_line(&self, name: &str, path: &str) -> NewColumn {
+        let options = ColumnOptions::default().with_type(Some(DataType::Text));
+        NewColumn {
+            column: ProposedColumn::new(name, path, options),
             is_in_body: false,
             width: (self.table.limits.width_of)(&DataType::Text),
         }
     }
 
     fn has_column(&self, name: &str) -> bool {
-        self.lines.iter().any(|line| line.name == name)
+        self.lines.iter().any(|line| line.column.name == name)
     }
 
     /// Returns a unique column name for `name`, which is in snake case. It prefers the spelling in
@@ -255,19 +252,14 @@ impl<'a> NewTableColumns<'a> {
     }
 }
 
-/// Returns the TOML comment for a field's line, such as `# in 3 of 10`. `count` is the number of
-/// payloads or items in the sample.
-fn note(field: &SampledField, count: usize) -> String {
-    let remark = if field.declared.is_none() {
-        field.shape.remark()
-    } else {
-        None
-    };
-    match (field.values, remark) {
-        (0, _) => "  # always null".to_owned(),
-        (values, Some(remark)) if values < count => format!("  # in {values} of {count}; {remark}"),
-        (values, None) if values < count => format!("  # in {values} of {count}"),
-        (_, Some(remark)) => format!("  # {remark}"),
-        (_, None) => String::new(),
+/// Returns the remark for a field's column, such as `in 3 of 10`. `count` is the number of payloads
+/// or items in the sample.
+fn remark(field: &SampledField, count: usize) -> Option<String> {
+    let doubt = field.shape.remark().filter(|_| field.declared.is_none());
+    match (field.values, doubt) {
+        (0, _) => Some("always null".to_owned()),
+        (values, Some(doubt)) if values < count => Some(format!("in {values} of {count}; {doubt}")),
+        (values, None) if values < count => Some(format!("in {values} of {count}")),
+        (_, doubt) => doubt.map(str::to_owned),
     }
 }

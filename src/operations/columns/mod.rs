@@ -6,8 +6,9 @@
 //! columns of a new table. `existing` and `supply` match them with an existing table instead.
 //! `replica` names what the copy of a source table will lack.
 //! `strays` keeps a few odd messages from spoiling the columns.
-//! `text` formats the result, and `types` infers the types for `--column` flags.
+//! `column_lines` and `text` hold and format the result, and `types` infers the types for `--column` flags.
 
+mod column_lines;
 mod existing;
 #[cfg(test)]
 mod existing_tests;
@@ -22,20 +23,22 @@ mod tests;
 mod text;
 mod types;
 
+use self::column_lines::ColumnLines;
 use self::existing::{IDENTITY_COLUMNS, TableFit, ledger_name};
 pub(crate) use self::export::ExportProposal;
 use self::proposal::{MAX_DEPTH, MessageSample};
 pub(crate) use self::text::{Proposal, ProposedSetting};
-pub(crate) use self::types::SampledType;
 use super::preview::{PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck};
 use super::sample::{self, SampleRequest};
 use crate::base::json;
 use crate::base::subject::SubjectPattern;
 use crate::base::text::counted;
+use crate::base::value::ColumnOptions;
 use crate::config::Settings;
 use crate::dead_letter::Redaction;
 use crate::message::envelope::{SourceNames, bucket_of, is_command};
 use crate::message::expression::RowExpression;
+use crate::message::proposal::column::ProposedColumn;
 use crate::message::record::{PathStep, Record, Spelling};
 use crate::nats::{Connection, NatsError};
 use crate::sinks::catalog::ExistingTable;
@@ -43,9 +46,10 @@ use crate::sinks::table_repair::BUILTIN_COLUMNS;
 use crate::sinks::{ReadBackError, TableOutline};
 use crate::stages::GateError;
 
-const KEPT_COLUMNS: &str = "# The table has these columns already. Without their lines, new rows would have NULL in them.\n";
-const ROWS_ADVICE: &str = "# Each payload is an array of objects. For a row for each object, \
-    set rows = \"payload\" beside table, and propose the columns again.\n";
+const KEPT_COLUMNS: &str =
+    "The table has these columns already. Without their lines, new rows would have NULL in them.";
+const ROWS_ADVICE: &str = "Each payload is an array of objects. For a row for each object, \
+    set rows = \"payload\" beside table, and propose the columns again.";
 
 const BUCKET_KEY_ADVICE: &str = "each revision of a key gets a row; for the current value of each key, \
     set key = [\"kv_key\"] beside table before the first run";
@@ -337,7 +341,7 @@ impl ColumnProposer {
         ));
         proposal.has_rows = has_rows;
         if self.suits_rows(sample) && !has_rows {
-            proposal.columns.push_str(ROWS_ADVICE);
+            proposal.columns.add_comment(ROWS_ADVICE);
         }
         proposal
     }
@@ -352,11 +356,13 @@ impl ColumnProposer {
         let is_bucket = bucket_of(&settings.consumer.stream).is_some();
         let mut table = self.table.clone();
         let mut proposal = Proposal::default();
-        let mut ending = String::new();
+        let mut ending = ColumnLines::default();
         if table.values.is_empty() && existing.is_some_and(has_builtin_columns) {
             table.reserved.extend(BUILTIN_COLUMNS.map(str::to_owned));
-            ending.push_str(KEPT_COLUMNS);
-            ending.extend(BUILTIN_COLUMNS.map(|name| format!("{name} = \"{name}\"\n")));
+            ending.add_comment(KEPT_COLUMNS);
+            for name in BUILTIN_COLUMNS {
+                ending.add(ProposedColumn::new(name, name, ColumnOptions::default()));
+            }
         }
         if let Some(existing) = existing
             && !table.adds_columns
@@ -378,9 +384,10 @@ impl ColumnProposer {
             }
         }
         if self.suits_rows(sample) {
-            ending.push_str(ROWS_ADVICE);
+            ending.add_comment(ROWS_ADVICE);
         }
-        proposal.columns = sample.proposal(&table, is_bucket) + &ending;
+        proposal.columns = sample.proposal(&table, is_bucket);
+        proposal.columns.append(ending);
         if is_undecided && !is_bucket && self.suits_rows(sample) {
             table.rows = RowExpression::parse("payload").ok();
             proposal.has_rows = true;

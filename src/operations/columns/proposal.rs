@@ -3,12 +3,13 @@
 
 use std::collections::BTreeSet;
 
+use super::column_lines::ColumnLines;
 use super::lines::NewTableColumns;
 use super::strays::Strays;
 use crate::base::clock::Timestamp;
 use crate::base::json;
 use crate::base::text::counted;
-use crate::base::value::{DataType, Digits};
+use crate::base::value::{ColumnOptions, DataType, Digits};
 use crate::message::proposal::declared::Declared;
 use crate::message::proposal::shape::{Shape, declared_options};
 use crate::message::record::{JsonBody, Record};
@@ -170,7 +171,11 @@ impl MessageSample {
     ) -> NewTableColumns<'a> {
         let mut lines = NewTableColumns::new(table, is_bucket);
         if self.keeps_whole_body(is_bucket) {
-            lines.add_whole_body(if self.binaries > 0 { "bytes" } else { "text" });
+            lines.add_whole_body(if self.binaries > 0 {
+                DataType::Bytes
+            } else {
+                DataType::Text
+            });
         } else {
             lines.add_fields(&self.body, "payload");
             if table.rows.is_some() && self.has_items() {
@@ -181,26 +186,28 @@ impl MessageSample {
         lines
     }
 
-    /// Returns the columns for a new table as TOML, with comments about what they would not store.
-    pub(super) fn proposal(&self, table: &TableOutline, is_bucket: bool) -> String {
-        let mut text = self.lines(table, is_bucket).finish();
+    /// Returns the columns for a new table, with comments about what they would not store.
+    pub(super) fn proposal(&self, table: &TableOutline, is_bucket: bool) -> ColumnLines {
+        let mut lines = self.lines(table, is_bucket).finish();
         if self.has_more_headers {
-            text.push_str("# Further headers have no column. headers = \"headers\" keeps all, including secret ones.\n");
+            lines.add_comment(
+                "Further headers have no column. headers = \"headers\" keeps all, including secret ones.",
+            );
         }
         if self.keeps_whole_body(is_bucket) {
-            return text;
+            return lines;
         }
         if table.rows.is_some() && !self.has_items() {
-            text.push_str("# The setting rows gives no item in these messages.\n");
+            lines.add_comment("The setting rows gives no item in these messages.");
         }
         let not_json = self.texts + self.binaries;
         if not_json > 0 {
             let messages = counted(not_json, "message");
-            text.push_str(&format!(
-                "# {messages} without valid JSON would be dead-lettered with these columns.\n"
+            lines.add_comment(format!(
+                "{messages} without valid JSON would be dead-lettered with these columns."
             ));
         }
-        text
+        lines
     }
 }
 
@@ -230,9 +237,9 @@ impl SampledField {
             && self.shape.data_type() != DataType::Timestamp
     }
 
-    /// Returns the TOML options for storing this field in the text column `name`. Only types that
+    /// Returns the options for storing this field in the text column `name`. Only types that
     /// jetsink reformats, such as timestamps, need options.
-    pub(super) fn options_in_text(&self, name: &str) -> Option<String> {
+    pub(super) fn options_in_text(&self, name: &str) -> Option<ColumnOptions> {
         let data_type = self
             .declared
             .clone()

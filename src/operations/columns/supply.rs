@@ -1,6 +1,6 @@
 //! Finds the value that the sampled messages supply for a column of an existing table.
 
-use super::lines::ProposedColumn;
+use super::lines::NewColumn;
 use super::proposal::{MessageSample, SampledField};
 use crate::message::proposal::names::letters_of;
 use crate::message::record::child_path;
@@ -43,7 +43,7 @@ impl<'a> SuppliedValues<'a> {
     /// included.
     pub(super) fn new(
         sample: &'a MessageSample,
-        lines: &[ProposedColumn],
+        lines: &[NewColumn],
         has_rows: bool,
         is_bucket: bool,
     ) -> Self {
@@ -55,12 +55,12 @@ impl<'a> SuppliedValues<'a> {
         if has_rows {
             values.add_fields(&sample.item, "", "item", sample.item.values);
         }
-        for line in lines {
-            let field = values.fields.iter().find(|field| field.path == line.path);
+        for NewColumn { column, .. } in lines {
+            let field = values.fields.iter().find(|field| field.path == column.from);
             values.others.push(SuppliedValue {
                 field: field.and_then(|field| field.field),
                 is_always_set: field.is_none_or(|field| field.is_always_set),
-                ..SuppliedValue::of_message(&line.name, &line.path)
+                ..SuppliedValue::of_message(&column.name, &column.from)
             });
         }
         // A table that mirrors Debezium's changes must get only the values of its source table.

@@ -27,7 +27,7 @@ fn with_subject() -> TableOutline {
 }
 
 fn proposal(bodies: &[&[u8]]) -> String {
-    sample(bodies).proposal(&with_subject(), false)
+    sample(bodies).proposal(&with_subject(), false).to_string()
 }
 
 fn with_key(key: &[&str]) -> TableOutline {
@@ -89,7 +89,7 @@ fn with_strays(strays: &[(u64, &'static str)], is_bucket: bool) -> (bool, String
         sample.add_record(&Record::new(message.build()));
     }
     let note = sample.set_strays_aside(is_bucket).unwrap_or_default();
-    let columns = sample.proposal(&with_subject(), is_bucket);
+    let columns = sample.proposal(&with_subject(), is_bucket).to_string();
     (
         columns.contains("payload.early") && columns.contains("payload.late"),
         note,
@@ -188,7 +188,7 @@ item_id = { from = "item.id", type = "integer" }
 sku = { from = "item.sku", type = "text" }  # in 1 of 2
 # No field has the name shop of the setting key: add that column, or rename one.
 "#;
-    assert_eq!(sample.proposal(&table, false), expected);
+    assert_eq!(sample.proposal(&table, false).to_string(), expected);
 }
 
 #[test]
@@ -197,8 +197,11 @@ fn the_key_of_a_bucket_comes_from_the_subject() {
     let expected = r#"article = { from = "kv_key", type = "text" }
 payload_article = { from = "payload.article", type = "text" }
 "#;
-    assert_eq!(sample.proposal(&with_key(&["article"]), true), expected);
-    let without_key = sample.proposal(&TableOutline::default(), true);
+    assert_eq!(
+        sample.proposal(&with_key(&["article"]), true).to_string(),
+        expected
+    );
+    let without_key = sample.proposal(&TableOutline::default(), true).to_string();
     assert!(without_key.starts_with("kv_key = { from = \"kv_key\""));
 }
 
@@ -214,7 +217,10 @@ fn a_schema_decides_about_the_type() {
 raw = { from = "payload.raw", type = "bytes", format = "base64" }  # always null
 created = { from = "payload.created", type = "integer" }
 "#;
-    assert_eq!(sample.proposal(&with_subject(), false), expected);
+    assert_eq!(
+        sample.proposal(&with_subject(), false).to_string(),
+        expected
+    );
 }
 
 #[test]
@@ -235,7 +241,7 @@ body = { from = "payload", type = "json" }
 # note = { from = "payload.note", type = "text" }
 "#;
     let sample = sample(&[br#"{"price":19.99,"note":"a","id":1}"#]);
-    assert_eq!(sample.proposal(&table, false), expected);
+    assert_eq!(sample.proposal(&table, false).to_string(), expected);
 }
 
 #[test]
@@ -254,5 +260,8 @@ fn the_newest_schema_wins_in_any_order_and_a_decimal_holds_the_older_values() {
     let expected = r#"price = { from = "payload.price", type = "decimal(14,4)" }
 code = { from = "payload.code", type = "text" }
 "#;
-    assert_eq!(sample.proposal(&with_subject(), false), expected);
+    assert_eq!(
+        sample.proposal(&with_subject(), false).to_string(),
+        expected
+    );
 }

@@ -1,6 +1,7 @@
 //! The settings that `jetsink columns` proposes for a table, and their TOML, which the user appends
 //! to a configuration file.
 
+use super::column_lines::ColumnLines;
 use crate::base::text::on_one_line;
 use crate::message::proposal::names::toml_string;
 
@@ -18,11 +19,11 @@ pub(crate) struct Proposal {
     /// Whether each item of the payload gets a row.
     pub(super) has_rows: bool,
     /// An alternative to `columns`, for the case that the setting `rows` cannot be appended.
-    pub(super) without_rows: Option<String>,
+    pub(super) without_rows: Option<ColumnLines>,
     /// Says where the columns come from.
     pub(crate) heading: String,
     /// The lines of the section `columns`.
-    pub(crate) columns: String,
+    pub(crate) columns: ColumnLines,
     /// What the user should know before the first run.
     pub(crate) notes: Vec<String>,
     pub(crate) misfit: Option<TableMisfit>,
@@ -102,7 +103,7 @@ impl Proposal {
         }
     }
 
-    fn section(&self, sink: &str, columns: &str) -> String {
+    fn section(&self, sink: &str, columns: &ColumnLines) -> String {
         let heading = on_one_line(&self.heading);
         format!("\n# {heading}\n[sink.{sink}.columns]\n{columns}")
     }

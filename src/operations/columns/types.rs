@@ -3,7 +3,7 @@
 
 use super::{ColumnProposer, DEFAULT_SAMPLE_SIZE};
 use crate::base::json;
-use crate::base::value::DataType;
+use crate::base::value::{ColumnOptions, DataType};
 use crate::config::Settings;
 use crate::message::expression::{Item, RowExpression};
 use crate::message::proposal::names::snake_case;
@@ -12,38 +12,15 @@ use crate::message::record::Record;
 use crate::nats::{Connection, NatsError};
 use crate::operations::arguments::ColumnFlag;
 
-/// What `jetsink columns` would propose for the values of a flag.
-#[derive(Clone, Debug)]
-pub(crate) struct SampledType {
-    pub(crate) data_type: DataType,
-    /// The unit of a Unix time.
-    pub(crate) unit: Option<&'static str>,
-    empty_is_null: bool,
-}
-
-impl SampledType {
-    pub(crate) const TEXT: Self = Self {
-        data_type: DataType::Text,
-        unit: None,
-        empty_is_null: false,
-    };
-
-    /// The options beside the type, each as `NAME=VALUE`.
-    pub(crate) fn options(&self) -> impl Iterator<Item = String> {
-        let unit = self.unit.map(|unit| format!("unit={unit}"));
-        let empty_is_null = self.empty_is_null.then(|| "empty_is_null=true".to_owned());
-        unit.into_iter().chain(empty_is_null)
-    }
-}
-
 impl ColumnProposer {
-    /// Returns the type of each column in the recent messages; `None` if no message has its value.
+    /// Returns the options that `jetsink columns` would propose for each column, from the recent
+    /// messages; `None` if no message has its value.
     pub(crate) async fn types_of_flags(
         &self,
         columns: &[ColumnFlag],
         connection: &Connection,
         settings: &Settings,
-    ) -> Result<Vec<Option<SampledType>>, NatsError> {
+    ) -> Result<Vec<Option<ColumnOptions>>, NatsError> {
         let mut shapes: Vec<Option<Shape>> = vec![None; columns.len()];
         let add = |record: &Record| {
             for (column, shape) in columns.iter().zip(&mut shapes) {
@@ -56,11 +33,11 @@ impl ColumnProposer {
             .await?;
         let shapes = columns.iter().zip(shapes);
         Ok(shapes
-            .map(|(column, shape)| Some(self.sampled_type(column, &shape?)))
+            .map(|(column, shape)| Some(self.sampled_options(column, &shape?)))
             .collect())
     }
 
-    fn sampled_type(&self, column: &ColumnFlag, shape: &Shape) -> SampledType {
+    fn sampled_options(&self, column: &ColumnFlag, shape: &Shape) -> ColumnOptions {
         let unit = if matches!(column.data_type, Some(DataType::Timestamp | DataType::Date)) {
             // The type proves that the field is a time, whatever its name is.
             shape.unit("time")
@@ -68,13 +45,14 @@ impl ColumnProposer {
             shape.unit(&snake_case(&column.value.to_string()))
         };
         let as_written = shape.data_type();
-        SampledType {
+        ColumnOptions {
             empty_is_null: shape.needs_empty_is_null(&as_written),
-            data_type: match unit {
+            data_type: Some(match unit {
                 Some(_) => DataType::Timestamp,
                 None => self.table.limits.sized(&as_written).unwrap_or(as_written),
-            },
+            }),
             unit,
+            ..ColumnOptions::default()
         }
     }
 

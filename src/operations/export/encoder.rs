@@ -9,6 +9,7 @@ use super::csv::CsvEncoder;
 use super::layout::{ExportFormat, ExportLayout};
 use super::report::ExportCounts;
 use crate::base::text::{json_for_terminal, lines_for_terminal};
+use crate::base::value::ColumnOptions;
 use crate::disposition::Refusal;
 use crate::message::record::{Record, RecordContent, RecordEncoder};
 use crate::operations::arguments::ColumnFlag;
@@ -169,7 +170,8 @@ fn chosen_table(
     if !requested.is_empty() {
         let mut table = TableOutline::default();
         for column in requested {
-            table.add_column(column.name, column.value, column.data_type.as_ref());
+            let options = ColumnOptions::default().with_type(column.data_type);
+            table.add_column(column.name, column.value, options);
         }
         return Ok(Some(table));
     }

@@ -9,6 +9,7 @@ use super::latest::LatestSequences;
 use super::reader::{BatchReceiver, ExportReader};
 use super::stages::MessageStages;
 use super::{ExportError, ExportFormat, ExportRequest, last, length};
+use crate::base::value::ColumnOptions;
 use crate::message::record::{FieldPath, Record};
 use crate::nats::Batch;
 use crate::operations::columns::{DEFAULT_SAMPLE_SIZE, ExportProposal};
@@ -46,8 +47,8 @@ pub(super) async fn propose(
     if collector.proposal.is_empty() {
         return Ok(None);
     }
-    let (table, note) = collector.proposal.finish(request.stream);
-    if let Some(note) = note {
+    let (table, notes) = collector.proposal.finish(request.stream);
+    for note in notes {
         reader.progress.say(&format!("Note: {note}."));
     }
     Ok(Some(table))
@@ -62,7 +63,7 @@ fn fixed_columns(format: ExportFormat) -> TableOutline {
     if format == ExportFormat::Csv {
         for path in CSV_COLUMNS.into_iter().flat_map(FieldPath::parse) {
             table.reserved.push(path.to_string());
-            table.add_column(path.to_string(), path.into(), None);
+            table.add_column(path.to_string(), path.into(), ColumnOptions::default());
         }
     }
     table

@@ -12,7 +12,8 @@ use crate::base::clock::Timestamp;
 use crate::base::json::{self, Members};
 use crate::base::value::DataType;
 use crate::message::expression::{Operand, Outline};
-use crate::message::proposal::names::{RESERVED, is_system_column, numbered, snake_case, toml_key};
+use crate::message::proposal::column::ProposedColumn;
+use crate::message::proposal::names::{RESERVED, is_system_column, numbered, snake_case};
 use crate::message::proposal::shape::{Shape, declared_options};
 use crate::message::record::{FieldPath, PathStep, child_path};
 
@@ -169,8 +170,7 @@ impl UnmappedFields {
                 name.insert_str(0, "payload_");
             }
             let name = numbered(name, |name| taken.contains(name));
-            let from = toml::Value::from(field.path.as_str());
-            let line = format!("{} = {{ from = {from}, {options} }}", toml_key(&name));
+            let line = ProposedColumn::new(&name, &field.path, options).to_string();
             taken.insert(name);
             line
         };

@@ -191,7 +191,6 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
             limits: self.profile().column_limits,
             reserved: Vec::new(),
             values: self.table().ordered_values(),
-            #[cfg(feature = "object_store")]
             options: self.table().column_options.clone(),
         })
     }
