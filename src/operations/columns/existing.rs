@@ -5,13 +5,14 @@
 //! the proposal adds a *ledger*, a separate table that lists the applied messages.
 
 use super::lines::NewColumn;
+use super::misfit::{TableMisfit, UnsuppliedColumn, ValueHint};
 use super::proposal::MessageSample;
 use super::replica;
 use super::supply::{SuppliedValue, SuppliedValues};
-use super::text::{Proposal, TableMisfit};
-use crate::base::text::counted;
+use super::text::Proposal;
+use crate::base::text::{counted, shell_word};
 use crate::base::value::{ColumnOptions, DataType};
-use crate::message::proposal::column::ProposedColumn;
+use crate::message::proposal::column::{ColumnSyntax, ProposedColumn};
 use crate::message::proposal::names::snake_case;
 use crate::sinks::TableOutline;
 use crate::sinks::catalog::{ColumnContent, ColumnFallback, ExistingColumn, ExistingTable};
@@ -49,11 +50,17 @@ impl<'a> TableFit<'a> {
             .sample
             .lines(self.outline, self.is_bucket)
             .into_columns();
-        let supplied_columns = self.supplied_columns(&lines);
+        let has_rows = self.outline.rows.is_some();
+        let values = SuppliedValues::new(self.sample, &lines, has_rows, self.is_bucket);
+        let mut supplied_columns = self.supplied_columns(&values);
+        let key = self.key(&supplied_columns).unwrap_or_default();
+        let withheld_columns: Vec<_> = supplied_columns
+            .extract_if(.., |column| self.withholds(column, &key))
+            .collect();
         let mut proposal = Proposal {
-            key: self.key(&supplied_columns).unwrap_or_default(),
+            key,
             ledger: self.needs_ledger().then_some(ledger),
-            misfit: self.misfit(&supplied_columns),
+            misfit: self.misfit(&supplied_columns, &values),
             follows_source: self.may_follow_source && self.needs_ledger(),
             supplied_columns: supplied_columns
                 .iter()
@@ -74,6 +81,7 @@ impl<'a> TableFit<'a> {
         if proposal.follows_source {
             proposal.notes = replica::differences(self.sample, self.table, self.outline);
         } else {
+            self.list_withheld_columns(&withheld_columns, &mut proposal);
             self.list_unstored_fields(&lines, &supplied_columns, &mut proposal);
         }
         if !self.uses_ledger() && !self.has_columns_of_jetsink() {
@@ -86,11 +94,8 @@ impl<'a> TableFit<'a> {
     }
 
     /// Returns the table's columns for which the messages have a value, each with that value.
-    /// `lines` are the columns that a new table would get.
-    fn supplied_columns(&self, lines: &[NewColumn]) -> Vec<SuppliedColumn<'a>> {
-        let has_rows = self.outline.rows.is_some();
-        let values = SuppliedValues::new(self.sample, lines, has_rows, self.is_bucket);
-        let bucket_key = self.bucket_key(&values);
+    fn supplied_columns(&self, values: &SuppliedValues<'a>) -> Vec<SuppliedColumn<'a>> {
+        let bucket_key = self.bucket_key(values);
         let pair = |column: &'a ExistingColumn| {
             let value = if bucket_key == Some(&column.name) {
                 SuppliedValue::of_message(&column.name, "kv_key")
@@ -104,6 +109,17 @@ impl<'a> TableFit<'a> {
             .filter(|column| self.accepts_message_value(column))
             .filter_map(pair)
             .collect()
+    }
+
+    /// Whether a column gets no value although metadata has its name. With a key, the metadata would
+    /// replace what the application has written, such as the subject of a ticket.
+    fn withholds(&self, (column, value): &SuppliedColumn<'_>, proposed_key: &[String]) -> bool {
+        let key = [proposed_key, &self.outline.key].concat();
+        value.is_metadata()
+            && !key.is_empty()
+            && !key.contains(&column.name)
+            && !self.is_configured(&column.name)
+            && !self.has_columns_of_jetsink()
     }
 
     /// Chooses the column that stores the key of a key-value bucket. Its value must come from the
@@ -208,11 +224,11 @@ impl<'a> TableFit<'a> {
 
     /// Returns why the table would accept no row: no column matches, or a required column has no
     /// value.
-    fn misfit(&self, supplied_columns: &[SuppliedColumn<'_>]) -> Option<TableMisfit> {
-        let table = self.table.name.clone();
-        if supplied_columns.is_empty() && self.outline.values.is_empty() {
-            return Some(TableMisfit::NoColumn(table));
-        }
+    fn misfit(
+        &self,
+        supplied_columns: &[SuppliedColumn<'_>],
+        values: &SuppliedValues<'_>,
+    ) -> Option<TableMisfit> {
         let is_unsupplied = |column: &&ExistingColumn| {
             (column.fallback == ColumnFallback::Error || self.outline.key.contains(&column.name))
                 && self.accepts_message_value(column)
@@ -222,7 +238,17 @@ impl<'a> TableFit<'a> {
                     .any(|(paired, _)| paired.name == column.name)
         };
         let columns = self.table.columns.iter().filter(is_unsupplied);
-        let columns: Vec<_> = columns.map(|column| column.name.clone()).collect();
+        let columns: Vec<_> = columns
+            .map(|column| UnsuppliedColumn {
+                name: column.name.clone(),
+                hint: hint(&column.name, supplied_columns, values),
+            })
+            .collect();
+        let table = self.table.name.clone();
+        let has_hint = columns.iter().any(|column| column.hint.is_some());
+        if supplied_columns.is_empty() && self.outline.values.is_empty() && !has_hint {
+            return Some(TableMisfit::NoColumn(table));
+        }
         (!columns.is_empty()).then_some(TableMisfit::Unsupplied { table, columns })
     }
 
@@ -272,6 +298,33 @@ impl<'a> TableFit<'a> {
         options
     }
 
+    /// Adds a comment for each column that [gets no metadata](Self::withholds), and a note.
+    fn list_withheld_columns(&self, withheld: &[SuppliedColumn<'_>], proposal: &mut Proposal) {
+        if withheld.is_empty() {
+            return;
+        }
+        proposal.columns.add_comment(
+            "These lines would replace your application's values with metadata of NATS:",
+        );
+        let mut names = Vec::new();
+        let mut flags = String::new();
+        for (column, value) in withheld {
+            let options = ColumnOptions::default();
+            let disabled = ProposedColumn::new(&column.name, &value.path, options);
+            for (flag, value) in disabled.print(ColumnSyntax::Flags { key: "" }) {
+                flags += &format!(" --{flag} {}", shell_word(&value));
+            }
+            proposal.columns.add_disabled(disabled);
+            names.push(column.name.as_str());
+        }
+        proposal.notes.push(format!(
+            "in table {}, jetsink does not write {}, which only metadata of NATS could supply; to store \
+             that metadata, add{flags}",
+            self.table.name,
+            names.join(", ")
+        ));
+    }
+
     /// Adds a comment for each field that no column stores, in the form that a new column needs.
     fn list_unstored_fields(
         &self,
@@ -310,6 +363,29 @@ impl<'a> TableFit<'a> {
             proposal.columns.add_disabled(line.column.clone());
         }
     }
+}
+
+/// Returns where the messages may have the value of a column that gets none.
+fn hint(
+    column: &str,
+    supplied_columns: &[SuppliedColumn<'_>],
+    values: &SuppliedValues<'_>,
+) -> Option<ValueHint> {
+    let is_stored = |path: &String| {
+        supplied_columns
+            .iter()
+            .any(|(_, value)| value.path == *path)
+    };
+    let mut paths: Vec<_> = values
+        .nested_namesakes(column)
+        .map(|field| field.path.clone())
+        .collect();
+    paths.retain(|path| !is_stored(path));
+    if !paths.is_empty() {
+        return Some(ValueHint::NestedFields(paths));
+    }
+    let metadata = values.find(column).filter(|value| value.is_metadata())?;
+    Some(ValueHint::Metadata(metadata.path.clone()))
 }
 
 /// Returns the item if there is exactly one.

@@ -1,6 +1,7 @@
 use super::existing::{TableFit, ledger_name};
+use super::misfit::TableMisfit;
 use super::proposal::MessageSample;
-use super::text::{Proposal, TableMisfit};
+use super::text::Proposal;
 use crate::base::clock::Timestamp;
 use crate::sinks::TableOutline;
 use crate::sinks::catalog::{ColumnContent, ColumnFallback, ExistingColumn, ExistingTable};
@@ -203,4 +204,58 @@ fn a_replica_lists_only_its_key_and_names_what_differs() {
         &[r#"{"id":1,"name":"a"}"#],
     );
     assert!(!of_jetsink.follows_source && of_jetsink.columns.to_string().contains("name = "));
+}
+
+#[test]
+fn metadata_is_only_a_comment_for_an_applications_column_beside_a_key() {
+    let propose = |definitions| {
+        let proposal = FitScenario::default().propose(definitions, &[r#"{"id":1}"#]);
+        (proposal.columns.to_string(), proposal.notes)
+    };
+    let (columns, notes) = propose("id primary, subject, timestamp, payload");
+    let expected = r#"id = "payload.id"
+payload = "payload"
+# These lines would replace your application's values with metadata of NATS:
+# subject = "subject"
+# timestamp = "timestamp"
+"#;
+    assert_eq!(columns, expected);
+    assert!(notes.concat().contains("subject, timestamp"), "{notes:?}");
+
+    for definitions in [
+        "id, subject",
+        "id, subject primary",
+        "id primary, subject, stream_sequence, stream_created",
+    ] {
+        let (columns, notes) = propose(definitions);
+        assert!(columns.contains("\nsubject = \"subject\""), "{definitions}");
+        assert_eq!(notes, [""; 0], "{definitions}");
+    }
+}
+
+#[test]
+fn a_required_column_names_the_values_that_resemble_it() {
+    let body = r#"{"id":1,"customer":{"email":"a","zip":1},"shop":{"zip":2,"name":"b"}}"#;
+    for (definitions, hint, probable_field) in [
+        (
+            "email required",
+            "did you mean payload.customer.email?",
+            Some("payload.customer.email"),
+        ),
+        (
+            "id, zip required",
+            "payload.customer.zip or payload.shop.zip",
+            None,
+        ),
+        ("id primary, subject required", "own subject", None),
+        ("shop_name, name required", "do not supply.", None),
+    ] {
+        let misfit = FitScenario::default().propose(definitions, &[body]).misfit;
+        let misfit = misfit.unwrap();
+        assert!(format!("{misfit}.").contains(hint), "{misfit}");
+        let TableMisfit::Unsupplied { columns, .. } = misfit else {
+            panic!("{misfit}");
+        };
+        assert_eq!(columns[0].probable_field(), probable_field);
+    }
 }

@@ -4,6 +4,7 @@
 //!
 //! The module `proposal` collects the fields of the messages, and `lines` turns them into the
 //! columns of a new table. `existing` and `supply` match them with an existing table instead.
+//! `misfit` says why such a table would take no row.
 //! `replica` names what the copy of a source table will lack.
 //! `strays` keeps a few odd messages from spoiling the columns.
 //! `column_lines` and `text` hold and format the result, and `types` infers the types for `--column` flags.
@@ -14,6 +15,7 @@ mod existing;
 mod existing_tests;
 mod export;
 mod lines;
+mod misfit;
 mod proposal;
 mod replica;
 mod strays;

@@ -3,12 +3,14 @@
 use super::lines::NewColumn;
 use super::proposal::{MessageSample, SampledField};
 use crate::message::proposal::names::letters_of;
-use crate::message::record::child_path;
+use crate::message::record::{FieldPath, child_path};
 
 /// A value in the messages, and the column name that matches it.
 #[derive(Clone)]
 pub(super) struct SuppliedValue<'a> {
     name: String,
+    /// For a field within an object: its name without those of its parents.
+    own_name: Option<&'a str>,
     /// The field path that reads the value, such as `payload.buyer.name`.
     pub(super) path: String,
     /// `None` for a value that is no field of the body or of an item.
@@ -22,10 +24,16 @@ impl SuppliedValue<'_> {
     pub(super) fn of_message(name: &str, path: &str) -> Self {
         Self {
             name: name.to_owned(),
+            own_name: None,
             path: path.to_owned(),
             field: None,
             is_always_set: true,
         }
+    }
+
+    /// Whether NATS keeps the value beside the payload, as it does the subject and the headers.
+    pub(super) fn is_metadata(&self) -> bool {
+        FieldPath::parse(&self.path).is_ok_and(|path| !path.reads_body())
     }
 }
 
@@ -76,6 +84,7 @@ impl<'a> SuppliedValues<'a> {
         for (name, field) in &parent.children {
             self.fields.push(SuppliedValue {
                 name: format!("{prefix}{name}"),
+                own_name: (!prefix.is_empty()).then_some(name.as_str()),
                 path: child_path(path, name),
                 field: Some(field),
                 is_always_set: field.values == count,
@@ -106,6 +115,20 @@ impl<'a> SuppliedValues<'a> {
                 ..SuppliedValue::of_message("message_id", "message_id")
             });
         }
+    }
+
+    /// Returns the nested fields that are named like the column, as `customer.email` is like `email`.
+    pub(super) fn nested_namesakes(
+        &self,
+        column: &str,
+    ) -> impl Iterator<Item = &SuppliedValue<'a>> {
+        let wanted = letters_of(column);
+        let fields = self.fields.iter();
+        fields.filter(move |field| {
+            field
+                .own_name
+                .is_some_and(|name| letters_of(name) == wanted)
+        })
     }
 
     /// Returns the value that is named like the column. An exact name wins over another spelling.

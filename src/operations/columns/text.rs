@@ -2,6 +2,7 @@
 //! to a configuration file.
 
 use super::column_lines::ColumnLines;
+use super::misfit::TableMisfit;
 use crate::base::text::on_one_line;
 use crate::message::proposal::names::toml_string;
 
@@ -27,17 +28,6 @@ pub(crate) struct Proposal {
     /// What the user should know before the first run.
     pub(crate) notes: Vec<String>,
     pub(crate) misfit: Option<TableMisfit>,
-}
-
-/// Why an existing table would take no row with the proposed columns.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum TableMisfit {
-    #[error(
-        "no column of table {0} is named like the whole path of a field, as buyer_name is for payload.buyer.name"
-    )]
-    NoColumn(String),
-    #[error("table {table} needs a value for {}, which the messages do not supply", columns.join(", "))]
-    Unsupplied { table: String, columns: Vec<String> },
 }
 
 /// A setting that belongs in the sink's own section, next to `table`.

@@ -1,0 +1,73 @@
+//! Why an existing table would take no row with the proposed columns, and what could help.
+
+use std::fmt;
+
+/// Why no working configuration can be proposed for a table.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum TableMisfit {
+    #[error(
+        "no column of table {0} is named like the whole path of a field, as buyer_name is for payload.buyer.name"
+    )]
+    NoColumn(String),
+    #[error(
+        "table {table} needs a value for {}, which the messages do not supply{}",
+        names_of(columns),
+        hints_of(columns)
+    )]
+    Unsupplied {
+        table: String,
+        columns: Vec<UnsuppliedColumn>,
+    },
+}
+
+/// A column that needs a value, and for which none is proposed.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct UnsuppliedColumn {
+    pub(crate) name: String,
+    pub(super) hint: Option<ValueHint>,
+}
+
+/// Where the value of a column may be.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum ValueHint {
+    /// The paths of the nested fields that have the column's name.
+    NestedFields(Vec<String>),
+    /// The path of the message's metadata that has the column's name.
+    Metadata(String),
+}
+
+impl UnsuppliedColumn {
+    /// Returns the path of the field that is probably meant, if there is exactly one.
+    pub(crate) fn probable_field(&self) -> Option<&str> {
+        match &self.hint {
+            Some(ValueHint::NestedFields(paths)) if paths.len() == 1 => {
+                paths.first().map(String::as_str)
+            }
+            Some(ValueHint::NestedFields(_) | ValueHint::Metadata(_)) | None => None,
+        }
+    }
+}
+
+impl fmt::Display for ValueHint {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NestedFields(paths) => write!(formatter, "did you mean {}?", paths.join(" or ")),
+            Self::Metadata(path) => write!(
+                formatter,
+                "the NATS message's own {path} would replace your application's values"
+            ),
+        }
+    }
+}
+
+fn names_of(columns: &[UnsuppliedColumn]) -> String {
+    let names: Vec<_> = columns.iter().map(|column| column.name.as_str()).collect();
+    names.join(", ")
+}
+
+fn hints_of(columns: &[UnsuppliedColumn]) -> String {
+    let hint = |column: &UnsuppliedColumn| {
+        Some(format!(" (for {}, {})", column.name, column.hint.as_ref()?))
+    };
+    columns.iter().filter_map(hint).collect()
+}
