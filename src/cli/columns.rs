@@ -107,12 +107,16 @@ fn for_file(arguments: &Arguments) -> Done {
 
 pub(super) fn report_notes(proposal: &Proposal) {
     proposal.notes.iter().for_each(|text| note(text));
+    if let Some(erased) = &proposal.erased {
+        let erased = on_one_line(&erased.to_string());
+        output::to_stderr(&format!("warning: {erased}\n"));
+    }
     if let Some(misfit) = &proposal.misfit {
         note(&format!("{misfit}; complete the columns by hand"));
     }
 }
 
-fn note(text: &str) {
+pub(super) fn note(text: &str) {
     output::to_stderr(&format!("note: {}\n", on_one_line(text)));
 }
 

@@ -24,6 +24,7 @@ const EXAMPLES: &[(&str, &[Example])] = &[
     ("jetsink init", &[
         ("Write ./jetsink.toml", "jetsink init --stream ORDERS --to s3://events/orders"),
         ("A table with typed columns", "jetsink init --stream ORDERS --to postgres://jetsink@db.example/shop --propose-columns"),
+        ("Partial events that change the rows of an existing table", "jetsink init --stream ORDERS --to postgres://jetsink@db.example/shop --propose-columns --existing-row merge"),
         ("A webhook; for a token, add headers_file to the sink in the file", "jetsink init --stream ORDERS --to https://hooks.example/orders"),
         ("A pipeline for each stream", "jetsink init --stream '*' --to archive"),
         ("Replicate a database from Debezium's events", "jetsink init --stream CDC --to postgres://jetsink@db.example/shop --table '*' --replica"),

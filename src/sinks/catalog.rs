@@ -9,6 +9,7 @@ use std::fmt;
 
 use super::ReadBackError;
 use super::table_features::TableFeatures;
+use crate::base::value::DataType;
 use crate::delivery::BoxFuture;
 
 /// Reads the catalog of a sink's database. No method creates or changes anything, and each has a
@@ -66,6 +67,27 @@ pub(crate) struct ExistingTable {
     pub(crate) primary_key: Vec<String>,
     /// The columns of each unique index.
     pub(crate) unique_indexes: Vec<Vec<String>>,
+    pub(crate) sql: TableSql,
+}
+
+/// What a statement for the setting `sql` must know about its table.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TableSql {
+    pub(crate) quoted_name: String,
+    /// Whether a `SELECT` with a condition and without a table needs `FROM DUAL`.
+    pub(crate) needs_dual: bool,
+}
+
+/// What a statement for the setting `sql` must know about a column.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ColumnSql {
+    pub(crate) quoted_name: String,
+    /// The `type` with which a parameter is converted as the column's own values are.
+    pub(crate) parameter_type: Option<DataType>,
+    /// The expression of its default.
+    pub(crate) default: Option<String>,
+    /// Whether it is `GENERATED ALWAYS AS IDENTITY`, so that only an insert can override its value.
+    pub(crate) is_identity: bool,
 }
 
 impl ExistingTable {
@@ -91,6 +113,7 @@ pub(crate) struct ExistingColumn {
     pub(crate) content: ColumnContent,
     pub(crate) is_nullable: bool,
     pub(crate) fallback: ColumnFallback,
+    pub(crate) sql: ColumnSql,
 }
 
 /// What a column or the elements of its array hold, as far as that decides about its options.

@@ -22,6 +22,8 @@ pub struct TableOutline {
     pub(crate) supports_ledger: bool,
     /// The setting `follow_source`.
     pub(crate) follows_source: bool,
+    /// Whether `delete_when` is set.
+    pub(crate) has_delete_condition: bool,
     /// The setting `add_columns`.
     pub(crate) adds_columns: bool,
     /// `None` unless the sink names a table of an SQL database.

@@ -103,7 +103,7 @@ fn has_column(table: &ExistingTable, name: &str) -> bool {
 mod tests {
     use super::*;
     use crate::message::expression::RowExpression;
-    use crate::sinks::catalog::{ColumnContent, ExistingColumn};
+    use crate::sinks::catalog::{ColumnContent, ColumnSql, ExistingColumn};
 
     /// Each column of the table needs a value.
     fn repair(existing: &str, configured: &str) -> Option<TableRepair> {
@@ -113,6 +113,7 @@ mod tests {
             content: ColumnContent::Other,
             is_nullable: false,
             fallback: ColumnFallback::Error,
+            sql: ColumnSql::default(),
         };
         let value = |name: &str| (name.to_owned(), RowExpression::parse("payload.a").unwrap());
         let outline = TableOutline {

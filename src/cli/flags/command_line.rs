@@ -82,16 +82,16 @@ impl CommandLine {
         format!("\"${variable}\"")
     }
 
-    pub(super) fn add(&mut self, flag: &str, value: Option<&str>) {
+    pub(in crate::cli) fn add(&mut self, flag: &str, value: Option<&str>) {
         self.flags.push((flag.to_owned(), value.map(shell_word)));
     }
 
-    pub(super) fn remove(&mut self, flag: &str) {
+    pub(in crate::cli) fn remove(&mut self, flag: &str) {
         self.flags.retain(|(name, _)| name != flag);
     }
 
     /// The words that introduce the command.
-    pub(super) fn instruction(&self) -> String {
+    pub(in crate::cli) fn instruction(&self) -> String {
         if self.variables.is_empty() {
             return "run".to_owned();
         }

@@ -33,6 +33,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 
+pub(super) use self::command_line::CommandLine;
 pub(super) use self::draft::Draft;
 pub(super) use self::offline::OfflineFlags;
 pub(super) use self::server::{Secrets, variables_alone};

@@ -9,7 +9,9 @@ use super::settings::HEADER_FLAG;
 use crate::base::text::on_one_line;
 use crate::cli::{EXIT_CONFIG, fail};
 use crate::config::{self, Assignment, ConfigError, Environment, Loaded, Override, Place, Problem};
-use crate::operations::columns::{Proposal, ProposedSetting};
+use crate::operations::columns::{
+    ColumnLines, LEDGER_PURPOSE, Proposal, ProposedSetting, ProposedStatements,
+};
 
 /// Stands for the name of a file in problems and warnings.
 const NAME: &str = "the command line";
@@ -200,20 +202,64 @@ impl Text {
             self.push(Some(key), format!("{key} = {value}  # {purpose}"));
         }
         // TOML allows no section for a table that dotted keys have begun.
-        let is_column =
-            |line: &mut Line| line.section == of_sink && line.text.starts_with(COLUMNS_PREFIX);
-        let configured: Vec<_> = self.lines.extract_if(.., is_column).collect();
-        self.section(&format!("{of_sink}.columns"));
-        self.comment(&on_one_line(&proposal.heading));
-        for line in proposal.columns.lines() {
-            let key = line.column().map(|column| entry_key(&column.name));
-            self.push(key.as_deref(), line.to_string());
-        }
+        let configured = self.take_columns(&of_sink);
+        self.add_columns(&of_sink, &proposal.heading, &proposal.columns);
         for Line { key, text, .. } in &configured {
             let key = key
                 .as_ref()
                 .and_then(|key| key.strip_prefix(COLUMNS_PREFIX));
             self.push(key, text.replacen(COLUMNS_PREFIX, "", 1));
+        }
+    }
+
+    /// Replaces the table, the key and the columns of this sink by statements and their parameters.
+    /// `heading` says where these come from.
+    pub(in crate::cli) fn add_statements(
+        &mut self,
+        sink: &str,
+        heading: &str,
+        statements: &ProposedStatements,
+    ) {
+        let of_sink = format!("sink.{sink}");
+        for key in ["table", "key", "columns"] {
+            let path = format!("{of_sink}.{key}");
+            self.remove(&path);
+            let flags = &mut self.environment.flags;
+            flags.retain(|flag| flag.path != path && !flag.path.starts_with(&format!("{path}.")));
+        }
+        self.take_columns(&of_sink);
+        self.set_default(
+            "delivery",
+            "strict",
+            "true  # a retried message must not overwrite newer values",
+        );
+        let ledger = Value::from(statements.ledger.as_str());
+        self.set_default(&of_sink, "ledger", &format!("{ledger}  # {LEDGER_PURPOSE}"));
+        self.comment(&format!(
+            "With these statements, {}.",
+            statements.write.effect()
+        ));
+        for limit in statements.write.limits() {
+            self.comment(&format!("- {limit}"));
+        }
+        self.push(Some("sql"), format!("sql = {}", statements.sql));
+        self.add_columns(&of_sink, heading, &statements.parameters);
+    }
+
+    /// Removes the lines of the columns that flags or variables have set, and returns them.
+    fn take_columns(&mut self, of_sink: &str) -> Vec<Line> {
+        let is_column =
+            |line: &mut Line| line.section == of_sink && line.text.starts_with(COLUMNS_PREFIX);
+        self.lines.extract_if(.., is_column).collect()
+    }
+
+    /// Begins the section `columns` of a sink.
+    fn add_columns(&mut self, of_sink: &str, heading: &str, columns: &ColumnLines) {
+        self.section(&format!("{of_sink}.columns"));
+        self.comment(&on_one_line(heading));
+        for line in columns.lines() {
+            let key = line.column().map(|column| entry_key(&column.name));
+            self.push(key.as_deref(), line.to_string());
         }
         self.may_lack_columns = false;
     }

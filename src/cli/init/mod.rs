@@ -9,6 +9,7 @@ pub(super) mod existing_files;
 mod memory;
 mod pipelines;
 mod portability;
+mod proposal;
 mod streams;
 mod tables;
 mod watchers;
@@ -20,17 +21,16 @@ use std::process::ExitCode;
 
 use clap::{Arg, Args};
 
+use self::proposal::ProposalRequest;
 pub(super) use self::watchers::is_turned_off;
 use super::flags::{
     EXIT_USAGE, FormatFlag, PipelineFlags, Secrets, Survey, SurveyError, Text, shell_word,
     variables_alone,
 };
-use super::{DEFAULT_CONFIG, Done, EXIT_CONFIG, columns, fail, heading, output};
+use super::{DEFAULT_CONFIG, Done, fail, heading, one_of, output};
 use crate::base::error::chain;
-use crate::base::text::on_one_line;
-use crate::config::Settings;
 use crate::jetstream::preflight::{never_exhausts, unwatchable};
-use crate::operations::columns::{ColumnProposer, DEFAULT_SAMPLE_SIZE};
+use crate::operations::columns::ExistingRow;
 
 #[derive(Debug, Args)]
 #[command(
@@ -52,6 +52,12 @@ pub(super) struct Arguments {
     /// needs them
     #[arg(long, requires = "to", conflicts_with = "watch")]
     propose_columns: bool,
+    /// With --propose-columns: what a message does to the row with its key. replace, the default,
+    /// overwrites the whole row, merge changes only the columns for which it has a value, and keep
+    /// changes nothing; these three insert a missing row. update is merge without that insert
+    #[arg(long, value_name = "CHOICE", requires = "propose_columns")]
+    #[arg(value_parser = one_of(ExistingRow::ALL, ExistingRow::as_str), hide_possible_values = true)]
+    existing_row: Option<ExistingRow>,
     /// With --table '*': the tables are a copy of a database, so write without foreign keys and,
     /// except in MySQL, without triggers, and follow the columns of the source
     #[arg(long, conflicts_with = "watch")]
@@ -102,6 +108,12 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         return Err(fail(
             EXIT_USAGE,
             "--replica needs --table '*'; to copy only one table, also name its subject with --subject",
+        ));
+    }
+    if arguments.existing_row.is_some() && tables.is_some() {
+        return Err(fail(
+            EXIT_USAGE,
+            "--existing-row is for one table; name it with --table, and its messages with --subject",
         ));
     }
     match (arguments.watch.as_deref(), streams, tables) {
@@ -167,11 +179,16 @@ fn write_one_file(arguments: &Arguments) -> Done {
         }
         Err(refusal) => return Err(refusal.report()),
     };
-    arguments.flags.require_column_types(&draft)?;
+    let command = arguments.flags.require_column_types(&draft)?;
     draft.warn_of_destination();
     let mut text = draft.for_file();
     if arguments.propose_columns {
-        add_proposal(&mut text, draft.for_run().load()?.settings)?;
+        let request = ProposalRequest {
+            existing_row: arguments.existing_row,
+            command,
+            out: &arguments.out,
+        };
+        request.add_to(&mut text, draft.for_run().load()?.settings)?;
         // The proposal has already compared the flags with the stream and the table.
         return write(&arguments.out, &text, &["run --dlq-init"]);
     }
@@ -180,26 +197,6 @@ fn write_one_file(arguments: &Arguments) -> Done {
         &text,
         setup_commands(has_dead_letter_stream),
     )
-}
-
-fn add_proposal(text: &mut Text, settings: Settings) -> Result<(), ExitCode> {
-    let sink = settings.sink.name();
-    let proposer = ColumnProposer::open(&settings).map(ColumnProposer::mirroring_buckets);
-    let proposal = columns::propose(proposer, settings, DEFAULT_SAMPLE_SIZE)?;
-    // A file that cannot run would only stand in the way of the corrected command.
-    if let Some(misfit) = &proposal.misfit {
-        let problem = format!("{misfit}; add --column NAME=EXPRESSION, or choose another --table");
-        return Err(fail(EXIT_CONFIG, &on_one_line(&problem)));
-    }
-    for setting in proposal.settings() {
-        output::to_stderr(&format!(
-            "With {} = {}: {}.\n",
-            setting.key, setting.value, setting.purpose
-        ));
-    }
-    columns::report_notes(&proposal);
-    text.add_proposal(sink, &proposal);
-    Ok(())
 }
 
 fn write(out: &Path, text: &Text, next_commands: &[&str]) -> Done {

@@ -400,7 +400,20 @@ const fn only<T>(items: &[T]) -> Option<&T> {
 /// checksum of the table, stream and subjects. It omits the durable, because a new durable with a
 /// new ledger would apply every message again.
 pub(super) fn ledger_name(table: &str, stream: &str, subjects: &[String]) -> String {
-    let checksum = crc32fast::hash(format!("{table}\n{stream}\n{}", subjects.join(" ")).as_bytes());
+    name_with_checksum(table, &format!("{table}\n{stream}\n{}", subjects.join(" ")))
+}
+
+/// Returns a name for the ledger of the table's statements. It lists messages, whereas a mirror's
+/// ledger lists keys. All statements share it, so a change between them repeats no message.
+pub(super) fn statement_ledger_name(table: &str, stream: &str, subjects: &[String]) -> String {
+    name_with_checksum(
+        table,
+        &format!("{table}\n{stream}\n{}\nsql", subjects.join(" ")),
+    )
+}
+
+fn name_with_checksum(table: &str, pipeline: &str) -> String {
+    let checksum = crc32fast::hash(pipeline.as_bytes());
     let (schema, unqualified) = table.split_at(table.rfind('.').map_or(0, |dot| dot + 1));
     let mut name = snake_case(unqualified);
     while name.len() > MAX_TABLE_BYTES_IN_LEDGER {

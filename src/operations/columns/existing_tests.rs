@@ -1,20 +1,29 @@
-use super::existing::{TableFit, ledger_name};
+use super::existing::{TableFit, ledger_name, statement_ledger_name};
 use super::misfit::TableMisfit;
 use super::proposal::MessageSample;
 use super::text::Proposal;
 use crate::base::clock::Timestamp;
+use crate::base::value::DataType;
 use crate::sinks::TableOutline;
-use crate::sinks::catalog::{ColumnContent, ColumnFallback, ExistingColumn, ExistingTable};
+use crate::sinks::catalog::{
+    ColumnContent, ColumnFallback, ColumnSql, ExistingColumn, ExistingTable,
+};
 
 const NOW: Timestamp = Timestamp(1_798_240_615_000_000_000);
 
 /// A table from definitions such as `id primary, at time required`.
-fn table(definitions: &str) -> ExistingTable {
+pub(super) fn table(definitions: &str) -> ExistingTable {
     let mut table = ExistingTable::default();
     for definition in definitions.split(", ") {
         let mut words = definition.split(' ');
+        let name = words.next().unwrap();
         let mut column = ExistingColumn {
-            name: words.next().unwrap().to_owned(),
+            name: name.to_owned(),
+            sql: ColumnSql {
+                quoted_name: format!("[{name}]"),
+                parameter_type: Some(DataType::Text),
+                ..ColumnSql::default()
+            },
             type_name: String::new(),
             content: ColumnContent::Text,
             is_nullable: true,
@@ -26,7 +35,11 @@ fn table(definitions: &str) -> ExistingTable {
                 "unique" => table.unique_indexes.push(vec![column.name.clone()]),
                 "time" => column.content = ColumnContent::Time,
                 "required" => column.fallback = ColumnFallback::Error,
-                "default" => column.fallback = ColumnFallback::Default,
+                "default" => {
+                    column.fallback = ColumnFallback::Default;
+                    column.sql.default = Some("'new'".to_owned());
+                }
+                "identity" => column.sql.is_identity = true,
                 "computed" => column.fallback = ColumnFallback::Computed,
                 _ => panic!("{word}"),
             }
@@ -37,7 +50,7 @@ fn table(definitions: &str) -> ExistingTable {
 }
 
 #[derive(Default)]
-struct FitScenario {
+pub(super) struct FitScenario {
     key: Vec<String>,
     has_ledger: bool,
     has_changes: bool,
@@ -46,7 +59,7 @@ struct FitScenario {
 }
 
 impl FitScenario {
-    fn propose(&self, definitions: &str, bodies: &[&str]) -> Proposal {
+    pub(super) fn propose(&self, definitions: &str, bodies: &[&str]) -> Proposal {
         let mut sample = MessageSample::default();
         for body in bodies {
             sample.add(body.as_bytes(), NOW);
@@ -171,6 +184,10 @@ fn a_ledger_is_beside_its_table_and_has_a_short_name_of_its_own() {
     assert!(name("sales.Order-Lines", "A").starts_with("sales.jetsink_order_lines_"));
     assert_ne!(name("orders", "A"), name("orders", "B"));
     assert_ne!(name("orders", "A"), name("Orders", "A"));
+    assert_ne!(
+        name("orders", "A"),
+        statement_ledger_name("orders", "A", &[])
+    );
     assert_eq!(name(&"x".repeat(63), "A").len() + "_state".len(), 63);
 }
 

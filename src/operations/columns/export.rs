@@ -31,6 +31,7 @@ impl<'a> ExportProposal<'a> {
                 secret_headers: Redaction::default(),
                 mirrors_buckets: false,
                 follows_source: false,
+                has_row_choice: false,
             },
         };
         Ok(Self {

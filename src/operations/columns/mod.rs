@@ -5,12 +5,16 @@
 //! The module `proposal` collects the fields of the messages, and `lines` turns them into the
 //! columns of a new table. `existing` and `supply` match them with an existing table instead.
 //! `misfit` says why such a table would take no row.
+//! `erasures` finds the values that a mirror would erase. `existing_row` has the alternatives to a
+//! mirror, and `statements` their SQL.
 //! `replica` names what the copy of a source table will lack.
 //! `strays` keeps a few odd messages from spoiling the columns.
 //! `column_lines` and `text` hold and format the result, and `types` infers the types for `--column` flags.
 
 mod column_lines;
+mod erasures;
 mod existing;
+mod existing_row;
 #[cfg(test)]
 mod existing_tests;
 mod export;
@@ -18,6 +22,9 @@ mod lines;
 mod misfit;
 mod proposal;
 mod replica;
+mod statements;
+#[cfg(test)]
+mod statements_tests;
 mod strays;
 mod supply;
 #[cfg(test)]
@@ -25,11 +32,15 @@ mod tests;
 mod text;
 mod types;
 
-use self::column_lines::ColumnLines;
-use self::existing::{IDENTITY_COLUMNS, TableFit, ledger_name};
+pub(crate) use self::column_lines::ColumnLines;
+use self::existing::{IDENTITY_COLUMNS, TableFit, ledger_name, statement_ledger_name};
+pub(crate) use self::existing_row::{ChoiceObstacle, ExistingRow, PartialWrite};
 pub(crate) use self::export::ExportProposal;
+pub(crate) use self::misfit::TableMisfit;
 use self::proposal::{MAX_DEPTH, MessageSample};
-pub(crate) use self::text::{Proposal, ProposedSetting};
+pub(crate) use self::statements::ProposedStatements;
+use self::statements::StatementTarget;
+pub(crate) use self::text::{LEDGER_PURPOSE, Proposal, ProposedSetting};
 use super::preview::{PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck};
 use super::sample::{self, SampleRequest};
 use crate::base::json;
@@ -79,6 +90,8 @@ pub(crate) enum UnsuitableConfiguration {
 pub(crate) enum SampleError {
     #[error(transparent)]
     Nats(#[from] NatsError),
+    #[error("the table cannot be read")]
+    Table(#[source] ReadBackError),
     #[error("stream {0} has no message with a payload for this durable; publish some first")]
     Empty(String),
     #[error(
@@ -96,6 +109,7 @@ pub(crate) struct ColumnProposer {
     secret_headers: Redaction,
     mirrors_buckets: bool,
     follows_source: bool,
+    has_row_choice: bool,
 }
 
 impl ColumnProposer {
@@ -144,6 +158,7 @@ impl ColumnProposer {
             secret_headers,
             mirrors_buckets: false,
             follows_source: false,
+            has_row_choice: false,
             transform: has_transform.then(open).transpose()?,
             table,
         })
@@ -162,6 +177,13 @@ impl ColumnProposer {
         self
     }
 
+    /// Says whether the user has chosen what happens to an existing row. Then a destination that
+    /// cannot be read is an error, and erased values need no warning.
+    pub(crate) const fn with_row_choice(mut self, has_row_choice: bool) -> Self {
+        self.has_row_choice = has_row_choice;
+        self
+    }
+
     /// Samples up to `messages` recent messages and proposes columns. If the destination cannot be
     /// read, it assumes a new table and says so in a note.
     pub(crate) async fn propose(
@@ -173,6 +195,7 @@ impl ColumnProposer {
         let (table, note) = match self.table.existing_table().await {
             Ok(table) => (table, None),
             Err(ReadBackError::Unsupported) => (None, None),
+            Err(error) if self.has_row_choice => return Err(SampleError::Table(error)),
             Err(error) => {
                 let note = format!(
                     "these are the columns of a new table, because the destination cannot be read: {error}"
@@ -219,7 +242,32 @@ impl ColumnProposer {
             },
         };
         proposal.notes.extend(note);
+        let target = self.table_for_partial_writes(table, &proposal, settings, sample.has_changes);
+        proposal.target = Some(target.map(|table| self.statement_target(table, settings)));
+        if !self.has_row_choice && self.may_erase(&sample, settings) {
+            proposal.erased =
+                Box::pin(self.erased_values(&proposal, connection, settings, messages)).await?;
+        }
         Ok(proposal)
+    }
+
+    fn statement_target(&self, table: ExistingTable, settings: &Settings) -> StatementTarget {
+        let consumer = &settings.consumer;
+        StatementTarget {
+            ledger: statement_ledger_name(&table.name, &consumer.stream, &consumer.filter_subjects),
+            outline: self.table.clone(),
+            table,
+        }
+    }
+
+    /// Whether a message with fewer fields can be a partial event. A change of Debezium and a value
+    /// of a bucket are whole, and a delete has few fields anyway.
+    fn may_erase(&self, sample: &MessageSample, settings: &Settings) -> bool {
+        sample.body.has_optional_fields()
+            && !sample.has_changes
+            && bucket_of(&settings.consumer.stream).is_none()
+            && !self.table.has_delete_condition
+            && self.table.rows.is_none()
     }
 
     /// Collects the fields of up to `messages` recent messages. Fails if no message has a body.

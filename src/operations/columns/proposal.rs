@@ -237,6 +237,12 @@ impl SampledField {
             && self.shape.data_type() != DataType::Timestamp
     }
 
+    /// Whether some messages have a value within this field, and others do not.
+    pub(super) fn has_optional_fields(&self) -> bool {
+        let mut children = self.children.iter();
+        children.any(|(_, child)| child.values < self.values || child.has_optional_fields())
+    }
+
     /// Returns the options for storing this field in the text column `name`. Only types that
     /// jetsink reformats, such as timestamps, need options.
     pub(super) fn options_in_text(&self, name: &str) -> Option<ColumnOptions> {

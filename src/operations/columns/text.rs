@@ -2,9 +2,15 @@
 //! to a configuration file.
 
 use super::column_lines::ColumnLines;
+use super::erasures::ErasedValues;
+use super::existing_row::{ChoiceObstacle, PartialWrite};
 use super::misfit::TableMisfit;
+use super::statements::{ProposedStatements, StatementTarget};
 use crate::base::text::on_one_line;
 use crate::message::proposal::names::toml_string;
+
+/// Explains the setting `ledger` in a file.
+pub(crate) const LEDGER_PURPOSE: &str = "jetsink records the applied messages in this table";
 
 /// The columns of a table, and the other settings of the sink that they need.
 #[derive(Debug, Default)]
@@ -28,6 +34,10 @@ pub(crate) struct Proposal {
     /// What the user should know before the first run.
     pub(crate) notes: Vec<String>,
     pub(crate) misfit: Option<TableMisfit>,
+    /// The values that the sample's own messages would erase, because of `key`.
+    pub(crate) erased: Option<ErasedValues>,
+    /// What [`statements`](Self::statements) needs. `None` unless it is the result of a sample.
+    pub(super) target: Option<Result<StatementTarget, ChoiceObstacle>>,
 }
 
 /// A setting that belongs in the sink's own section, next to `table`.
@@ -39,6 +49,18 @@ pub(crate) struct ProposedSetting {
 }
 
 impl Proposal {
+    /// Returns the settings that write the same columns in another way than a mirror does.
+    pub(crate) fn statements(
+        &self,
+        write: PartialWrite,
+    ) -> Result<ProposedStatements, ChoiceObstacle> {
+        match &self.target {
+            Some(Ok(target)) => target.statements(write, self),
+            Some(Err(obstacle)) => Err(obstacle.clone()),
+            None => Err(ChoiceObstacle::NoTable),
+        }
+    }
+
     /// Returns the settings that the proposed columns need: any of `rows`, `key` and `ledger`.
     pub(crate) fn settings(&self) -> Vec<ProposedSetting> {
         let mut settings = Vec::new();
@@ -61,7 +83,7 @@ impl Proposal {
             settings.push(ProposedSetting {
                 key: "ledger",
                 value: toml_string(ledger),
-                purpose: "jetsink records the applied messages in this table",
+                purpose: LEDGER_PURPOSE,
             });
         }
         settings

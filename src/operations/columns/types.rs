@@ -58,7 +58,7 @@ impl ColumnProposer {
 
     /// Evaluates a column's expression on a message, and returns the result for each row as JSON. A
     /// message has several rows if the setting `rows` splits an array, and a delete has none.
-    fn results(&self, value: &RowExpression, record: &Record) -> Vec<String> {
+    pub(super) fn results(&self, value: &RowExpression, record: &Record) -> Vec<String> {
         if record.is_delete() || record.ends_key() {
             return Vec::new();
         }

@@ -103,6 +103,13 @@ impl Schema {
         let is_auto_increment = extra.contains("auto_increment");
         let computed = (is_generated || is_auto_increment).then(|| extra.to_owned());
         let default = row.get(5).cloned().flatten().or(computed);
+        if default.is_some() {
+            // `SHOW COLUMNS` does not quote a default. NULL asks an `AUTO_INCREMENT` column for its
+            // next number.
+            let in_sql = default_expression(&attributes).unwrap_or("NULL");
+            let defaults = &mut self.table.defaults_in_sql;
+            defaults.insert(name.to_owned(), in_sql.to_owned());
+        }
         let filled_with = format!("{} {extra}", cell(row, 5)).to_lowercase();
         let privileges = cell(row, 7);
         // MariaDB also has sequences.
@@ -198,19 +205,6 @@ impl Schema {
     pub(super) fn column(&self, name: &str) -> Option<&Column> {
         let mut columns = self.columns.iter();
         columns.find(|column| column.name.eq_ignore_ascii_case(name))
-    }
-
-    /// The table with defaults that a statement can contain. `SHOW COLUMNS` does not quote them.
-    pub(super) fn into_table_with_sql_defaults(mut self) -> TableSchema {
-        for (column, details) in self.table.columns.iter_mut().zip(&self.columns) {
-            if let Some(default) = &mut column.default {
-                // NULL asks an `AUTO_INCREMENT` column for its next number.
-                *default = default_expression(&details.attributes)
-                    .unwrap_or("NULL")
-                    .to_owned();
-            }
-        }
-        self.table
     }
 
     /// `None` for a view.

@@ -83,7 +83,10 @@ impl SubjectPipeline {
         let proposal = match proposal.await {
             Ok(proposal) => proposal,
             Err(SampleError::Nats(error)) => return Err(server_failure(error)),
-            Err(error @ (SampleError::Empty(_) | SampleError::NonePasses(_))) => {
+            Err(
+                error
+                @ (SampleError::Empty(_) | SampleError::NonePasses(_) | SampleError::Table(_)),
+            ) => {
                 return leave_out(error.to_string());
             }
         };
@@ -162,5 +165,10 @@ fn report_proposal(table: &SubjectTable, proposal: &Proposal) {
     report(&line);
     for note in &proposal.notes {
         report(&format!("Note: {note}"));
+    }
+    if let Some(erased) = &proposal.erased {
+        report(&format!(
+            "Warning: {erased}. To keep the values, write this file with --subject, --propose-columns and --existing-row merge"
+        ));
     }
 }

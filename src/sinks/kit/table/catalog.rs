@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use super::ledger::{Grammar, LedgerSetup};
 use super::lifecycle::in_time;
-use super::{ColumnType, SqlSettings, TableColumn, TableSchema, TableSettings};
-use crate::base::value::Url;
+use super::{ColumnType, Dialect, SqlSettings, TableColumn, TableSchema, TableSettings, quoted};
+use crate::base::value::{DataType, Url};
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::ReadBackError;
 use crate::sinks::catalog::{
-    CascadingKey, ColumnContent, ColumnFallback, ExistingColumn, ExistingTable, TableCatalog,
+    CascadingKey, ColumnContent, ColumnFallback, ColumnSql, ExistingColumn, ExistingTable,
+    TableCatalog, TableSql,
 };
 use crate::sinks::connection_limits::{LimitedServer, ServerLimits};
 use crate::sinks::table_features::TableFeatures;
@@ -43,7 +44,7 @@ impl TableCatalog for SqlCatalog {
             };
             let described = async { Ok(self.0.describe(&settings).await) };
             let table = in_time(self.0.shown_table(), described).await??;
-            Ok(table.map(|table| summarize(name, table)))
+            Ok(table.map(|table| summarize(name, table, &self.0.dialect())))
         })
     }
 
@@ -96,13 +97,19 @@ impl LimitedServer for SqlCatalog {
     }
 }
 
-fn summarize(name: &str, table: TableSchema) -> ExistingTable {
+fn summarize(name: &str, table: TableSchema, dialect: &Dialect<'_>) -> ExistingTable {
     let columns = table.columns.iter().map(|column| ExistingColumn {
         name: column.name.clone(),
         type_name: column.type_name.clone(),
         content: column.content(),
         is_nullable: table.nullable.contains(&column.name),
         fallback: fallback(column, &table),
+        sql: ColumnSql {
+            quoted_name: quoted(&column.name),
+            parameter_type: parameter_type(&column.column_type, &column.type_name),
+            default: table.default_in_sql(column).map(str::to_owned),
+            is_identity: table.identity_columns.contains(&column.name),
+        },
     });
     let unlisted = table
         .generated_columns
@@ -114,12 +121,19 @@ fn summarize(name: &str, table: TableSchema) -> ExistingTable {
         content: ColumnContent::Other,
         is_nullable: true,
         fallback: ColumnFallback::Computed,
+        sql: ColumnSql::default(),
     });
     ExistingTable {
         name: name.to_owned(),
         columns: columns.chain(unlisted).collect(),
         primary_key: table.primary_key,
         unique_indexes: table.unique,
+        sql: TableSql {
+            quoted_name: (dialect.syntax.table_name)(name),
+            needs_dual: dialect
+                .ledger
+                .is_some_and(|ledger| ledger.grammar == Grammar::Mysql),
+        },
     }
 }
 
@@ -150,6 +164,34 @@ fn content(column_type: &ColumnType, type_name: &str) -> ColumnContent {
         | ColumnType::Array(_)
         | ColumnType::Map(_) => ColumnContent::Other,
     }
+}
+
+/// Returns the type for a parameter that goes into a column of this type. Where jetsink has no such
+/// type, the database gets the message's text, as it does without `sql`.
+fn parameter_type(column_type: &ColumnType, type_name: &str) -> Option<DataType> {
+    Some(match column_type {
+        ColumnType::Integer(_) => DataType::Integer,
+        ColumnType::Decimal(digits) => DataType::Decimal(*digits),
+        ColumnType::Float32 | ColumnType::Float64 => DataType::Float,
+        ColumnType::Boolean => DataType::Boolean,
+        ColumnType::Timestamp(_) => DataType::Timestamp,
+        ColumnType::Date(_) => DataType::Date,
+        ColumnType::Uuid => DataType::Uuid,
+        ColumnType::Json => DataType::Json,
+        ColumnType::Bytes => DataType::Bytes,
+        ColumnType::Array(elements) => {
+            DataType::Array(Box::new(parameter_type(&elements.column_type, type_name)?))
+        }
+        // In SQLite, only the name of the type shows that a column is for decimals.
+        ColumnType::Flexible(_) if matches!(type_name.parse(), Ok(DataType::Decimal(_))) => {
+            DataType::Decimal(None)
+        }
+        ColumnType::Flexible(preferred) => return parameter_type(preferred, type_name),
+        // SQLite converts nothing for a column without a type, so a number must stay a number.
+        ColumnType::Other if type_name.is_empty() => return None,
+        ColumnType::Text | ColumnType::Duration(_) | ColumnType::Other => DataType::Text,
+        ColumnType::Map(_) => return None,
+    })
 }
 
 /// Returns what the database does if an insert gives the column no value.

@@ -15,6 +15,8 @@ pub(in crate::sinks) struct TableSchema {
     /// For each NOT NULL column, the `ALTER TABLE` clause that makes it nullable. It is set only
     /// where that clause must repeat the column's whole definition.
     pub(in crate::sinks) allow_null: BTreeMap<String, String>,
+    /// The SQL for those defaults that the catalog describes in another way, as MySQL's does.
+    pub(in crate::sinks) defaults_in_sql: BTreeMap<String, String>,
     /// The columns of each unique index.
     pub(in crate::sinks) unique: Vec<Vec<String>>,
     /// Empty if the table has no primary key.
@@ -57,6 +59,12 @@ impl TableSchema {
         self.column(column).map(|found| found.type_name.as_str())
     }
 
+    /// Returns the default of a column as a statement can contain it.
+    pub(super) fn default_in_sql<'a>(&'a self, column: &'a TableColumn) -> Option<&'a str> {
+        let in_sql = self.defaults_in_sql.get(&column.name);
+        in_sql.or(column.default.as_ref()).map(String::as_str)
+    }
+
     /// Returns the SQL for the value of a column: `value`, or the column's default where that
     /// applies.
     pub(in crate::sinks) fn value_or_default(
@@ -65,7 +73,9 @@ impl TableSchema {
         name: &str,
         value: &str,
     ) -> String {
-        let default = self.column(name).and_then(|column| column.default.as_ref());
+        let default = self
+            .column(name)
+            .and_then(|column| self.default_in_sql(column));
         match default {
             Some(default) if layout.uses_default(name) => format!("coalesce({value}, ({default}))"),
             Some(_) | None => value.to_owned(),

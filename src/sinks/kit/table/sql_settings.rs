@@ -184,6 +184,7 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
             supports_ledger: self.dialect().ledger.is_some()
                 && self.table().mapping.tables.is_empty(),
             follows_source: self.table().follows_source(),
+            has_delete_condition: self.table().mapping.delete_when.is_some(),
             adds_columns: self.table().add_columns,
             rows: self.table().mapping.rows.clone(),
             supports_rows: self.table().ledger().is_none(),

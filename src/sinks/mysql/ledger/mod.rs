@@ -228,7 +228,7 @@ impl LedgerConnection for MysqlLedger {
                 .warnings
                 .extend(time_zone::warning(&mut self.connection, name, &schema, layout).await);
         }
-        description.table = Some(schema.into_table_with_sql_defaults());
+        description.table = Some(schema.table);
         Ok(description)
     }
 

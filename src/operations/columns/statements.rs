@@ -1,0 +1,270 @@
+//! Writes the setting `sql` and its parameters for a [`PartialWrite`], from the proposal of the
+//! table's mirror. The user gets plain SQL to read and change, so the sinks need no further mode.
+//!
+//! An upsert would be shorter. But it fails for an existing row if the message lacks a `NOT NULL`
+//! column, and in MySQL it changes whichever row conflicts in any unique index.
+
+use super::column_lines::{ColumnLine, ColumnLines};
+use super::existing_row::{ChoiceObstacle, PartialWrite};
+use super::text::Proposal;
+use crate::base::value::{ColumnOptions, DataType};
+use crate::message::proposal::column::ProposedColumn;
+use crate::message::proposal::names::{numbered, snake_case};
+use crate::sinks::TableOutline;
+use crate::sinks::catalog::{ExistingColumn, ExistingTable};
+
+const NULL_LIMIT: &str = "A null counts as a missing value, so a message cannot clear a column.";
+const REDRIVE_LIMIT: &str = "A redriven message can overwrite newer values.";
+const INSERT_LIMITS: [&str; 2] = [
+    "For a missing row, a message without all the values that the table requires becomes a dead letter.",
+    "The INSERT repeats the defaults of the table. If you change a default, change it here too.",
+];
+const WAIT_LIMIT: &str = "A missing row holds the pipeline for delivery.retry.max (30 s by default), \
+    and its message then becomes a dead letter.";
+
+/// The settings that take the place of a mirror's `table`, `key`, `ledger` and `columns`.
+#[derive(Debug)]
+pub(crate) struct ProposedStatements {
+    pub(crate) write: PartialWrite,
+    /// The names of the key's columns in the table.
+    pub(crate) key: Vec<String>,
+    pub(crate) ledger: String,
+    /// The value of `sql`, in TOML.
+    pub(crate) sql: String,
+    pub(crate) parameters: ColumnLines,
+}
+
+/// A table for which statements can be written.
+#[derive(Debug)]
+pub(super) struct StatementTarget {
+    pub(super) table: ExistingTable,
+    /// The table settings of the configuration.
+    pub(super) outline: TableOutline,
+    pub(super) ledger: String,
+}
+
+/// A column of the table, and the entry of `columns` that supplies it.
+struct Parameter<'a> {
+    column: &'a ExistingColumn,
+    entry: ProposedColumn,
+    is_key: bool,
+    is_updated: bool,
+}
+
+impl PartialWrite {
+    /// Says what a message does.
+    pub(crate) const fn effect(self) -> &'static str {
+        match self {
+            Self::Merge => {
+                "a message inserts a missing row, and otherwise changes the columns for which it has a value"
+            }
+            Self::Keep => "a message inserts a missing row, and never changes an existing row",
+            Self::Update => {
+                "a message changes the columns for which it has a value, and never inserts a row"
+            }
+        }
+    }
+
+    /// Returns a sentence for each limit.
+    pub(crate) fn limits(self) -> Vec<&'static str> {
+        match self {
+            Self::Merge => [&[NULL_LIMIT, REDRIVE_LIMIT][..], &INSERT_LIMITS].concat(),
+            Self::Keep => {
+                let own = [
+                    "A null counts as a missing value, and gets the column's default.",
+                    "A redriven message changes nothing if a newer message has inserted its row.",
+                ];
+                [own, INSERT_LIMITS].concat()
+            }
+            Self::Update => vec![NULL_LIMIT, REDRIVE_LIMIT, WAIT_LIMIT],
+        }
+    }
+}
+
+impl StatementTarget {
+    /// Returns the statements for the columns and the key of `mirror`, and for those that the user
+    /// has set.
+    pub(super) fn statements(
+        &self,
+        write: PartialWrite,
+        mirror: &Proposal,
+    ) -> Result<ProposedStatements, ChoiceObstacle> {
+        let key = self.key(mirror)?;
+        let parameters = self.parameters(mirror, &key)?;
+        let insert = format!("  {},\n", toml::Value::from(self.insert(&parameters)));
+        let update = self.update(&parameters).map(toml::Value::from);
+        let statements = match (write, update) {
+            (PartialWrite::Keep, _) | (PartialWrite::Merge, None) => insert,
+            (PartialWrite::Merge, Some(update)) => format!("{insert}  {update},\n"),
+            (PartialWrite::Update, Some(update)) => {
+                format!("  {{ must_match = true, run = {update} }},\n")
+            }
+            (PartialWrite::Update, None) => return Err(ChoiceObstacle::OnlyKey),
+        };
+        let mut lines = ColumnLines::default();
+        for parameter in parameters {
+            lines.add(parameter.entry);
+        }
+        for line in mirror.columns.lines() {
+            match line {
+                ColumnLine::Column(_) => {}
+                ColumnLine::Disabled(column) => lines.add_disabled(column.clone()),
+                ColumnLine::Comment(comment) => lines.add_comment(comment),
+            }
+        }
+        Ok(ProposedStatements {
+            write,
+            key: key.iter().map(|column| column.name.clone()).collect(),
+            ledger: self.ledger.clone(),
+            sql: format!("[\n{statements}]"),
+            parameters: lines,
+        })
+    }
+
+    /// Returns the table's column for a name that the user has written, perhaps in another case.
+    fn column(&self, name: &str) -> Result<&ExistingColumn, ChoiceObstacle> {
+        let in_any_case = || {
+            let mut columns = self.table.columns.iter();
+            columns.find(|column| column.name.eq_ignore_ascii_case(name))
+        };
+        let column = self.table.column(name).or_else(in_any_case);
+        column.ok_or_else(|| ChoiceObstacle::UnknownColumn(name.to_owned()))
+    }
+
+    fn key(&self, mirror: &Proposal) -> Result<Vec<&ExistingColumn>, ChoiceObstacle> {
+        if mirror.key.is_empty() && self.outline.key.is_empty() {
+            return Err(ChoiceObstacle::NoKey);
+        }
+        let names = mirror.key.iter().chain(&self.outline.key);
+        names.map(|name| self.column(name)).collect()
+    }
+
+    /// Returns a parameter for each column that gets a value, in the order of the table.
+    fn parameters(
+        &self,
+        mirror: &Proposal,
+        key: &[&ExistingColumn],
+    ) -> Result<Vec<Parameter<'_>>, ChoiceObstacle> {
+        // The user's entries come first, so that they win.
+        let mut entries = Vec::new();
+        for (name, value) in &self.outline.values {
+            let options = self.outline.options.get(name).cloned().unwrap_or_default();
+            let name = &self.column(name)?.name;
+            entries.push(ProposedColumn::new(name, &value.to_string(), options));
+        }
+        entries.extend(mirror.columns.columns().cloned());
+
+        let mut parameters: Vec<Parameter<'_>> = Vec::new();
+        for column in &self.table.columns {
+            let is_key = key.iter().any(|of_key| of_key.name == column.name);
+            let Some(entry) = entries.iter().find(|entry| entry.name == column.name) else {
+                if is_key {
+                    return Err(ChoiceObstacle::UnsuppliedKey(column.name.clone()));
+                }
+                continue;
+            };
+            let is_taken = |name: &str| parameters.iter().any(|other| other.entry.name == name);
+            let name = numbered(parameter_name(&column.name), is_taken);
+            let options = parameter_options(&entry.options, column, is_key);
+            parameters.push(Parameter {
+                column,
+                entry: ProposedColumn::new(&name, &entry.from, options),
+                is_key,
+                is_updated: !(is_key || entry.options.insert_only || column.sql.is_identity),
+            });
+        }
+        Ok(parameters)
+    }
+
+    fn insert(&self, parameters: &[Parameter<'_>]) -> String {
+        let table = &self.table.sql.quoted_name;
+        let names = join(parameters, ", ", |parameter| {
+            Some(parameter.column.sql.quoted_name.clone())
+        });
+        let values = join(parameters, ", ", |parameter| {
+            let name = &parameter.entry.name;
+            Some(match &parameter.column.sql.default {
+                Some(default) if !parameter.is_key => format!("coalesce(:{name}, ({default}))"),
+                Some(_) | None => format!(":{name}"),
+            })
+        });
+        let mut columns = parameters.iter().map(|parameter| parameter.column);
+        let overriding = if columns.any(|column| column.sql.is_identity) {
+            " OVERRIDING SYSTEM VALUE"
+        } else {
+            ""
+        };
+        let from = if self.table.sql.needs_dual {
+            " FROM DUAL"
+        } else {
+            ""
+        };
+        let has_key = key_condition(parameters);
+        format!(
+            "    INSERT INTO {table} ({names}){overriding}\n    SELECT {values}{from}\n    \
+             WHERE NOT EXISTS (SELECT 1 FROM {table} WHERE {has_key})"
+        )
+    }
+
+    /// Returns `None` if no column can change.
+    fn update(&self, parameters: &[Parameter<'_>]) -> Option<String> {
+        let changes = join(parameters, ",\n      ", |parameter| {
+            let column = &parameter.column.sql.quoted_name;
+            let change = format!("{column} = coalesce(:{}, {column})", parameter.entry.name);
+            parameter.is_updated.then_some(change)
+        });
+        let table = &self.table.sql.quoted_name;
+        let has_key = key_condition(parameters);
+        (!changes.is_empty())
+            .then(|| format!("    UPDATE {table} SET\n      {changes}\n    WHERE {has_key}"))
+    }
+}
+
+fn key_condition(parameters: &[Parameter<'_>]) -> String {
+    join(parameters, " AND ", |parameter| {
+        let column = &parameter.column.sql.quoted_name;
+        let equation = format!("{column} = :{}", parameter.entry.name);
+        parameter.is_key.then_some(equation)
+    })
+}
+
+fn join(
+    parameters: &[Parameter<'_>],
+    separator: &str,
+    sql_of: impl Fn(&Parameter<'_>) -> Option<String>,
+) -> String {
+    let parts: Vec<_> = parameters.iter().filter_map(sql_of).collect();
+    parts.join(separator)
+}
+
+/// Returns a name that can follow a colon in a statement: one word that begins with a letter.
+fn parameter_name(column: &str) -> String {
+    let name = snake_case(column);
+    if name.starts_with(char::is_alphabetic) {
+        name
+    } else {
+        format!("column_{name}")
+    }
+}
+
+/// Gives a parameter the type of its column. The statements replace the options that only a mirror
+/// has.
+fn parameter_options(
+    of_mirror: &ColumnOptions,
+    column: &ExistingColumn,
+    is_key: bool,
+) -> ColumnOptions {
+    // A `unit` or `format` implies a type, which a column for text must not contradict.
+    let suits_options = |data_type: &DataType| {
+        let implied = of_mirror.declared_type();
+        *data_type == DataType::Date || implied.is_none_or(|implied| implied == *data_type)
+    };
+    let of_column = column.sql.parameter_type.clone().filter(suits_options);
+    ColumnOptions {
+        data_type: of_mirror.data_type.clone().or(of_column),
+        required: of_mirror.required || is_key,
+        use_default: false,
+        insert_only: false,
+        ..of_mirror.clone()
+    }
+}

@@ -1,0 +1,140 @@
+use super::existing_row::{ChoiceObstacle, PartialWrite};
+use super::existing_tests::{FitScenario, table};
+use super::statements::{ProposedStatements, StatementTarget};
+use crate::base::value::ColumnOptions;
+use crate::message::expression::RowExpression;
+use crate::sinks::TableOutline;
+
+fn statements(
+    write: PartialWrite,
+    definitions: &str,
+    outline: TableOutline,
+) -> Result<ProposedStatements, ChoiceObstacle> {
+    let bodies = [
+        r#"{"id":1,"state":"a","seen":1698240615123,"2fa":"b","order-no":3}"#,
+        r#"{"id":1}"#,
+    ];
+    let mirror = FitScenario::default().propose(definitions, &bodies);
+    let mut table = table(definitions);
+    table.sql.quoted_name = "[t]".to_owned();
+    let target = StatementTarget {
+        table,
+        outline,
+        ledger: "applied".to_owned(),
+    };
+    target.statements(write, &mirror)
+}
+
+/// The setting `sql`, read as TOML, with each statement on one line.
+fn sql_of(statements: &ProposedStatements) -> Vec<String> {
+    let file: toml::Table = format!("sql = {}", statements.sql).parse().unwrap();
+    let on_one_line = |setting: &toml::Value| {
+        let text = setting.get("run").unwrap_or(setting).as_str().unwrap();
+        text.split_whitespace().collect::<Vec<_>>().join(" ")
+    };
+    file["sql"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(on_one_line)
+        .collect()
+}
+
+#[test]
+fn each_choice_has_its_statements_and_all_have_the_same_parameters() {
+    let insert = "INSERT INTO [t] ([id], [state]) SELECT :id, coalesce(:state, ('new')) \
+        WHERE NOT EXISTS (SELECT 1 FROM [t] WHERE [id] = :id)";
+    let update = "UPDATE [t] SET [state] = coalesce(:state, [state]) WHERE [id] = :id";
+    for (write, expected) in [
+        (PartialWrite::Keep, vec![insert]),
+        (PartialWrite::Merge, vec![insert, update]),
+        (PartialWrite::Update, vec![update]),
+    ] {
+        let proposed =
+            statements(write, "id primary, state default", TableOutline::default()).unwrap();
+        assert_eq!(sql_of(&proposed), expected);
+        assert_eq!(
+            proposed.sql.contains("must_match"),
+            write == PartialWrite::Update
+        );
+        let parameters = r#"id = { from = "payload.id", type = "text", required = true }
+state = { from = "payload.state", type = "text" }
+"#;
+        assert!(proposed.parameters.to_string().starts_with(parameters));
+    }
+}
+
+#[test]
+fn a_parameter_has_a_name_that_sql_can_read_and_a_type_that_suits_its_unit() {
+    let definitions = "id primary identity, 2fa, Order-No, seen time";
+    let proposed = statements(PartialWrite::Keep, definitions, TableOutline::default()).unwrap();
+    let sql = sql_of(&proposed).concat();
+    assert!(
+        sql.contains("OVERRIDING SYSTEM VALUE SELECT :id, :column_2fa, :order_no, :seen WHERE"),
+        "{sql}"
+    );
+    let parameters = proposed.parameters.to_string();
+    assert!(
+        parameters.contains(r#"seen = { from = "payload.seen", unit = "ms" }"#),
+        "{parameters}"
+    );
+}
+
+#[test]
+fn the_users_key_and_columns_win() {
+    let mut outline = TableOutline {
+        key: vec!["CODE".to_owned()],
+        ..TableOutline::default()
+    };
+    let insert_only = ColumnOptions {
+        insert_only: true,
+        ..ColumnOptions::default()
+    };
+    for (name, from, options) in [
+        ("code", "tokens[1]", ColumnOptions::default()),
+        ("STATE", "payload.other", ColumnOptions::default()),
+        ("created", "timestamp", insert_only),
+    ] {
+        outline.add_column(
+            name.to_owned(),
+            RowExpression::parse(from).unwrap(),
+            options,
+        );
+    }
+    let proposed = statements(PartialWrite::Update, "code, state, created", outline).unwrap();
+    assert_eq!(
+        sql_of(&proposed),
+        ["UPDATE [t] SET [state] = coalesce(:state, [state]) WHERE [code] = :code"]
+    );
+    let parameters = proposed.parameters.to_string();
+    assert!(parameters.contains("payload.other") && !parameters.contains("insert_only"));
+}
+
+#[test]
+fn statements_need_a_key_with_values_and_an_update_needs_another_column() {
+    let with_key = |name: &str| TableOutline {
+        key: vec![name.to_owned()],
+        ..TableOutline::default()
+    };
+    for (definitions, outline, expected) in [
+        ("id, state", TableOutline::default(), ChoiceObstacle::NoKey),
+        (
+            "id, state",
+            with_key("x"),
+            ChoiceObstacle::UnknownColumn("x".to_owned()),
+        ),
+        (
+            "x, state",
+            with_key("x"),
+            ChoiceObstacle::UnsuppliedKey("x".to_owned()),
+        ),
+        (
+            "id primary",
+            TableOutline::default(),
+            ChoiceObstacle::OnlyKey,
+        ),
+    ] {
+        let refused = statements(PartialWrite::Update, definitions, outline);
+        assert_eq!(refused.unwrap_err(), expected);
+    }
+}
