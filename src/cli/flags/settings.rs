@@ -33,7 +33,8 @@ const SOURCE_KEYS: [&str; 10] = [
 /// Not a part of [`PipelineFlags`], because `audit` has a `--format` of its own.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct FormatFlag {
-    /// The format of files, objects or requests; text writes each payload unchanged
+    /// The format of files, objects or requests; text writes each payload unchanged, and a request's body
+    /// without quotes
     #[arg(long, requires = "to", value_parser = FORMATS, help_heading = heading::PIPELINE)]
     format: Option<String>,
 }

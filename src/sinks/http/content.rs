@@ -26,6 +26,13 @@ impl Content {
         }
     }
 
+    pub(super) const fn text() -> Self {
+        Self {
+            media_type: TEXT,
+            encoding: None,
+        }
+    }
+
     /// Describes the body that was written for a record.
     pub(super) fn of(record: &Record, content: RecordContent, body: &[u8]) -> Self {
         // In a raw payload, a bare number or string counts as text.

@@ -95,7 +95,14 @@ impl Draft {
             self.head = Some((url.of(record)?, headers));
         }
         if let Some(expression) = &settings.body {
-            json::write_on_one_line(&evaluate_body(expression, record)?, &mut self.body);
+            let body = evaluate_body(expression, record)?;
+            match unquoted(settings, &body) {
+                Some(text) => {
+                    let line = text.strip_suffix('\n').unwrap_or(&text);
+                    self.body.extend_from_slice(line.as_bytes());
+                }
+                None => json::write_on_one_line(&body, &mut self.body),
+            }
             self.body.push(b'\n');
         } else {
             self.encoder.write_record(record, &mut self.body)?;
@@ -154,9 +161,15 @@ impl Draft {
     /// Writes the body for a single message.
     fn write_body(&mut self, settings: &HttpSettings, record: &Record) -> Result<Content, Refusal> {
         if let Some(expression) = &settings.body {
+            let body = evaluate_body(expression, record)?;
+            let text = unquoted(settings, &body);
             self.body
-                .extend_from_slice(evaluate_body(expression, record)?.as_bytes());
-            return Ok(Content::json());
+                .extend_from_slice(text.as_deref().unwrap_or(&body).as_bytes());
+            return Ok(if settings.record == RecordContent::Raw {
+                Content::text()
+            } else {
+                Content::json()
+            });
         }
         self.encoder.write_alone(record, &mut self.body)?;
         Ok(Content::of(record, settings.record, &self.body))
@@ -291,6 +304,15 @@ fn evaluate_body<'a>(
         .json(record)
         .map_err(|failure| Refusal::by_sink(format!("sink.http.body: {failure}")))?
         .ok_or_else(|| Refusal::by_sink("the message has no value for sink.http.body"))
+}
+
+/// Returns the text of a result of `body`, if it is a string and the sink sends raw records.
+fn unquoted<'a>(settings: &HttpSettings, body: &'a str) -> Option<Cow<'a, str>> {
+    if settings.record == RecordContent::Raw {
+        json::string(body)
+    } else {
+        None
+    }
 }
 
 /// Adds the headers of the settings. A header whose value the message lacks is left out.
@@ -475,6 +497,26 @@ mod tests {
                 "{lines} {stated:?}"
             );
             assert_eq!(sent.body, payload);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_raw_body_is_plain_text_without_quotes() {
+        for (lines, count, expected) in [
+            (
+                r#"body = '"\"n\" is " + string(payload.n)'"#,
+                1,
+                "\"n\" is 1",
+            ),
+            ("body = 'payload.n'", 1, "1"),
+            ("body = '\"a\"'\nbatch = 'lines'", 2, "a\na\n"),
+            ("body = '\"a\\n\"'\nbatch = 'lines'", 2, "a\na\n"),
+            ("body = '[payload.n]'\nbatch = 'lines'", 2, "[1]\n[2]\n"),
+        ] {
+            let settings = format!("record = 'raw'\n{lines}");
+            let sent = request(&settings, &messages(1..=count)).await.unwrap();
+            assert_eq!(sent.body, expected, "{lines}");
+            assert_eq!(sent.headers[CONTENT_TYPE], TEXT, "{lines}");
         }
     }
 

@@ -47,8 +47,9 @@ pub struct HttpSettings {
     /// on by default.
     /// Example: `'payload.op == "remove"'`.
     pub(super) delete_when: Option<Expression>,
-    /// An expression whose result is sent as JSON instead of the payload, also within a batch. The
-    /// URL and the headers still read the whole payload. Example: `"payload.document"`.
+    /// An expression whose result is sent instead of the payload, also within a batch: as JSON, or
+    /// with `record = "raw"` as plain text. The URL and the headers still read the whole payload.
+    /// Example: `"payload.document"`.
     pub(super) body: Option<Expression>,
     /// What one request contains: one message (`none`), or a batch as `lines` (also called
     /// `ndjson`) or as a `json_array`. The messages of a batch have the same URL and headers.
@@ -280,7 +281,7 @@ impl SinkSettings for HttpSettings {
             "remove it, or set sink.http.batch = \"none\"",
         );
         checks.require(
-            self.body.is_none() || self.record == RecordContent::Payload,
+            self.body.is_none() || self.record != RecordContent::Full,
             &["body", "record"],
             "body and record both say what a request contains",
             "remove one of these keys",
