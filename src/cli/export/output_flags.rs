@@ -42,8 +42,9 @@ pub(super) struct OutputFlags {
     #[arg(long, value_name = "COLUMN", value_parser = ColumnFlag::parse_without_items)]
     #[arg(help_heading = heading::OUTPUT)]
     column: Vec<ColumnFlag>,
-    /// For CSV and Parquet: a column for each field of the messages; reads the messages twice
-    #[arg(long, conflicts_with = "column", help_heading = heading::OUTPUT)]
+    /// For CSV and Parquet: a column for each field of the messages; reads the messages twice.
+    /// --column then replaces the column of its name, or adds one
+    #[arg(long, help_heading = heading::OUTPUT)]
     propose_columns: bool,
     /// The full record (the default), only the payload as JSON, or its raw bytes as in --format text
     #[arg(long, value_parser = one_of(RecordContent::ALL, RecordContent::as_str))]

@@ -10,8 +10,10 @@ use super::reader::{BatchReceiver, ExportReader};
 use super::stages::MessageStages;
 use super::{ExportError, ExportFormat, ExportRequest, last, length};
 use crate::base::value::ColumnOptions;
+use crate::message::proposal::names::snake_case;
 use crate::message::record::{FieldPath, Record};
 use crate::nats::Batch;
+use crate::operations::arguments::ColumnFlag;
 use crate::operations::columns::{DEFAULT_SAMPLE_SIZE, ExportProposal};
 use crate::operations::progress::ProgressReporter;
 use crate::sinks::TableOutline;
@@ -52,6 +54,21 @@ pub(super) async fn propose(
         reader.progress.say(&format!("Note: {note}."));
     }
     Ok(Some(table))
+}
+
+/// Gives each flag the place and the name of the column that is named like it, or else a new column.
+pub(super) fn override_columns(table: &mut TableOutline, flags: Vec<ColumnFlag>) {
+    for flag in flags {
+        let options = ColumnOptions::default().with_type(flag.data_type);
+        let mut columns = table.values.iter_mut();
+        match columns.find(|(name, _)| *name == flag.name || *name == snake_case(&flag.name)) {
+            Some((name, value)) => {
+                *value = flag.value;
+                table.options.insert(name.clone(), options);
+            }
+            None => table.add_column(flag.name, flag.value, options),
+        }
+    }
 }
 
 fn fixed_columns(format: ExportFormat) -> TableOutline {

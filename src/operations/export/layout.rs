@@ -15,7 +15,8 @@ pub(crate) struct ExportLayout {
     pub(crate) record: RecordContent,
     /// For NDJSON.
     pub(crate) payload_mode: PayloadMode,
-    /// For CSV and Parquet. They replace the columns of the configuration.
+    /// For CSV and Parquet. They replace the columns of the configuration, or single proposed
+    /// columns.
     pub(crate) columns: Vec<ColumnFlag>,
     /// For CSV and Parquet: each field of the messages gets a column, instead of those.
     pub(crate) proposes_columns: bool,

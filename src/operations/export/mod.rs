@@ -158,13 +158,17 @@ pub(crate) async fn export(
     let (file, partial) = target.create()?;
     let mut selected = Box::pin(select(&reader, &request, &mut sequences, search_stages)).await;
 
-    let proposed = selected
+    let mut proposed = selected
         .as_mut()
         .ok()
         .and_then(|selection| selection.columns.take());
     let new_fields = proposed.as_ref().map(NewFieldWatch::new);
+    let mut layout = request.layout;
+    if let Some(table) = &mut proposed {
+        fields::override_columns(table, std::mem::take(&mut layout.columns));
+    }
     let table = proposed.or_else(|| request.pipeline?.sink.chosen().table_outline());
-    let encoder = ExportEncoder::new(request.layout, table, file)?;
+    let encoder = ExportEncoder::new(layout, table, file)?;
     let mut writer = ExportWriter::start(
         stages,
         encoder,
