@@ -263,6 +263,7 @@ pub(super) fn leaf(value: &Value, kind: &Kind) -> Result<(), InvalidValue> {
             .map_err(|error| InvalidValue::new(error.to_string(), error.remedy())),
         (Kind::Text(form), Value::String(text)) => form.check(text),
         (Kind::Choice(choices), Value::String(text)) => choice(text, choices),
+        (Kind::Choice(choices), Value::Bool(switch)) => choice(&switch.to_string(), choices),
         (Kind::Integer(range), Value::Number(number)) => match number.as_i128() {
             Some(number) => within(&number, range, *range.end() >= i64::MAX.into()),
             None => Err(InvalidValue::new(

@@ -25,7 +25,7 @@ const SECRETS: [(&str, &[&str]); 5] = [
 ];
 
 /// What other programs call a key or a choice, and what jetsink calls it. A pair counts where the second name is a candidate.
-const SYNONYMS: [(&[&str], &str); 14] = [
+const SYNONYMS: [(&[&str], &str); 16] = [
     (&["url", "urls", "server", "host", "address"], "servers"),
     (&["level", "log_level"], "filter"),
     (&["address", "addr", "bind", "port"], "listen"),
@@ -40,6 +40,8 @@ const SYNONYMS: [(&[&str], &str); 14] = [
     (&["webhook", "https"], "http"),
     (&["gz"], "gzip"),
     (&["zstandard"], "zstd"),
+    (&["true", "yes", "on", "array", "json"], "json_array"),
+    (&["false", "no", "off"], "none"),
 ];
 
 /// The remedy for an unknown key at `path`. `sink` is the chosen sink.
