@@ -161,6 +161,7 @@ const EXAMPLES: &[(&str, &[Example])] = &[
     ]),
     ("jetsink consumer show", &[
         ("The durable's settings and position", "jetsink consumer show -c orders.toml"),
+        ("The durable of a pipeline without a file", "jetsink consumer show --stream ORDERS --to archive"),
     ]),
     ("jetsink consumer plan", &[
         ("Exit code 2 means that there are changes", "jetsink consumer plan -c orders.toml"),

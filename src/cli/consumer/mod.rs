@@ -12,12 +12,13 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 
 use self::print::Printer;
+use super::flags::{EXIT_USAGE, PipelineFlags};
 use super::output::Format;
 use super::partition::PartitionFlag;
-use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, output};
+use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, fail, help, output};
 use crate::base::error::chain;
 use crate::config::Settings;
 use crate::jetstream::preflight::refused_dry_run;
@@ -35,7 +36,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) enum Command {
     /// Show the durable as the server has it, and its position
     #[command(alias = "info")]
-    Show(Arguments),
+    Show(Box<ShowArguments>),
     /// Show, field by field, how the durable must change to match the configuration
     Plan(Arguments),
     /// Create or change the durable to match the configuration; the durable keeps its position and
@@ -60,10 +61,47 @@ pub(super) struct Arguments {
     format: Format,
 }
 
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("source").args(["config", "stream"])))]
+// A command line of `jetsink run` can be repeated with these flags, which do not name the durable.
+#[command(mut_args(help::hide(&["column", "key", "since", "from_sequence", "dead_letter", "admin", "header"])))]
+pub(super) struct ShowArguments {
+    #[command(flatten)]
+    arguments: Arguments,
+    #[command(flatten)]
+    flags: PipelineFlags,
+}
+
+impl ShowArguments {
+    /// Loads the file, or the pipeline that the flags describe.
+    fn settings(&self) -> Result<Settings, ExitCode> {
+        let flags = match self.flags.with_placeholder_destination() {
+            Some(flags) if flags.names_durable() => flags,
+            Some(_) => {
+                let text = "a stream can have several durables; add --durable NAME, or the --to of \
+                            your jetsink run, from which its durable has its name";
+                return Err(fail(EXIT_USAGE, text));
+            }
+            None => self.flags.with_stored_format(),
+        };
+        let loaded = match flags.draft()? {
+            Some(mut draft) => {
+                draft.may_lack_columns = true;
+                draft.for_run().load()?
+            }
+            None => self.arguments.file.load_with(flags.assignments()?)?,
+        };
+        Ok(loaded.settings)
+    }
+}
+
 pub(super) fn run(command: &Command) -> Done {
-    let (Command::Show(arguments) | Command::Plan(arguments) | Command::Apply { arguments, .. }) =
-        command;
-    let settings = arguments.file.load()?.settings;
+    let (arguments, settings) = match command {
+        Command::Show(show) => (&show.arguments, show.settings()?),
+        Command::Plan(arguments) | Command::Apply { arguments, .. } => {
+            (arguments, arguments.file.load()?.settings)
+        }
+    };
     if !matches!(command, Command::Show(_)) {
         settings
             .require_sink("a change of the durable")
