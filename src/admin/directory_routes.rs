@@ -12,13 +12,14 @@ use axum::routing::get;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
+use super::description::PipelineDescription;
 use super::directory_status::FolderStatus;
 use super::listener::{
     Admin, AdminError, PipelineView, Routes, STANDS_STILL, html, json, metrics_response, plain,
     start,
 };
 use super::page;
-use super::status::{Pipeline, Status};
+use super::status::Status;
 use crate::diagnostics::NotReady;
 use crate::telemetry::{Health, Metrics, Role};
 
@@ -33,7 +34,7 @@ impl Pipelines {
         name: &str,
         metrics: Arc<Metrics>,
         health: Health,
-        pipeline: Pipeline,
+        pipeline: PipelineDescription,
     ) {
         let view = PipelineView::new(metrics, health, pipeline);
         self.0.lock().insert(name.to_owned(), view);
@@ -125,9 +126,7 @@ async fn show_overview(State(pipelines): State<Pipelines>) -> Response {
 }
 
 async fn show_page(State(pipelines): State<Pipelines>, Path(name): Path<String>) -> Response {
-    pipelines.respond_for(&name, |view| {
-        html(page::pipeline(&view.status(), Some(&name)))
-    })
+    pipelines.respond_for(&name, |view| view.page(Some(&name)))
 }
 
 async fn show_all_statuses(State(pipelines): State<Pipelines>) -> Response {

@@ -26,6 +26,7 @@ use tokio::time::Sleep;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::description::PipelineDescription;
 use super::history::History;
 use super::status::{Pipeline, Status};
 use super::{hosts, page, trends};
@@ -85,7 +86,7 @@ pub(super) struct PipelineView {
     pub(super) metrics: Arc<Metrics>,
     pub(super) health: Health,
     history: Arc<History>,
-    pipeline: Arc<Pipeline>,
+    pipeline: Arc<PipelineDescription>,
     _sampler: Arc<AbortOnDropHandle<()>>,
 }
 
@@ -108,6 +109,7 @@ pub async fn serve(
     pipeline: Pipeline,
     shutdown: CancellationToken,
 ) -> Result<Admin, AdminError> {
+    let pipeline = PipelineDescription::of(pipeline);
     serve_pipeline(listen, &[], metrics, health, pipeline, shutdown).await
 }
 
@@ -117,7 +119,7 @@ pub(crate) async fn serve_pipeline(
     allowed_hosts: &[String],
     metrics: Arc<Metrics>,
     health: Health,
-    pipeline: Pipeline,
+    pipeline: PipelineDescription,
     shutdown: CancellationToken,
 ) -> Result<Admin, AdminError> {
     let view = PipelineView::new(metrics, health, pipeline);
@@ -167,7 +169,7 @@ async fn show_metrics(State(view): State<PipelineView>) -> Response {
 }
 
 async fn show_page(State(view): State<PipelineView>) -> Response {
-    html(page::pipeline(&view.status(), None))
+    view.page(None)
 }
 
 async fn show_status(State(view): State<PipelineView>) -> Response {
@@ -176,7 +178,11 @@ async fn show_status(State(view): State<PipelineView>) -> Response {
 
 impl PipelineView {
     /// Begins to sample the history and to update its warnings, until the last clone is dropped.
-    pub(super) fn new(metrics: Arc<Metrics>, health: Health, pipeline: Pipeline) -> Self {
+    pub(super) fn new(
+        metrics: Arc<Metrics>,
+        health: Health,
+        pipeline: PipelineDescription,
+    ) -> Self {
         let history = Arc::new(History::default());
         let sampling =
             Arc::clone(&history).record_samples(Arc::clone(&metrics), health.activity().clone());
@@ -195,7 +201,17 @@ impl PipelineView {
 
     pub(super) fn status(&self) -> Status {
         self.refresh_warnings();
-        Status::now(&self.metrics, &self.health, &self.history, &self.pipeline)
+        Status::now(
+            &self.metrics,
+            &self.health,
+            &self.history,
+            &self.pipeline.names,
+        )
+    }
+
+    /// `name` is that of the pipeline in a directory.
+    pub(super) fn page(&self, name: Option<&str>) -> Response {
+        html(page::pipeline(&self.status(), name, &self.pipeline))
     }
 
     /// Every response shows the warnings of this moment, so that all responses agree.
@@ -437,7 +453,11 @@ mod tests {
     async fn a_warning_begins_and_lasts_without_requests() {
         let metrics = Arc::new(Metrics::new().unwrap());
         let health = Health::new();
-        let _shown = PipelineView::new(Arc::clone(&metrics), health.clone(), Pipeline::default());
+        let _shown = PipelineView::new(
+            Arc::clone(&metrics),
+            health.clone(),
+            PipelineDescription::default(),
+        );
         metrics.exhausted_messages.set(1_u64);
         for seconds in [15, 120] {
             tokio::time::sleep(Duration::from_secs(seconds)).await;

@@ -8,6 +8,7 @@
 //! `top`.
 
 mod counts;
+mod description;
 mod directory_routes;
 mod directory_status;
 mod history;
@@ -22,6 +23,7 @@ mod trends;
 mod wording;
 
 pub use counts::{Rates, Totals};
+pub(crate) use description::PipelineDescription;
 pub(crate) use directory_routes::{Pipelines, serve_directory};
 pub use directory_status::FolderStatus;
 pub(crate) use listener::serve_pipeline;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::human;
 use super::status::{Pipeline, Reason, Status, non_negative};
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
+use crate::base::derived_durable;
 use crate::diagnostics::NotReady;
 use crate::diagnostics::row_of;
 use crate::telemetry::Role;
@@ -209,6 +210,15 @@ impl Pipeline {
             format!("{} → {}", self.stream, self.sink())
         } else {
             "no valid configuration".to_owned()
+        }
+    }
+
+    /// The name of the durable, or the [route](Self::route) if that name is derived.
+    pub(crate) fn title(&self) -> String {
+        if derived_durable::is_derived(&self.durable) {
+            self.route()
+        } else {
+            self.durable.clone()
         }
     }
 

@@ -14,6 +14,7 @@
 //! | `backoff`, `log_throttle` | the delays between retries; log lines that would repeat |
 //! | `input`, `variable` | bounded reads of the files that a user names; environment variables |
 //! | `pipeline_name` | the pipeline for which a thread works, for log lines |
+//! | `derived_durable` | the name of a durable that the user has not named |
 //! | `closed_set`, `text` | enums with stable names; plurals, UUIDs and similar names |
 //! | `tls` | verifies the certificate of a server |
 //! | `terminal` | colour and wrapped lines |
@@ -23,6 +24,7 @@ pub(crate) mod activity;
 pub(crate) mod backoff;
 pub mod clock;
 pub(crate) mod closed_set;
+pub(crate) mod derived_durable;
 pub mod error;
 #[cfg(feature = "testing")]
 pub mod failpoint;

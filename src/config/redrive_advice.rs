@@ -7,6 +7,8 @@ use crate::base::input::{Input, expand_home};
 use crate::base::text::shell_word;
 use crate::nats::BindMode;
 
+const WITH_VARIABLES: &str = " with the daemon's JETSINK_ variables";
+
 /// Where another command finds the same configuration. It is no setting, so all values are equal.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -15,6 +17,8 @@ pub struct Location {
     has_variables: bool,
     /// Set if the flags of `jetsink run` describe the whole pipeline.
     pub(crate) flag_commands: Option<Box<FlagCommands>>,
+    /// For such a pipeline: the `jetsink dlq ui` for its server and its dead-letter stream.
+    pub(crate) console_of_flags: Option<String>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -45,6 +49,7 @@ impl Location {
             source,
             has_variables: environment.has_variables(),
             flag_commands: None,
+            console_of_flags: None,
         }
     }
 
@@ -65,17 +70,55 @@ impl Location {
         }
     }
 
+    /// The command that opens the console. In a directory, the console shows all pipelines.
+    pub(crate) fn console_command(&self) -> String {
+        if let Some(command) = &self.console_of_flags {
+            return command.clone();
+        }
+        let config = match &self.source {
+            Source::Unsaved => Some(Path::new("FILE")),
+            Source::Variables => None,
+            Source::File(file) => Some(file.as_path()),
+            Source::FileOfDirectory(file) => file.parent(),
+        };
+        self.shell_line("dlq ui", config)
+    }
+
+    /// The command that gives a new column its values in earlier rows.
+    pub(crate) fn fill_command(&self) -> String {
+        let config = match &self.source {
+            _ if self.flag_commands.is_some() => {
+                return "jetsink audit --fill COLUMN  # with the flags of jetsink run".to_owned();
+            }
+            Source::Unsaved => Some(Path::new("FILE")),
+            Source::Variables => None,
+            Source::File(file) | Source::FileOfDirectory(file) => Some(file.as_path()),
+        };
+        self.shell_line("audit --fill COLUMN", config)
+    }
+
+    /// `jetsink COMMAND -c CONFIG`, with a comment about the variables that it needs.
+    fn shell_line(&self, command: &str, config: Option<&Path>) -> String {
+        let mut line = command_line(command, config);
+        line.extend(self.has_variables.then(|| format!("  #{WITH_VARIABLES}")));
+        line
+    }
+
     /// `run: jetsink COMMAND -c CONFIG`
     fn advise(&self, command: &str, config: Option<&Path>) -> String {
         let variables = if self.has_variables {
-            " with the daemon's JETSINK_ variables"
+            WITH_VARIABLES
         } else {
             ""
         };
-        let mut advice = format!("run{variables}: jetsink {command}");
-        advice.extend(config.map(|path| format!(" -c {}", shell_word(&path.to_string_lossy()))));
-        advice
+        format!("run{variables}: {}", command_line(command, config))
     }
+}
+
+fn command_line(command: &str, config: Option<&Path>) -> String {
+    let mut line = format!("jetsink {command}");
+    line.extend(config.map(|path| format!(" -c {}", shell_word(&path.to_string_lossy()))));
+    line
 }
 
 impl Settings {
@@ -151,6 +194,25 @@ mod tests {
             let location = Location::new(Path::new("a.toml"), &Environment::with([(name, "a")]));
             let advice = location.advise("audit", None);
             assert_eq!(advice.contains("variables"), is_mentioned, "{name}");
+        }
+    }
+
+    #[test]
+    fn the_console_gets_the_file_or_the_whole_directory() {
+        for (source, config) in [
+            (Source::File("/my/a.toml".into()), " -c /my/a.toml"),
+            (Source::FileOfDirectory("/my/a.toml".into()), " -c /my"),
+            (Source::Variables, ""),
+            (Source::Unsaved, " -c FILE"),
+        ] {
+            let location = Location {
+                source,
+                ..Location::default()
+            };
+            assert_eq!(
+                location.console_command(),
+                format!("jetsink dlq ui{config}")
+            );
         }
     }
 

@@ -47,7 +47,7 @@ use self::process::Runtimes;
 use self::reload::ConfigSource;
 use self::signals::{Listener, StopSignals};
 use self::supervisor::supervise;
-use crate::admin::Pipeline as PipelineStatus;
+use crate::admin::PipelineDescription;
 use crate::admin::{self, Admin, AdminError};
 use crate::base::error::chain;
 use crate::config::{Loaded, Settings};
@@ -241,7 +241,7 @@ async fn start_admin(
     let Some(address) = settings.admin.listen else {
         return Ok(None);
     };
-    let pipeline = pipeline_status(settings);
+    let pipeline = describe_pipeline(settings);
     let (hosts, metrics) = (&settings.admin.allowed_hosts, Arc::clone(metrics));
     let admin = admin::serve_pipeline(
         address,
@@ -255,11 +255,15 @@ async fn start_admin(
     Ok(Some(admin))
 }
 
-fn pipeline_status(settings: &Settings) -> PipelineStatus {
-    PipelineStatus {
-        stream: settings.consumer.stream.to_string(),
-        durable: settings.consumer.durable.to_string(),
-        destination: settings.sink.chosen().destination(),
+fn describe_pipeline(settings: &Settings) -> PipelineDescription {
+    PipelineDescription {
+        names: admin::Pipeline {
+            stream: settings.consumer.stream.to_string(),
+            durable: settings.consumer.durable.to_string(),
+            destination: settings.sink.chosen().destination(),
+        },
+        console_command: settings.location.console_command(),
+        fill_command: settings.location.fill_command(),
     }
 }
 

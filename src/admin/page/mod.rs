@@ -11,10 +11,12 @@ use askama::Template;
 
 use self::chart::Chart;
 use self::stages::Stage;
+use super::description::PipelineDescription;
 use super::human;
 use super::partition_status::PartitionedStatus;
 use super::status::Status;
 use super::wording::Tone;
+use crate::base::derived_durable;
 use crate::telemetry::{Role, VERSION};
 
 const STYLE: &str = concat!(include_str!("../theme.css"), include_str!("page.css"));
@@ -27,7 +29,10 @@ const MAX_CHANGES: usize = 10;
 struct PipelinePage<'a> {
     frame: Frame,
     name: String,
+    /// What the name leaves open: the route, or the durable.
+    subtitle: String,
     is_in_directory: bool,
+    description: &'a PipelineDescription,
     status: &'a Status,
     tone: &'static str,
     /// How long the pipeline has been ready, or not ready.
@@ -96,8 +101,18 @@ struct PipelineRow<'a> {
 }
 
 /// Renders the page of a pipeline. `name` is its name in a directory.
-pub(super) fn pipeline(status: &Status, name: Option<&str>) -> askama::Result<String> {
-    let shown_name = title_of(name.unwrap_or(&status.pipeline.durable), status);
+pub(super) fn pipeline(
+    status: &Status,
+    name: Option<&str>,
+    description: &PipelineDescription,
+) -> askama::Result<String> {
+    let names = &status.pipeline;
+    let shown_name = name.map_or_else(|| names.title(), |name| title_of(name, status));
+    let subtitle = if name.is_none() && derived_durable::is_derived(&names.durable) {
+        format!("Durable {}", names.durable)
+    } else {
+        names.route()
+    };
     let problems = status.problems();
     let code = problems
         .first()
@@ -126,6 +141,8 @@ pub(super) fn pipeline(status: &Status, name: Option<&str>) -> askama::Result<St
     PipelinePage {
         frame: Frame::new(title, name),
         name: shown_name,
+        subtitle,
+        description,
         is_in_directory: name.is_some(),
         status,
         tone: class(status.tone()),
@@ -181,7 +198,7 @@ pub(super) fn partitions(all: &PartitionedStatus) -> askama::Result<String> {
         Some(Tone::Warn | Tone::Bad) => (Tone::Warn, "Ready, with warnings"),
     };
     let fleet = &all.fleet;
-    let heading = format!("{} on daemon {}", fleet.pipeline.durable, fleet.daemon);
+    let heading = format!("{} on daemon {}", fleet.pipeline.title(), fleet.daemon);
     OverviewPage {
         frame: Frame::new(format!("{heading}: {headline}"), None),
         heading,
@@ -270,12 +287,32 @@ mod tests {
             );
             status.dead_letters.in_stream = Some(2);
             status.dead_letters.depth = Some(depth);
-            assert_eq!(pipeline(&status, None).unwrap().contains(MARK), depth > 0);
+            let page = pipeline(&status, None, &PipelineDescription::default());
+            assert_eq!(page.unwrap().contains(MARK), depth > 0);
             (name.to_owned(), status)
         });
         let page = overview(&statuses.into()).unwrap();
         let (first, second) = page.split_once("<h2>a</h2>").unwrap();
         assert!(first.contains(MARK) && !second.contains(MARK), "{page}");
+    }
+
+    #[tokio::test]
+    async fn a_page_leads_with_the_route_only_if_the_name_is_derived() {
+        for (durable, heading) in [
+            ("http-1c5f6ab32ed6", "ORDERS → https://a"),
+            ("hook", "hook"),
+        ] {
+            let names = Pipeline {
+                stream: "ORDERS".into(),
+                durable: durable.into(),
+                destination: "to https://a".into(),
+            };
+            let metrics = Metrics::new().unwrap();
+            let status = Status::now(&metrics, &Health::new(), &History::default(), &names);
+            let page = pipeline(&status, None, &PipelineDescription::of(names)).unwrap();
+            assert!(page.contains(&format!("<h1>{heading}</h1>")), "{page}");
+            assert!(page.contains(&format!("<title>{heading}: ")), "{page}");
+        }
     }
 
     #[tokio::test]
@@ -290,7 +327,11 @@ mod tests {
         };
         let metrics = Metrics::new().unwrap();
         let status = Status::now(&metrics, &health, &History::default(), &names);
-        let one = pipeline(&status, Some(markup)).unwrap();
+        let description = PipelineDescription {
+            console_command: markup.into(),
+            ..PipelineDescription::default()
+        };
+        let one = pipeline(&status, Some(markup), &description).unwrap();
         let all = overview(&BTreeMap::from([(markup.to_owned(), status)])).unwrap();
         for page in [one, all] {
             assert!(page.contains("&#60;img onload=&#34;x&#34;&#62;&#38;"));

@@ -8,6 +8,7 @@ use sha2::{Digest as _, Sha256};
 use super::server::{Secrets, Server};
 use super::text::Text;
 use super::{PipelineFlags, route};
+use crate::base::derived_durable;
 use crate::base::text::shell_word;
 use crate::base::value::{InvalidValue, Url};
 use crate::cli::output::to_stderr;
@@ -16,9 +17,6 @@ use crate::config::Assignment;
 use crate::operations::arguments::WrittenTime;
 use crate::sinks::setting_flags::own_part_keys;
 use crate::sinks::{Address, Destination};
-
-/// How much of the digest the name of a durable has.
-const DIGEST_BYTES: usize = 6;
 
 /// Where a new durable starts, if not at the first message.
 #[derive(Clone, Copy, Debug)]
@@ -325,11 +323,5 @@ fn durable_name(
     let subjects = subjects.join(" ");
     let mut parts = vec![stream, &subjects, sink, to.identity()];
     parts.extend(route.iter().map(String::as_str));
-    let digest = Sha256::digest(parts.join("\n"));
-    let digest: String = digest
-        .iter()
-        .take(DIGEST_BYTES)
-        .map(|byte| format!("{byte:02x}"))
-        .collect();
-    format!("{sink}-{digest}")
+    derived_durable::name(sink, &Sha256::digest(parts.join("\n")))
 }

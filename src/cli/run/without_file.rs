@@ -42,6 +42,11 @@ pub(super) fn prepare(
             "Rejected messages need a dead-letter stream; add --dlq-init to create it.\n",
         ),
     }
+    // Until it exists, the stream can only be expected under the name that `--dlq-init` gives it.
+    let usual = || format!("{}_DLQ", loaded.settings.consumer.stream);
+    let stream = survey.dead_letter_stream.clone().unwrap_or_else(usual);
+    let console = draft.dlq_command("ui", &[("--stream", stream)]);
+    loaded.settings.location.console_of_flags = Some(console.trim().to_owned());
     if loaded.settings.sink.chosen().writes_to_stdout() {
         stop_with_reader();
     }

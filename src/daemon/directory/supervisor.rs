@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
 use super::PipelineFailure;
-use crate::admin::Pipeline as PipelineStatus;
+use crate::admin::PipelineDescription;
 use crate::base::pipeline_name;
 use crate::config::directory::{
     Checked, ConfigDirectory, PipelineFile, ProcessSettings, conflict, refusal, wrong_file,
@@ -24,7 +24,7 @@ use crate::config::{ConfigError, Environment};
 use crate::daemon::exit::Exit;
 use crate::daemon::member::{Member, STOP_MARGIN, Shared, Telemetry, Threads};
 use crate::daemon::signals::Listener;
-use crate::daemon::{FLUSH_TIMEOUT, pipeline_status, process, systemd};
+use crate::daemon::{FLUSH_TIMEOUT, describe_pipeline, process, systemd};
 use crate::nats::{OnGone, OwnPulls};
 use crate::pipeline::{Backfill, longest_stop};
 use crate::telemetry::{Metrics, Reload};
@@ -286,7 +286,7 @@ impl Supervisor {
                 return self.refuse(name, format!("cannot start its threads: {error}; {remedy}"));
             }
         };
-        let Some(telemetry) = self.register(name, pipeline_status(&file.loaded.settings)) else {
+        let Some(telemetry) = self.register(name, describe_pipeline(&file.loaded.settings)) else {
             return;
         };
         info!("the pipeline starts");
@@ -322,7 +322,7 @@ impl Supervisor {
                 telemetry.metrics.reloads.increment(Reload::Failed);
                 Some(telemetry)
             }
-            None => self.register(name, PipelineStatus::default()),
+            None => self.register(name, PipelineDescription::default()),
         };
         if let Some(telemetry) = telemetry {
             telemetry.health.note_fatal(error.clone());
@@ -340,7 +340,7 @@ impl Supervisor {
     }
 
     /// Makes the metrics and health of a pipeline, and registers them with the admin listener.
-    fn register(&self, name: &str, status: PipelineStatus) -> Option<Telemetry> {
+    fn register(&self, name: &str, status: PipelineDescription) -> Option<Telemetry> {
         let shown =
             Metrics::of_pipeline(name).map(|metrics| self.shared.show(name, metrics, status));
         // This fails only by a bug, which the metrics of the process would have shown first.

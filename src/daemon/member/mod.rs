@@ -16,7 +16,7 @@ use tracing::{error, warn};
 
 pub(super) use self::threads::Threads;
 use super::systemd;
-use crate::admin::{Pipeline as PipelineStatus, Pipelines};
+use crate::admin::{PipelineDescription, Pipelines};
 use crate::base::error::chain;
 use crate::config::{ConfigError, Effective, Loaded, Settings};
 use crate::daemon::exit::Exit;
@@ -62,7 +62,12 @@ impl Shared {
     }
 
     /// Shows a pipeline with these metrics and a new health, in place of an earlier one.
-    pub(super) fn show(&self, name: &str, metrics: Metrics, status: PipelineStatus) -> Telemetry {
+    pub(super) fn show(
+        &self,
+        name: &str,
+        metrics: Metrics,
+        status: PipelineDescription,
+    ) -> Telemetry {
         let metrics = Arc::new(metrics);
         let health = Health::new();
         if let Some(view) = &self.view {

@@ -40,7 +40,7 @@ use super::member::Shared;
 use super::reload::ConfigSource;
 use super::signals::Listener;
 use super::{
-    FLUSH_TIMEOUT, Preparation, cannot_start, finish, pipeline_status, process,
+    FLUSH_TIMEOUT, Preparation, cannot_start, describe_pipeline, finish, process,
     run_on_control_thread, start_logs, start_traces, systemd,
 };
 use crate::admin::{self, Fleet, Pipelines};
@@ -104,7 +104,7 @@ async fn serve(
     let mut admin = None;
     if let Some(address) = settings.admin.listen {
         let fleet = Fleet {
-            pipeline: pipeline_status(&settings),
+            pipeline: describe_pipeline(&settings).names,
             daemon: placement.daemon,
             daemons: placement.daemons,
         };

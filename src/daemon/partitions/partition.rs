@@ -14,9 +14,9 @@ use super::placement::Placement;
 use super::reloads::Reloader;
 use crate::base::error::chain;
 use crate::config::Settings;
+use crate::daemon::describe_pipeline;
 use crate::daemon::exit::Exit;
 use crate::daemon::member::{Member, STOP_MARGIN, Shared, Telemetry, Threads};
-use crate::daemon::pipeline_status;
 use crate::diagnostics::NotReady;
 use crate::nats::{ConsumerSettings, NatsError, Occupancy, OccupancyReader, OwnPulls};
 use crate::pipeline::longest_stop;
@@ -69,7 +69,7 @@ impl<'a> Partition<'a> {
         settings: &'a Settings,
     ) -> Result<Self, MetricsError> {
         let metrics = Metrics::of_partition(number)?;
-        let status = pipeline_status(settings);
+        let status = describe_pipeline(settings);
         let partition = Self {
             common,
             consumer: &settings.consumer,
