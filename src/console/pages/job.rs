@@ -11,6 +11,7 @@ use indicatif::HumanCount;
 
 use super::body::Body;
 use super::text::{Meter, advice, letters, long};
+use super::titles::counts_by_title;
 use super::{Page, Problem, render};
 use crate::console::Console;
 use crate::console::job::{Job, State as JobState};
@@ -170,7 +171,7 @@ impl<'a> Ready<'a> {
         facts.push(("Sequences", format!("from {first} to {last}")));
         facts.push((
             "Pipelines",
-            long(&preview.durables.by_pipeline(&preview.pipelines)),
+            counts_by_title(&preview.durables, &preview.pipelines),
         ));
         match &work.action {
             Action::Redrive { route, rate, .. } => {

@@ -9,6 +9,7 @@ use axum::response::{IntoResponse as _, Response};
 
 use super::body::Body;
 use super::text::{PreviewText, Row, age, long, short, time};
+use super::titles::title_of;
 use super::{Page, Problem, render};
 use crate::base::position::Position;
 use crate::config::Settings;
@@ -145,6 +146,10 @@ pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): R
         (Err(why), _) | (_, Err(why)) => Forecast::unknown(&why.0),
     };
     let pipeline = pipeline.ok();
+    let title = match (&pipelines, &letter.summary.stream, &letter.summary.consumer) {
+        (Ok(pipelines), Some(stream), Some(durable)) => title_of(pipelines, stream, durable),
+        _ => None,
+    };
     let error = letter.summary.error.as_deref().unwrap_or_default();
     let original = original.as_ref().map_err(KeepReason::to_string);
 
@@ -168,7 +173,7 @@ pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): R
             .link(&[]),
         neighbours,
         can_delete: !session.state.keeps_all,
-        facts: facts(&letter, pipeline.and_then(|pipeline| pipeline.name.clone())),
+        facts: facts(&letter, title),
         headers: original
             .clone()
             .and_then(|original| headers(original, position.as_ref())),

@@ -8,6 +8,7 @@ mod letter;
 mod overview;
 mod prepare;
 pub(super) mod text;
+mod titles;
 
 use std::sync::Arc;
 

@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use super::chart::Chart;
 use super::letter::payload_start;
 use super::text::{Meter, Row, letters, long, short};
+use super::titles::{counts_by_title, title_of};
 use super::{Problem, render};
 use crate::base::reason::Stage;
 use crate::console::Console;
@@ -218,7 +219,7 @@ impl Results {
             headline: format!("{}{so_far}", letters(findings.letters)),
             matching: findings.letters,
             stream_messages: HumanCount(survey.stream.messages),
-            durables: long(&findings.durables.by_pipeline(pipelines)),
+            durables: counts_by_title(&findings.durables, pipelines),
             can_delete: !survey.stream.keeps_all,
             reading: findings
                 .ending
@@ -303,13 +304,13 @@ fn group_values(
         // An empty value would remove the filter, and `-` stands for a missing reason.
         let is_linked = !["", "-"].contains(&value) && value.len() <= MAX_LINKED_BYTES;
         let consumer = value.split_once(" on ").filter(|_| field == "consumer");
-        let name = consumer.and_then(|(durable, stream)| pipelines.name_of(stream, durable));
+        let title = consumer.and_then(|(durable, stream)| title_of(pipelines, stream, durable));
         let filter = match consumer {
             Some((durable, stream)) => view.filter.with(field, durable).with("from-stream", stream),
             None => view.filter.with(field, value),
         };
         GroupValue {
-            value: short(name.unwrap_or(value)),
+            value: short(title.as_deref().unwrap_or(value)),
             count: format!("{bound}{}", HumanCount(count.at_least)),
             percent: (count.at_least * 100).div_ceil(highest),
             link: is_linked.then(|| view.link(&filter, &[])),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use indicatif::{HumanCount, HumanDuration};
 
+use super::titles::title_of;
 use crate::admin::human;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::text::on_one_line;
@@ -115,10 +116,10 @@ impl Row {
         }
     }
 
-    /// The name of its pipeline, or else its durable.
+    /// The title of its pipeline, or else its durable.
     pub(super) fn pipeline(&self, pipelines: &KnownPipelines) -> String {
-        let name = pipelines.name_of(&self.stream, &self.durable);
-        name.map_or_else(|| self.durable.clone(), short)
+        let title = title_of(pipelines, &self.stream, &self.durable);
+        title.map_or_else(|| self.durable.clone(), |title| short(&title))
     }
 
     pub(super) fn time(&self) -> String {

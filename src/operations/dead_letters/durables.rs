@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::pipelines::KnownPipelines;
 use super::session::DlqSession;
 use crate::base::text::on_one_line;
 use crate::dead_letter::Summary;
@@ -47,14 +46,15 @@ impl CountsByDurable {
         !pipelines.is_empty() && !self.named.keys().all(is_own)
     }
 
-    /// Lists the counts. A durable of one of these pipelines appears under the pipeline's name.
-    pub(crate) fn by_pipeline(&self, pipelines: &KnownPipelines) -> String {
-        let named = self.named.iter().map(|((durable, stream), count)| {
-            match pipelines.name_of(stream, durable) {
-                Some(name) => format!("{name} ({count})"),
-                None => format!("{durable} on {stream} ({count})"),
-            }
-        });
+    /// Lists the counts. `title_of` gets a stream and a durable, and can give them another name.
+    pub(crate) fn listed(&self, title_of: impl Fn(&str, &str) -> Option<String>) -> String {
+        let named =
+            self.named.iter().map(
+                |((durable, stream), count)| match title_of(stream, durable) {
+                    Some(title) => format!("{title} ({count})"),
+                    None => format!("{durable} on {stream} ({count})"),
+                },
+            );
         let others = (self.others > 0).then(|| format!("others ({})", self.others));
         on_one_line(&named.chain(others).collect::<Vec<_>>().join(", "))
     }
@@ -73,7 +73,7 @@ impl CountsByDurable {
 /// `archive on ORDERS (3), billing on ORDERS (1)`
 impl fmt::Display for CountsByDurable {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.by_pipeline(&KnownPipelines::default()))
+        formatter.write_str(&self.listed(|_, _| None))
     }
 }
 

@@ -242,11 +242,10 @@ impl KnownPipelines {
         self.list.is_empty() && self.directory.is_none()
     }
 
-    /// The name of the directory's pipeline that has this durable.
-    pub(crate) fn name_of(&self, stream: &str, durable: &str) -> Option<&str> {
+    /// The pipeline that has this durable.
+    pub(crate) fn of_durable(&self, stream: &str, durable: &str) -> Option<&KnownPipeline> {
         let mut pipelines = self.list.iter();
-        let pipeline = pipelines.find(|pipeline| pipeline.has_durable(stream, durable))?;
-        pipeline.name.as_deref()
+        pipelines.find(|pipeline| pipeline.has_durable(stream, durable))
     }
 
     /// The pipeline that has made a dead letter, with its index in [`all`](Self::all).

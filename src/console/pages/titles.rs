@@ -1,0 +1,62 @@
+//! What the console calls a pipeline.
+
+use super::text::long;
+use crate::admin::Pipeline;
+use crate::base::derived_durable;
+use crate::operations::dead_letters::durables::CountsByDurable;
+use crate::operations::dead_letters::pipelines::KnownPipelines;
+
+/// Returns the pipeline's name in its directory. For a derived durable without such a name, returns
+/// the stream and the destination. `None` if the user has named the durable.
+pub(super) fn title_of(pipelines: &KnownPipelines, stream: &str, durable: &str) -> Option<String> {
+    let pipeline = pipelines.of_durable(stream, durable);
+    if let Some(name) = pipeline.and_then(|pipeline| pipeline.name.clone()) {
+        return Some(name);
+    }
+    if !derived_durable::is_derived(durable) {
+        return None;
+    }
+    // A dead letter does not name the destination, but the durable begins with the kind of its sink.
+    let destination = pipeline.map_or_else(
+        || durable.to_owned(),
+        |pipeline| pipeline.settings().sink.chosen().destination(),
+    );
+    let names = Pipeline {
+        stream: stream.to_owned(),
+        durable: durable.to_owned(),
+        destination,
+    };
+    Some(names.route())
+}
+
+/// Lists the number of dead letters of each pipeline.
+pub(super) fn counts_by_title(counts: &CountsByDurable, pipelines: &KnownPipelines) -> String {
+    long(&counts.listed(|stream, durable| title_of(pipelines, stream, durable)))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::config::{self, Environment};
+
+    #[test]
+    fn a_derived_name_gives_way_to_the_stream_and_a_known_destination() {
+        let known = "file-1c5f6ab32ed6";
+        let text = format!(
+            "nats.servers = ['127.0.0.1:1']\nconsumer = {{ stream = 'S', durable = '{known}' }}\n\
+             sink = {{ type = 'file', file.directory = '/out' }}"
+        );
+        let file = Path::new("a.toml");
+        let loaded = config::parse(&text, file, &Environment::with([])).unwrap();
+        let pipelines = KnownPipelines::of_file(file, loaded);
+        for (durable, expected) in [
+            (known, Some("S → directory /out")),
+            ("http-0123456789ab", Some("S → http-0123456789ab")),
+            ("archive", None),
+        ] {
+            assert_eq!(title_of(&pipelines, "S", durable).as_deref(), expected);
+        }
+    }
+}
