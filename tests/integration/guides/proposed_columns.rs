@@ -6,8 +6,8 @@ use super::blocks;
 use super::examples::guide;
 use super::table_recipes::database::Database;
 use crate::servers::Postgres;
-use crate::support::ServerKind;
 use crate::support::shell::{Shell, assert_ended};
+use crate::support::{CommandOutput, ServerKind};
 
 /// Runs the first commands of a recipe as a backfill into this database.
 async fn follow(recipe: &str, shell: &Shell, database: &Database) {
@@ -100,4 +100,155 @@ async fn columns_needs_no_database_and_creates_none() {
         assert!(text.contains(&line), "{text}");
     }
     assert!(!shell.path("new.db").exists());
+}
+
+/// A shell with these events, and a database with these statements.
+async fn with_events(events: &[&str], statements: &[&str]) -> (Shell, Database, String) {
+    let shell = Shell::new(ServerKind::New).await;
+    for event in events {
+        shell.client.publish("orders.changed", *event).await;
+    }
+    let database = Database::sqlite();
+    for statement in statements {
+        database.sql(statement).await;
+    }
+    let init = format!(
+        "jetsink init --stream ORDERS --to {} --propose-columns",
+        database.address()
+    );
+    (shell, database, init)
+}
+
+/// The commands that jetsink has printed as advice.
+fn advised(ran: &CommandOutput) -> Vec<&str> {
+    ran.err
+        .lines()
+        .filter_map(|line| line.strip_prefix("  "))
+        .collect()
+}
+
+/// Runs an advised `init`, and then the backfill of its file.
+async fn follow_advice(shell: &Shell, init: &str) {
+    let written = shell.run(init).await.assert_success();
+    let run = format!("{} --until-end", advised(&written).last().unwrap());
+    assert_ended(&shell.run(&run).await, 0, " 0 dead letters");
+}
+
+#[tokio::test]
+async fn the_recipe_for_partial_events_keeps_the_other_values() {
+    let shell = Shell::new(ServerKind::New).await;
+    let database = Database::Postgres(Postgres::start().await);
+    let recipe = guide("own-tables#What happens to an existing row");
+    database.sql(blocks(&recipe, "sql")[0]).await;
+    for event in blocks(&recipe, "json")[0].lines() {
+        shell.client.publish("orders.changed", event).await;
+    }
+    follow(&recipe, &shell, &database).await;
+    assert_eq!(
+        database.sql("SELECT * FROM orders").await,
+        ["A1|shipped|25.00"]
+    );
+}
+
+#[tokio::test]
+async fn init_warns_only_if_a_mirror_would_erase_values_and_its_advice_keeps_them() {
+    let events = [
+        r#"{"id":1,"state":"new","total":5}"#,
+        r#"{"id":2,"state":"new"}"#,
+    ];
+    let table = "CREATE TABLE orders (id int PRIMARY KEY, state text, total int)";
+    let (shell, database, init) = with_events(&events, &[table]).await;
+    let harmless = shell.run(&format!("{init} -o -")).await.assert_success();
+    assert!(!harmless.err.contains("warning"), "{}", harmless.err);
+
+    shell
+        .client
+        .publish("orders.changed", r#"{"id":1,"state":"sent"}"#)
+        .await;
+    let chosen = shell
+        .run(&format!("{init} -o - --existing-row replace"))
+        .await;
+    assert!(!chosen.err.contains("warning"), "{}", chosen.err);
+    let warned = shell.run(&init).await;
+    assert_ended(&warned, 0, "become NULL or get their defaults: total\n");
+    let mirror = std::fs::read_to_string(shell.path("jetsink.toml")).unwrap();
+    assert_eq!(mirror, chosen.text());
+
+    follow_advice(&shell, advised(&warned)[0]).await;
+    let rows = database.sql("SELECT * FROM orders ORDER BY id").await;
+    assert_eq!(rows, ["1|sent|5", "2|new|"]);
+}
+
+#[tokio::test]
+async fn a_required_column_gets_advice_for_a_nested_field_and_for_updates() {
+    let event = r#"{"id":1,"state":"sent","customer":{"email":"new@example.com"}}"#;
+    let statements = [
+        "CREATE TABLE orders (id int PRIMARY KEY, email text NOT NULL, state text, subject text)",
+        "INSERT INTO orders VALUES (1, 'old@example.com', 'new', 'Tea')",
+    ];
+    for (advice, expected) in [
+        (0, "1|new@example.com|sent|Tea"),
+        (1, "1|old@example.com|sent|Tea"),
+    ] {
+        let (shell, database, init) = with_events(&[event], &statements).await;
+        let refused = shell.run(&init).await;
+        assert_ended(&refused, 78, "did you mean payload.customer.email?");
+        follow_advice(&shell, advised(&refused)[advice]).await;
+        assert_eq!(database.sql("SELECT * FROM orders").await, [expected]);
+    }
+}
+
+#[tokio::test]
+async fn statements_are_refused_where_they_would_not_do_what_they_say() {
+    let statements = [
+        "CREATE TABLE orders (id int PRIMARY KEY, state text)",
+        "CREATE TABLE log (id int, state text)",
+        "CREATE TABLE own (id int PRIMARY KEY, state text, stream_sequence int, stream_created text)",
+    ];
+    let (shell, _database, init) = with_events(&[r#"{"id":1,"state":"a"}"#], &statements).await;
+    let bucket = r#"nats kv add stock && nats kv put stock a '{"id":1,"state":"a"}'"#;
+    shell.run(bucket).await.assert_success();
+    let change =
+        r#"{"op":"c","before":null,"after":{"id":1,"state":"a"},"source":{"table":"orders"}}"#;
+    shell
+        .client
+        .create_stream(&json!({ "name": "CDC", "subjects": ["cdc"] }))
+        .await;
+    shell.client.publish("cdc", change).await;
+    let debezium = r#"--table orders --set 'transform.rules=[{ decode = "debezium" }]'"#;
+    for (stream, flags, code, words) in [
+        ("ORDERS", "--table log", 78, "needs a key"),
+        ("ORDERS", "--table absent", 78, "needs a table that exists"),
+        ("ORDERS", "--table own", 78, "jetsink's own columns"),
+        ("ORDERS", "--table '*'", 2, "is for one table"),
+        (
+            "ORDERS",
+            "--column stat=payload.state",
+            78,
+            "no column stat",
+        ),
+        (
+            "ORDERS",
+            "--key id --set sink.sqlite.delete_when=payload.gone",
+            78,
+            "delete_when",
+        ),
+        (
+            "ORDERS",
+            "--set sink.sqlite.rows=payload.items",
+            78,
+            "not work with rows",
+        ),
+        ("KV_stock", "--table orders", 78, "key-value bucket"),
+        ("CDC", debezium, 78, "Debezium"),
+    ] {
+        let line = format!(
+            "{} --existing-row merge {flags}",
+            init.replace("ORDERS", stream)
+        );
+        assert_ended(&shell.run(&line).await, code, words);
+        assert!(!shell.path("jetsink.toml").exists(), "{flags}");
+    }
+    let with_key = format!("{init} --existing-row merge --table log --key id");
+    follow_advice(&shell, &with_key).await;
 }

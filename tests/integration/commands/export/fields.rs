@@ -21,6 +21,11 @@ async fn each_field_of_the_selected_messages_gets_a_column_of_its_type() {
         ),
         ("--last 2", "order", "orders.new,1"),
         (
+            "--last 2 --column 'order=payload.order + 6' --column stream",
+            "order,stream",
+            "orders.new,7,ORDERS",
+        ),
+        (
             r#"--set 'transform.rules=[{remove=["payload.buyer"]}]'"#,
             "order,payload_timestamp,payload_subject",
             "0.5,1798761600000,tea",
@@ -49,6 +54,20 @@ async fn each_field_of_the_selected_messages_gets_a_column_of_its_type() {
         shell.run(&line).await.assert_success().text().trim(),
         "1100.5,1798761600000,ada"
     );
+}
+
+#[tokio::test]
+async fn a_flag_changes_the_type_of_one_proposed_column() {
+    let shell = Shell::new(ServerKind::New).await;
+    let order = r#"{"netAmount":1.5,"tax":0.25}"#;
+    shell.client.publish("orders.new", order).await;
+    let line = format!(
+        "{EXPORT} --column payload.netAmount:float -o a.parquet && '{}' -list -noheader -c \"{}\"",
+        tool("duckdb").display(),
+        "SELECT typeof(net_amount), typeof(tax) FROM 'a.parquet'"
+    );
+    let types = shell.run(&line).await.assert_success().text();
+    assert_eq!(types.trim(), "DOUBLE|DECIMAL(38,9)");
 }
 
 #[tokio::test]

@@ -7,6 +7,7 @@ mod directory;
 mod first_try;
 mod flags;
 mod missing_dead_letters;
+mod near_misses;
 mod quiet;
 mod settings;
 mod terminal;

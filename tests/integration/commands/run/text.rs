@@ -54,6 +54,23 @@ async fn files_pipes_exports_and_batches_get_the_same_lines() {
 }
 
 #[tokio::test]
+async fn a_webhook_gets_its_body_as_text_and_its_headers_from_the_whole_payload() {
+    let shell = Shell::new(ServerKind::New).await;
+    let alert = r#"{"title":"Disk","text":"\"data\" is full"}"#;
+    shell.client.publish("orders.alert", alert).await;
+    let endpoint = Endpoint::start();
+    let line = format!(
+        "{RUN} --to {} --format text --set sink.http.body=payload.text -H 'Title: {{payload.title}}'",
+        endpoint.url()
+    );
+    shell.run(&line).await.assert_success();
+    let request = &endpoint.accepted()[0];
+    assert_eq!(&*request.body, b"\"data\" is full");
+    assert_eq!(request.headers["content-type"], "text/plain; charset=utf-8");
+    assert_eq!(request.headers["title"], "Disk");
+}
+
+#[tokio::test]
 async fn a_computed_string_has_no_quotes_and_masking_comes_first() {
     let shell = Shell::new(ServerKind::New).await;
     shell

@@ -52,16 +52,20 @@ impl Database {
         }
     }
 
-    /// A script that runs the manual's commands as a backfill, with this database in place of `shown`.
-    pub(crate) fn backfill_script(&self, commands: &str, shown: &str) -> String {
+    /// A command that exports the variables from which a file of `init` reads the password.
+    pub(crate) fn export_password(&self) -> String {
         let address = url::Url::parse(&self.address()).unwrap();
         let password = percent_encoding::percent_decode_str(address.password().unwrap_or_default())
             .decode_utf8_lossy();
+        format!("export PGPASSWORD='{password}' MYSQL_PWD='{password}'")
+    }
+
+    /// A script that runs the manual's commands as a backfill, with this database in place of `shown`.
+    pub(crate) fn backfill_script(&self, commands: &str, shown: &str) -> String {
+        let address = url::Url::parse(&self.address()).unwrap();
         assert!(commands.contains(shown), "{commands}");
         let commands = commands.replace(shown, &format!("'{address}'"));
-        format!(
-            "set -e\nexport PGPASSWORD='{password}' MYSQL_PWD='{password}'\n{commands} --until-end"
-        )
+        format!("set -e\n{}\n{commands} --until-end", self.export_password())
     }
 
     fn sink(&self, recipe: &str) -> SinkTable {

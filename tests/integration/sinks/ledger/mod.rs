@@ -4,6 +4,7 @@ mod application;
 mod backlog;
 mod commands;
 mod crashes;
+mod existing_rows;
 mod failures;
 mod format;
 mod jobs;

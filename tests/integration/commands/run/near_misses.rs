@@ -1,0 +1,57 @@
+//! What a new user guesses either works, or gets the right word.
+
+use serde_json::Value;
+
+use crate::support::shell::{Shell, assert_ended, durable};
+use crate::support::{DEADLINE, ServerKind, ensure, eventually, free_port, request};
+
+const RUN: &str = "jetsink run --stream ORDERS --until-end";
+
+#[tokio::test]
+async fn a_guessed_function_or_choice_gets_the_real_name() {
+    let shell = Shell::new(ServerKind::New).await;
+    let webhook = format!("{RUN} --to http://127.0.0.1:1/hook");
+    for (flags, words) in [
+        ("--set sink.http.batch=true", "did you mean \"json_array\"?"),
+        ("--set 'sink.http.body=json(payload.inner)'", "json.decode"),
+        ("--where 'json(payload.inner).total > 1'", "json.decode"),
+    ] {
+        assert_ended(&shell.run(&format!("{webhook} {flags}")).await, 78, words);
+    }
+}
+
+#[tokio::test]
+async fn consumer_show_finds_the_durable_of_a_pipeline_without_a_file() {
+    let shell = Shell::new(ServerKind::New).await;
+    shell.publish("orders.new", 2).await;
+    let ran = shell
+        .run(&format!("{RUN} --to archive"))
+        .await
+        .assert_success();
+    let name = durable(&ran);
+    let show = "jetsink consumer show --json --stream ORDERS";
+    for flags in ["--to archive".to_owned(), format!("--durable {name}")] {
+        let shown = shell.run(&format!("{show} {flags}")).await.assert_success();
+        let shown: Value = serde_json::from_str(&shown.text()).unwrap();
+        assert!(shown.to_string().contains(&name), "{shown}");
+    }
+    assert_ended(&shell.run(show).await, 2, "add --durable NAME, or the --to");
+}
+
+#[tokio::test]
+async fn the_status_page_of_flags_has_a_command_that_opens_the_console() {
+    let shell = Shell::new(ServerKind::New).await;
+    let port = free_port();
+    let _daemon = shell.start(&format!(
+        "exec jetsink run --stream ORDERS --to archive --dlq-init --admin 127.0.0.1:{port}"
+    ));
+    let page = eventually("the page is served", async || {
+        let (_, page) = request(port, "GET /", "", DEADLINE).await?;
+        ensure(page.contains("<h1>ORDERS → directory "), &page).map(|()| page)
+    })
+    .await;
+    let (_, rest) = page.rsplit_once("<pre>").unwrap();
+    let (command, _) = rest.split_once("</pre>").unwrap();
+    let console = shell.start(&format!("exec {command}"));
+    console.logs("The console for stream ORDERS_DLQ runs").await;
+}
