@@ -5,9 +5,8 @@ use url::form_urlencoded::{self, Serializer};
 
 use crate::base::reason::Stage;
 use crate::base::subject::SubjectPattern;
-use crate::message::expression::Expression;
 use crate::operations::arguments::{
-    ArgumentError, parse_header, parse_range, parse_reason, parse_time,
+    ArgumentError, parse_expression, parse_header, parse_range, parse_reason, parse_time,
 };
 use crate::operations::dead_letters::selection::LetterSelection;
 
@@ -117,7 +116,7 @@ impl Condition {
             "cause" => selection.cause.push(value.to_owned()),
             "error" => selection.error.push(value.to_owned()),
             "body" => selection.body.push(value.to_owned()),
-            "where" => selection.condition = Some(Expression::parse(value)?),
+            "where" => selection.condition = Some(parse_expression(value)?),
             "since" => selection.since = Some(parse_time(value)?),
             "until" => selection.until = Some(parse_time(value)?),
             "from-stream" => selection.from_stream.push(value.to_owned()),

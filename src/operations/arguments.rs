@@ -10,7 +10,7 @@ pub(crate) use self::time::{WrittenTime, parse_time};
 use crate::base::reason::ReasonCode;
 use crate::base::subject::{SubjectError, SubjectPattern, is_service};
 use crate::config::nearest;
-use crate::message::expression::ExpressionError;
+use crate::message::expression::{Expression, ExpressionError};
 
 /// Why a value cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -38,8 +38,8 @@ pub(crate) enum ArgumentError {
     NotAHeader,
     #[error(transparent)]
     Subject(#[from] SubjectError),
-    #[error(transparent)]
-    Expression(#[from] ExpressionError),
+    #[error("{error}; {}", error.remedy())]
+    Expression { error: ExpressionError },
     #[error("it has a wildcard")]
     Wildcard,
     #[error(
@@ -84,6 +84,11 @@ pub(crate) fn parse_reason(text: &str) -> Result<String, ArgumentError> {
             ArgumentError::MisspeltReason(code.to_owned())
         }),
     )
+}
+
+/// Parses an expression, such as that of `--where`.
+pub(crate) fn parse_expression(text: &str) -> Result<Expression, ArgumentError> {
+    Expression::parse(text).map_err(|error| ArgumentError::Expression { error })
 }
 
 /// Splits `NAME=VALUE` into the header's name and value.

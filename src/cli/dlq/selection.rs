@@ -12,7 +12,9 @@ use crate::base::subject::SubjectPattern;
 use crate::base::text::counted;
 use crate::cli::{heading, output};
 use crate::message::expression::Expression;
-use crate::operations::arguments::{parse_header, parse_range, parse_reason, parse_time};
+use crate::operations::arguments::{
+    parse_expression, parse_header, parse_range, parse_reason, parse_time,
+};
 use crate::operations::dead_letters::durables::CountsByDurable;
 use crate::operations::dead_letters::selection::{ChosenLetters, LetterSelection};
 use crate::operations::dead_letters::session::DlqSession;
@@ -40,7 +42,7 @@ pub(super) struct SelectionFlags {
     #[arg(help_heading = heading::FILTERS)]
     body: Vec<String>,
     /// A condition on the original message, such as 'payload.total > 100'
-    #[arg(long = "where", value_name = "EXPRESSION", value_parser = Expression::parse)]
+    #[arg(long = "where", value_name = "EXPRESSION", value_parser = parse_expression)]
     #[arg(help_heading = heading::FILTERS)]
     condition: Option<Expression>,
     /// Subject of the original; wildcards * and > as in NATS

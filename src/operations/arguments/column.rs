@@ -14,8 +14,8 @@ pub(crate) struct ColumnFlag {
 /// Why a text does not describe a column.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ColumnFlagError {
-    #[error(transparent)]
-    Expression(#[from] ExpressionError),
+    #[error("{error}; {}", error.remedy())]
+    Expression { error: ExpressionError },
     #[error(
         "{0} is not a type; write text, integer, decimal, float, boolean, timestamp, date, uuid, json or bytes"
     )]
@@ -48,7 +48,8 @@ impl ColumnFlag {
         Ok(Self {
             name: name.trim().to_owned(),
             data_type: data_type.map(parse_type).transpose()?,
-            value: RowExpression::parse(value)?,
+            value: RowExpression::parse(value)
+                .map_err(|error| ColumnFlagError::Expression { error })?,
         })
     }
 

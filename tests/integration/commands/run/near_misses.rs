@@ -10,13 +10,22 @@ const RUN: &str = "jetsink run --stream ORDERS --until-end";
 #[tokio::test]
 async fn a_guessed_function_or_choice_gets_the_real_name() {
     let shell = Shell::new(ServerKind::New).await;
-    let webhook = format!("{RUN} --to http://127.0.0.1:1/hook");
-    for (flags, words) in [
-        ("--set sink.http.batch=true", "did you mean \"json_array\"?"),
-        ("--set 'sink.http.body=json(payload.inner)'", "json.decode"),
-        ("--where 'json(payload.inner).total > 1'", "json.decode"),
+    let batches = format!("{RUN} --to http://127.0.0.1:1/hook --set sink.http.batch=true");
+    assert_ended(
+        &shell.run(&batches).await,
+        78,
+        "did you mean \"json_array\"?",
+    );
+    for (command, code) in [
+        (format!("{RUN} --to - --where"), 78),
+        (format!("{RUN} --to sqlite:a.db --column"), 2),
+        ("jetsink export --stream ORDERS --column".to_owned(), 2),
+        ("jetsink dlq ls --where".to_owned(), 2),
     ] {
-        assert_ended(&shell.run(&format!("{webhook} {flags}")).await, 78, words);
+        let ran = shell
+            .run(&format!("{command} 'json(payload.inner).paid'"))
+            .await;
+        assert_ended(&ran, code, "did you mean json.decode?");
     }
 }
 
