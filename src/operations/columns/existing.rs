@@ -38,6 +38,8 @@ pub(super) struct TableFit<'a> {
     pub(super) has_ledger: bool,
     /// Whether the table may get `follow_source`, since it is a copy of the events' source.
     pub(super) may_follow_source: bool,
+    /// Whether the user has asked for a key, so that a few messages without it do not count.
+    pub(super) needs_key: bool,
 }
 
 /// A column, and the value that the messages supply for it.
@@ -83,6 +85,18 @@ impl<'a> TableFit<'a> {
         } else {
             self.list_withheld_columns(&withheld_columns, &mut proposal);
             self.list_unstored_fields(&lines, &supplied_columns, &mut proposal);
+        }
+        let primary_key = &self.table.primary_key;
+        if self.may_get_key()
+            && proposal.key != *primary_key
+            && self.has_primary_key(&supplied_columns)
+        {
+            proposal.notes.push(format!(
+                "some messages lack the primary key of table {}, so it is not the key; with --key {}, \
+                 these messages become dead letters",
+                self.table.name,
+                shell_word(&primary_key.join(","))
+            ));
         }
         if !self.uses_ledger() && !self.has_columns_of_jetsink() {
             proposal.notes.push(format!(
@@ -192,12 +206,25 @@ impl<'a> TableFit<'a> {
         self.outline.values.iter().any(|(name, _)| name == column)
     }
 
+    fn may_get_key(&self) -> bool {
+        self.outline.key.is_empty() && (self.uses_ledger() || self.has_all(&VERSION_COLUMNS))
+    }
+
+    /// Whether at least some messages have a value for each column of the primary key.
+    fn has_primary_key(&self, supplied_columns: &[SuppliedColumn<'_>]) -> bool {
+        let is_supplied = |name: &String| {
+            let mut columns = supplied_columns.iter();
+            self.is_configured(name) || columns.any(|(column, _)| column.name == *name)
+        };
+        let key = &self.table.primary_key;
+        !key.is_empty() && key.iter().all(is_supplied)
+    }
+
     /// Proposes the setting `key`: the primary key if the messages supply all its columns, or else
     /// the only unique index that they supply. Returns `None` if a key is configured or none is
     /// usable.
     fn key(&self, supplied_columns: &[SuppliedColumn<'_>]) -> Option<Vec<String>> {
-        let can_replace_rows = self.uses_ledger() || self.has_all(&VERSION_COLUMNS);
-        if !self.outline.key.is_empty() || !can_replace_rows {
+        if !self.may_get_key() {
             return None;
         }
         let is_supplied = |name: &String| {
@@ -210,7 +237,9 @@ impl<'a> TableFit<'a> {
                 })
         };
         let is_complete = |index: &Vec<String>| !index.is_empty() && index.iter().all(is_supplied);
-        if is_complete(&self.table.primary_key) {
+        if is_complete(&self.table.primary_key)
+            || (self.needs_key && self.has_primary_key(supplied_columns))
+        {
             return Some(self.table.primary_key.clone());
         }
         // A delete of Debezium has real values only in the primary key.

@@ -55,6 +55,7 @@ pub(super) struct FitScenario {
     has_ledger: bool,
     has_changes: bool,
     may_follow_source: bool,
+    needs_key: bool,
     is_bucket: bool,
 }
 
@@ -76,6 +77,7 @@ impl FitScenario {
             is_bucket: self.is_bucket,
             has_ledger: self.has_ledger,
             may_follow_source: self.may_follow_source,
+            needs_key: self.needs_key,
         };
         fit.propose("applied".to_owned())
     }
@@ -274,5 +276,19 @@ fn a_required_column_names_the_values_that_resemble_it() {
             panic!("{misfit}");
         };
         assert_eq!(columns[0].probable_field(), probable_field);
+    }
+}
+
+#[test]
+fn a_message_without_the_primary_key_changes_the_key_only_with_a_note() {
+    let bodies = [r#"{"id":1,"email":"a"}"#, r#"{"email":"b"}"#];
+    for (needs_key, key, has_note) in [(false, "email", true), (true, "id", false)] {
+        let scenario = FitScenario {
+            needs_key,
+            ..FitScenario::default()
+        };
+        let proposal = scenario.propose("id primary, email unique", &bodies);
+        assert_eq!(proposal.key, [key]);
+        assert_eq!(proposal.notes.concat().contains("--key id"), has_note);
     }
 }

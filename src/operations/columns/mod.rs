@@ -383,6 +383,7 @@ impl ColumnProposer {
             is_bucket: bucket_of(&consumer.stream).is_some(),
             has_ledger: settings.sink.chosen().has_ledger(),
             may_follow_source: self.follows_source,
+            needs_key: self.has_row_choice,
         };
         let mut proposal = fit.propose(ledger_name(
             &table.name,
