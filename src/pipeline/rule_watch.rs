@@ -182,7 +182,10 @@ impl RuleWatch {
         let lines = self.gate.missing_columns();
         let fields = lines.len();
         if self.health.replace_missing_columns(lines).len() < fields {
-            let text = format!("the table has no column for {}", counted(fields, "field"));
+            let text = format!(
+                "the setting columns has no line for {}",
+                counted(fields, "field")
+            );
             info!("{text}; jetsink status and jetsink check --connect show the lines to add");
             self.health.changed(text);
         }

@@ -88,6 +88,8 @@ pub(crate) struct ColumnSql {
     pub(crate) default: Option<String>,
     /// Whether it is `GENERATED ALWAYS AS IDENTITY`, so that only an insert can override its value.
     pub(crate) is_identity: bool,
+    /// Whether it has a sequence that a supplied value does not advance.
+    pub(crate) has_sequence: bool,
 }
 
 impl ExistingTable {

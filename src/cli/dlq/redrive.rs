@@ -46,7 +46,7 @@ pub(in crate::cli) struct Arguments {
     #[arg(long, value_name = "NAME")]
     to_stream: Option<String>,
     /// Also send dead letters that might overwrite a newer value; those that are known to be
-    /// outdated are still kept
+    /// outdated are still kept. Statements in sql get every dead letter, even without this flag
     #[arg(long)]
     include_uncertain: bool,
     /// Do not wait for the consumers, even if the limits of the stream then remove unread messages

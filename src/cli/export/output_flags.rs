@@ -37,8 +37,8 @@ pub(super) struct OutputFlags {
     #[arg(long, value_parser = one_of(ExportFormat::ALL, ExportFormat::as_str))]
     #[arg(help_heading = heading::OUTPUT)]
     format: Option<ExportFormat>,
-    /// For CSV and Parquet: a column, as a field path such as payload.total or as NAME=EXPRESSION;
-    /// can be repeated
+    /// For CSV and Parquet: a column, as a field path such as payload.total or as NAME=EXPRESSION,
+    /// in Parquet also with a type, as in payload.total:float; can be repeated
     #[arg(long, value_name = "COLUMN", value_parser = ColumnFlag::parse_without_items)]
     #[arg(help_heading = heading::OUTPUT)]
     column: Vec<ColumnFlag>,

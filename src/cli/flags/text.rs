@@ -242,6 +242,9 @@ impl Text {
         for limit in statements.write.limits() {
             self.comment(&format!("- {limit}"));
         }
+        self.comment(
+            "To write a further column, add it to the statements and to the columns below.",
+        );
         self.push(Some("sql"), format!("sql = {}", statements.sql));
         self.add_columns(&of_sink, heading, &statements.parameters);
     }

@@ -53,8 +53,9 @@ pub(super) struct Arguments {
     #[arg(long, requires = "to", conflicts_with = "watch")]
     propose_columns: bool,
     /// With --propose-columns: what a message does to the row with its key. replace, the default,
-    /// overwrites the whole row, merge changes only the columns for which it has a value, and keep
-    /// changes nothing; these three insert a missing row. update is merge without that insert
+    /// overwrites the whole row, merge changes only the columns for which the message has a value, and
+    /// keep changes nothing; these three insert a missing row. update is like merge, but waits 30 s
+    /// for a missing row, and then makes a dead letter
     #[arg(long, value_name = "CHOICE", requires = "propose_columns")]
     #[arg(value_parser = one_of(ExistingRow::ALL, ExistingRow::as_str), hide_possible_values = true)]
     existing_row: Option<ExistingRow>,

@@ -84,7 +84,8 @@ impl ProposalRequest<'_> {
             on_one_line(&statements.key.join(", ")),
             write.effect()
         ));
-        proposal.notes.iter().for_each(|note| columns::note(note));
+        let notes = proposal.notes.iter().chain(&statements.notes);
+        notes.for_each(|note| columns::note(note));
         text.add_statements(sink, &proposal.heading, &statements);
         Ok(())
     }

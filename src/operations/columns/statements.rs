@@ -11,7 +11,7 @@ use crate::base::value::{ColumnOptions, DataType};
 use crate::message::proposal::column::ProposedColumn;
 use crate::message::proposal::names::{numbered, snake_case};
 use crate::sinks::TableOutline;
-use crate::sinks::catalog::{ExistingColumn, ExistingTable};
+use crate::sinks::catalog::{ColumnFallback, ExistingColumn, ExistingTable};
 
 const NULL_LIMIT: &str = "A null counts as a missing value, so a message cannot clear a column.";
 const REDRIVE_LIMIT: &str = "A redriven message can overwrite newer values.";
@@ -20,7 +20,7 @@ const INSERT_LIMITS: [&str; 2] = [
     "The INSERT repeats the defaults of the table. If you change a default, change it here too.",
 ];
 const WAIT_LIMIT: &str = "A missing row holds the pipeline for delivery.retry.max (30 s by default), \
-    and its message then becomes a dead letter.";
+    and its message then becomes a dead letter. With must_match = false, the message is dropped at once.";
 
 /// The settings that take the place of a mirror's `table`, `key`, `ledger` and `columns`.
 #[derive(Debug)]
@@ -32,6 +32,8 @@ pub(crate) struct ProposedStatements {
     /// The value of `sql`, in TOML.
     pub(crate) sql: String,
     pub(crate) parameters: ColumnLines,
+    /// What the user should know about this table before the first run.
+    pub(crate) notes: Vec<String>,
 }
 
 /// A table for which statements can be written.
@@ -101,6 +103,10 @@ impl StatementTarget {
             }
             (PartialWrite::Update, None) => return Err(ChoiceObstacle::OnlyKey),
         };
+        let notes = [
+            self.unwritten_columns(&parameters),
+            self.bypassed_sequences(write, &parameters),
+        ];
         let mut lines = ColumnLines::default();
         for parameter in parameters {
             lines.add(parameter.entry);
@@ -118,6 +124,43 @@ impl StatementTarget {
             ledger: self.ledger.clone(),
             sql: format!("[\n{statements}]"),
             parameters: lines,
+            notes: notes.into_iter().flatten().collect(),
+        })
+    }
+
+    /// Names the columns that no statement writes. Partial events can have their fields only later.
+    fn unwritten_columns(&self, parameters: &[Parameter<'_>]) -> Option<String> {
+        let is_unwritten = |column: &&ExistingColumn| {
+            column.fallback != ColumnFallback::Computed
+                && parameters
+                    .iter()
+                    .all(|other| other.column.name != column.name)
+        };
+        let columns = self.table.columns.iter().filter(is_unwritten);
+        let names: Vec<_> = columns.map(|column| column.name.as_str()).collect();
+        (!names.is_empty()).then(|| {
+            format!(
+                "no recent message has a field for {}, so the statements never write there, even if later \
+                 messages have such a field; to write a column, add --column NAME=payload.FIELD",
+                names.join(", ")
+            )
+        })
+    }
+
+    fn bypassed_sequences(
+        &self,
+        write: PartialWrite,
+        parameters: &[Parameter<'_>],
+    ) -> Option<String> {
+        let names = join(parameters, ", ", |Parameter { column, .. }| {
+            column.sql.has_sequence.then(|| column.name.clone())
+        });
+        (write != PartialWrite::Update && !names.is_empty()).then(|| {
+            format!(
+                "the messages supply {names}, which does not advance its sequence, so your application's \
+                 inserts can get numbers that are taken; restart the sequence above all numbers of the \
+                 messages, or use --existing-row update"
+            )
         })
     }
 

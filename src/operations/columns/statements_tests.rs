@@ -138,3 +138,26 @@ fn statements_need_a_key_with_values_and_an_update_needs_another_column() {
         assert_eq!(refused.unwrap_err(), expected);
     }
 }
+
+#[test]
+fn notes_name_the_columns_without_a_field_and_a_sequence_that_an_insert_bypasses() {
+    for (write, definitions, expected) in [
+        (PartialWrite::Merge, "id primary, state, twice computed", ""),
+        (
+            PartialWrite::Merge,
+            "id primary, city, zip",
+            "a field for city, zip,",
+        ),
+        (
+            PartialWrite::Keep,
+            "id primary serial, state",
+            "supply id, which",
+        ),
+        (PartialWrite::Update, "id primary serial, state", ""),
+    ] {
+        let proposed = statements(write, definitions, TableOutline::default()).unwrap();
+        let notes = proposed.notes.concat();
+        assert!(notes.contains(expected), "{notes}");
+        assert_eq!(notes.is_empty(), expected.is_empty(), "{notes}");
+    }
+}

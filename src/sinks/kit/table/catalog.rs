@@ -98,6 +98,7 @@ impl LimitedServer for SqlCatalog {
 }
 
 fn summarize(name: &str, table: TableSchema, dialect: &Dialect<'_>) -> ExistingTable {
+    let grammar = dialect.ledger.map(|ledger| ledger.grammar);
     let columns = table.columns.iter().map(|column| ExistingColumn {
         name: column.name.clone(),
         type_name: column.type_name.clone(),
@@ -109,6 +110,8 @@ fn summarize(name: &str, table: TableSchema, dialect: &Dialect<'_>) -> ExistingT
             parameter_type: parameter_type(&column.column_type, &column.type_name),
             default: table.default_in_sql(column).map(str::to_owned),
             is_identity: table.identity_columns.contains(&column.name),
+            has_sequence: grammar == Some(Grammar::Postgres)
+                && table.auto_increment_columns.contains(&column.name),
         },
     });
     let unlisted = table
@@ -130,9 +133,7 @@ fn summarize(name: &str, table: TableSchema, dialect: &Dialect<'_>) -> ExistingT
         unique_indexes: table.unique,
         sql: TableSql {
             quoted_name: (dialect.syntax.table_name)(name),
-            needs_dual: dialect
-                .ledger
-                .is_some_and(|ledger| ledger.grammar == Grammar::Mysql),
+            needs_dual: grammar == Some(Grammar::Mysql),
         },
     }
 }
