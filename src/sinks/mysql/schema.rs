@@ -5,7 +5,7 @@ use mysql_async::Error;
 
 use super::connect::{Connection, TextRow, cell};
 use super::error::{NO_SUCH_TABLE, code_of};
-use super::types::column_type;
+use super::types::{TypeName, column_type};
 use crate::sinks::kit::table::{ColumnType, NormalForm, TableColumn, TableSchema, quoted};
 
 /// The beginnings of the functions that give the current time in the zone of the session.
@@ -107,8 +107,14 @@ impl Schema {
             // `SHOW COLUMNS` does not quote a default. NULL asks an `AUTO_INCREMENT` column for its
             // next number.
             let in_sql = default_expression(&attributes).unwrap_or("NULL");
+            // Beside a literal such as b'1', `coalesce` would turn a number into its digits.
+            let as_number = if TypeName::parse(type_name).family == "bit" {
+                " + 0"
+            } else {
+                ""
+            };
             let defaults = &mut self.table.defaults_in_sql;
-            defaults.insert(name.to_owned(), in_sql.to_owned());
+            defaults.insert(name.to_owned(), format!("{in_sql}{as_number}"));
         }
         let filled_with = format!("{} {extra}", cell(row, 5)).to_lowercase();
         let privileges = cell(row, 7);

@@ -17,7 +17,7 @@ use crate::disposition::Fault;
 use crate::sinks::kit::table::ledger::ConnectionPurpose;
 use crate::sinks::kit::table::{
     BatchRows, IntegerRows, Literals, NormalForm, RowVersion, StoredMessage, TableColumn,
-    TableSchema, TableSettings, TestRow,
+    TableSchema, TableSettings, TestRow, literal,
 };
 
 /// How long SQLite waits for another program that writes.
@@ -342,6 +342,10 @@ pub(super) fn read_table(
             .key
             .iter()
             .any(|key| key.eq_ignore_ascii_case(&column));
+        let default: Option<String> = row.get(5)?;
+        if let Some(word) = default.as_deref().filter(|default| is_bare_text(default)) {
+            table.defaults_in_sql.insert(column.clone(), literal(word));
+        }
         table.columns.push(TableColumn {
             name: column,
             column_type: if is_strict {
@@ -350,7 +354,7 @@ pub(super) fn read_table(
                 flexible_type(&type_name, is_key)
             },
             type_name,
-            default: row.get(5)?,
+            default,
             needs_value: row.get(3)?,
         });
     }
@@ -378,6 +382,24 @@ pub(super) fn read_table(
     let indexes = read_unique_indexes(connection, name)?;
     table.unique = indexes.into_values().chain([key]).collect();
     Ok(Some(table))
+}
+
+/// Whether a default is a word without quotes. SQLite takes it for a text there, but in a statement
+/// for the name of a column.
+fn is_bare_text(default: &str) -> bool {
+    const KEYWORDS: [&str; 6] = [
+        "NULL",
+        "TRUE",
+        "FALSE",
+        "CURRENT_DATE",
+        "CURRENT_TIME",
+        "CURRENT_TIMESTAMP",
+    ];
+    default.starts_with(char::is_alphabetic)
+        && default
+            .chars()
+            .all(|sign| sign.is_alphanumeric() || sign == '_')
+        && !KEYWORDS.contains(&default.to_uppercase().as_str())
 }
 
 /// The columns of each unique index of the table `name`, by the name of the index.

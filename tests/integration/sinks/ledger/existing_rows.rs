@@ -172,8 +172,8 @@ async fn statements_store_each_type_as_a_mirror_does(database: &Database) {
         note varchar(20) DEFAULT 'it''s :a', \"order\" text, code char(3)";
     let own = database.pick([
         "uid uuid, doc jsonb, tags text[], clock time, address inet, mood mood, picture bytea",
-        "uid char(36), doc json, clock time, mood enum('sad','glad'), picture blob, bits bit(4), born year",
-        "uid uuid, doc json, clock text, picture blob",
+        "uid char(36), doc json, clock time, mood enum('sad','glad'), picture blob, bits bit(4) DEFAULT b'11', born year",
+        "uid uuid, doc json, clock text, picture blob, mood text DEFAULT sad",
     ]);
     if matches!(database, Database::Postgres(_)) {
         database
