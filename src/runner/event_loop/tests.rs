@@ -157,3 +157,24 @@ async fn an_outage_is_named_until_a_write_succeeds() {
     );
     assert_eq!(reasons(&runner), [NotReady::SinkDown]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_a_probe_that_has_not_ended_counts_as_a_slow_write() {
+    type Then = fn(&mut Runner);
+    let cases: [(Then, Option<NotReady>); 3] = [
+        (|_| {}, Some(NotReady::NoProgress)),
+        (|runner| runner.output.pretend_probe_passed(), None),
+        (|runner| runner.output.skip_routine_probe(), None),
+    ];
+    for (then, reason) in cases {
+        let mut runner = runner(10);
+        // The durable is bound during the probe of an idle sink.
+        runner.output.begin_routine_probe(Instant::now());
+        runner.output.begin_routine_probe(Instant::now());
+        then(&mut runner);
+        tokio::time::advance(std::time::Duration::from_secs(20)).await;
+        runner.output.check_write_speed();
+        runner.update_flow();
+        assert_eq!(reasons(&runner), Vec::from_iter(reason));
+    }
+}

@@ -97,7 +97,11 @@ impl Hold {
     }
 
     /// Probes the sink before pulling more. A probe can hang like a write, so it is timed like one.
+    /// Does nothing during a hold, which has a probe of its own.
     pub(in crate::runner) fn begin_routine_probe(&mut self, now: Instant) {
+        if self.is_active() {
+            return;
+        }
         self.reason = HoldReason::RoutineProbe;
         self.circuit.open_until(now);
         self.writer.begin_call(now);
@@ -105,8 +109,9 @@ impl Hold {
 
     /// Lets writes begin without the result of a routine probe.
     pub(in crate::runner) fn skip_routine_probe(&mut self) {
-        if self.reason == HoldReason::RoutineProbe {
+        if self.reason() == Some(HoldReason::RoutineProbe) {
             self.circuit.close();
+            self.writer.end_call(false);
         }
     }
 
