@@ -27,7 +27,7 @@ use crate::daemon::signals::Listener;
 use crate::daemon::{FLUSH_TIMEOUT, describe_pipeline, process, systemd};
 use crate::nats::{OnGone, OwnPulls};
 use crate::pipeline::{Backfill, longest_stop};
-use crate::telemetry::{Metrics, Reload};
+use crate::telemetry::{Health, Metrics, Reload};
 
 /// How often a pipeline is started again while its stream or its durable does not exist.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
@@ -341,8 +341,13 @@ impl Supervisor {
 
     /// Makes the metrics and health of a pipeline, and registers them with the admin listener.
     fn register(&self, name: &str, status: PipelineDescription) -> Option<Telemetry> {
-        let shown =
-            Metrics::of_pipeline(name).map(|metrics| self.shared.show(name, metrics, status));
+        let waiting = self
+            .slots
+            .get(name)
+            .filter(|slot| slot.waiting_file().is_some());
+        let health = waiting.map_or_else(Health::new, |slot| slot.telemetry.health.for_retry());
+        let shown = Metrics::of_pipeline(name)
+            .map(|metrics| self.shared.show(name, metrics, health, status));
         // This fails only by a bug, which the metrics of the process would have shown first.
         shown
             .inspect_err(|error| error!(%error, "the pipeline cannot start"))

@@ -61,15 +61,15 @@ impl Shared {
         }
     }
 
-    /// Shows a pipeline with these metrics and a new health, in place of an earlier one.
+    /// Shows a pipeline with these metrics and this health, in place of an earlier one.
     pub(super) fn show(
         &self,
         name: &str,
         metrics: Metrics,
+        health: Health,
         status: PipelineDescription,
     ) -> Telemetry {
         let metrics = Arc::new(metrics);
-        let health = Health::new();
         if let Some(view) = &self.view {
             view.add(Some(name), &metrics, &health);
         }

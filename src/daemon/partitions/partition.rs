@@ -20,7 +20,7 @@ use crate::daemon::member::{Member, STOP_MARGIN, Shared, Telemetry, Threads};
 use crate::diagnostics::NotReady;
 use crate::nats::{ConsumerSettings, NatsError, Occupancy, OccupancyReader, OwnPulls};
 use crate::pipeline::longest_stop;
-use crate::telemetry::{Assignment, Holder, Metrics, MetricsError, Role};
+use crate::telemetry::{Assignment, Health, Holder, Metrics, MetricsError, Role};
 
 /// Between two reads of a durable while nothing is about to change.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -75,7 +75,9 @@ impl<'a> Partition<'a> {
             consumer: &settings.consumer,
             name: format!("partition-{number}"),
             rank: placement.rank(number),
-            telemetry: common.shared.show(&number.to_string(), metrics, status),
+            telemetry: common
+                .shared
+                .show(&number.to_string(), metrics, Health::new(), status),
             own_pulls: OwnPulls::default(),
             number,
             home: placement.home_of(number),

@@ -1,6 +1,7 @@
 //! Whether the daemon is ready, and why not; and whether its loop makes progress.
 
 mod causes;
+mod retry;
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -75,12 +76,18 @@ struct Shared {
     assignment: Mutex<Option<Assignment>>,
     /// The lines of `columns` for the fields that no column reads.
     missing_columns: Mutex<Vec<String>>,
+    /// Why the last try of this pipeline has stopped, if this is the health of another try.
+    earlier_stop: Option<ActiveCondition>,
 }
 
 impl Health {
     /// The health of a daemon that is starting.
     #[must_use]
     pub fn new() -> Self {
+        Self::starting(None)
+    }
+
+    fn starting(earlier_stop: Option<ActiveCondition>) -> Self {
         let now = SystemClock.now();
         let starting = ActiveCondition {
             detail: String::new(),
@@ -104,6 +111,7 @@ impl Health {
                 fatal: Mutex::default(),
                 assignment: Mutex::default(),
                 missing_columns: Mutex::default(),
+                earlier_stop,
             }),
         }
     }
@@ -190,6 +198,7 @@ impl Health {
     /// Replaces all reasons by [`NotReady::Stopped`].
     pub(crate) fn stopped(&self, detail: String) {
         self.end_liveness();
+        self.continue_earlier_stop();
         self.not_ready(NotReady::Stopped, detail);
         self.lock_reasons()
             .retain(|reason, _| *reason == NotReady::Stopped);
@@ -316,6 +325,7 @@ impl Health {
     /// The reasons with the time since when each one stands.
     pub(crate) fn active_reasons(&self) -> BTreeMap<NotReady, ActiveCondition> {
         let mut reasons = self.lock_reasons().clone();
+        self.show_earlier_stop(&mut reasons);
         if reasons.contains_key(&NotReady::Disconnected) {
             reasons.retain(|reason, _| !NEED_A_CONNECTION.contains(reason));
         }

@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout};
 use super::systemd::take;
 use crate::support::{
     DEADLINE, Daemon, Endpoint, Rig, RigPlan, Settings, ensure, eventually, eventually_promptly,
-    sequences, small,
+    holds_until, sequences, small,
 };
 
 /// A folder `pipelines` beside a `common.toml`, on a rig.
@@ -154,6 +154,36 @@ async fn a_pipeline_that_is_wrong_or_stopped_holds_no_other_up() {
     folder.has_stored("typo", &published).await;
     assert_lines_are_named(&daemon.log());
     daemon.stop().await;
+}
+
+#[tokio::test]
+async fn a_retried_pipeline_stays_stopped_until_it_meets_another_cause() {
+    let mut rig = Rig::start().await;
+    let folder = Folder::new(&rig, "");
+    folder.add("good");
+    folder.write("late", &folder.text("late", "LATE"));
+    let mut daemon = Daemon::start_folder(&folder.path, &[]);
+    shows(&mut daemon, &["good: ready", "late: stopped: "]).await;
+    let reasons = async || {
+        let status: Value = serde_json::from_str(&daemon.get("/status/late").await.1).unwrap();
+        status["reasons"].clone()
+    };
+    let first = reasons().await;
+    let stops = || daemon.log().matches("tries it again every").count();
+    let wanted = stops().max(1) + 1;
+    let has_retried = eventually("another try fails", async || {
+        ensure(stops() >= wanted, daemon.log())
+    });
+    holds_until(has_retried, "the reason and its time stay", async || {
+        let now = reasons().await;
+        ensure(now == first, now.to_string())
+    })
+    .await;
+
+    rig.server.kill();
+    daemon.not_ready_because("late: disconnected").await;
+    rig.server.restart().await;
+    shows(&mut daemon, &["good: ready", "late: stopped: "]).await;
 }
 
 async fn assert_metrics_are_labelled(daemon: &Daemon) {
