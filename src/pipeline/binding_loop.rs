@@ -22,7 +22,7 @@ use crate::base::backoff::{Backoff, Rng};
 use crate::base::error::chain;
 use crate::config::Settings;
 use crate::delivery::SourceError;
-use crate::diagnostics::NotReady;
+use crate::diagnostics::{NotReady, Warning};
 use crate::nats::{BoundConsumer, NatsError, OnGone};
 use crate::runner::{BackfillEnd, Ended, RunError, Runner};
 use crate::telemetry::{Health, Metrics};
@@ -42,6 +42,16 @@ const ENDED_BY_BINDING: [NotReady; 9] = [
     NotReady::DeadLetterUnavailable,
     NotReady::DeadLetterNotConfigured,
     NotReady::NoProgress,
+];
+
+/// The reasons that describe the durable. Without a binding, nothing else would end them.
+const ABOUT_THE_DURABLE: [NotReady; 6] = [
+    NotReady::ConsumerUnbound,
+    NotReady::ConsumerGone,
+    NotReady::NoQuorum,
+    NotReady::PullRefused,
+    NotReady::UndeliverableMessage,
+    NotReady::DurableAhead,
 ];
 
 /// How one binding of the durable ended, or why there was none.
@@ -331,11 +341,11 @@ impl BindingLoop<'_> {
                     error = format!("{error}{}", self.last_position()),
                     "jetsink stops pulling, writes the messages that it already has to the sink, and then {next_action} (consumer.on_gone)"
                 );
-                self.health.not_ready(
-                    NotReady::ConsumerGone,
-                    format!("{error}{}", self.last_position()),
-                );
                 let detail = format!("{error}{}", self.last_position());
+                self.report_durable(NotReady::ConsumerGone, &detail);
+                // The check of the dead-letter stream has ended with the binding. If rejected
+                // messages wait, the runner gives this reason again.
+                self.health.clear(NotReady::DeadLetterUnavailable);
                 return self
                     .fatal_if_gone()
                     .inspect(|_| self.health.note_fatal(detail));
@@ -391,13 +401,27 @@ impl BindingLoop<'_> {
         }
         if is_missing {
             let detail = format!("{text}{}", self.last_position());
-            self.health.not_ready(NotReady::ConsumerGone, detail);
+            self.report_durable(NotReady::ConsumerGone, &detail);
         } else if matches!(error, NatsError::Connect(_)) {
             self.health.not_ready(NotReady::Disconnected, text);
-        } else {
+        } else if matches!(error, NatsError::Api(_) | NatsError::Secret(_)) {
+            // This says nothing about the durable, so the earlier reasons may still be true.
             self.health.not_ready(NotReady::ConsumerUnbound, text);
+        } else {
+            self.report_durable(NotReady::ConsumerUnbound, &text);
         }
         fatal
+    }
+
+    /// Shows what the server says about the durable now, in place of the earlier causes.
+    fn report_durable(&self, reason: NotReady, detail: &str) {
+        self.health.not_ready(reason, detail);
+        for earlier in ABOUT_THE_DURABLE {
+            if earlier != reason {
+                self.health.clear(earlier);
+            }
+        }
+        self.health.end_warning(Warning::StreamUnseen);
     }
 
     /// The position of a durable that is gone: a new one can go on from there.

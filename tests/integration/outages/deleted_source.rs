@@ -79,6 +79,48 @@ async fn lost_with_its_server(kind: ServerKind) {
     waits_and_binds_again(&rig, &plan, daemon, 3).await;
 }
 
+/// Waits until `/readyz` gives only this reason, with this text.
+async fn has_only_reason(daemon: &mut Daemon, reason: &str, text: &str) {
+    eventually(&format!("{reason} is the only reason"), async || {
+        let body = daemon.readiness().await?.body;
+        let is_alone = body.lines().count() == 1;
+        ensure(
+            is_alone && body.starts_with(reason) && body.contains(text),
+            body,
+        )
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_cause_that_has_ended_gives_way_to_the_current_one() {
+    let plan = RigPlan::default().source("storage", "memory");
+    let mut rig = plan.clone().start().await;
+    let mut settings = rig.settings();
+    settings.set("logging.filter", "info,jetsink::telemetry=debug");
+    let mut daemon = Daemon::start(&settings, &[]);
+    daemon.ready().await;
+    rig.server.kill();
+    daemon.logs("reason=\"consumer_unbound\"").await;
+    rig.server.restart().await;
+    has_only_reason(&mut daemon, "consumer_gone", "stream SRC does not exist").await;
+
+    rig.client.create_stream(&plan.source).await;
+    let unusable = plan
+        .durable("ack_policy", "none")
+        .durable("max_deliver", -1);
+    rig.client.create_consumer("SRC", &unusable.durable).await;
+    eventually("the durable is no longer called gone", async || {
+        let body = daemon.readiness().await?.body;
+        ensure(
+            body.starts_with("consumer_unbound") && !body.contains("consumer_gone"),
+            body,
+        )
+    })
+    .await;
+    daemon.stop().await;
+}
+
 #[tokio::test]
 async fn a_durable_deleted_alone_is_noticed() {
     let rig = Rig::start().await;
