@@ -192,6 +192,9 @@ impl Status {
             .map(|(warning, why)| Reason::new(warning.as_str(), why, warning.remedy()))
             .collect();
         for problem in reasons.iter_mut().chain(&mut warnings) {
+            if let Some(remedy) = health.setup().remedy_for(&problem.reason) {
+                problem.remedy = remedy.into();
+            }
             problem.add_redrive_advice(health);
             if let Some(remedy) = for_watcher(&problem.reason).filter(|_| health.is_watcher()) {
                 problem.remedy = remedy.into();

@@ -61,6 +61,10 @@ impl Location {
         location
     }
 
+    pub(crate) const fn is_in_directory(&self) -> bool {
+        matches!(self.source, Source::FileOfDirectory(_))
+    }
+
     pub(crate) fn toml_file(&self) -> Option<&Path> {
         match &self.source {
             Source::File(file) | Source::FileOfDirectory(file) => {

@@ -16,6 +16,7 @@ pub(crate) mod connection_limit;
 mod finding;
 mod lost_commits;
 mod not_ready;
+mod setup;
 pub(crate) mod sink_remedy;
 mod warning;
 pub(crate) mod watcher_remedy;
@@ -26,6 +27,7 @@ pub use self::finding::{Finding, Level};
 pub(crate) use self::lost_commits::{describe_lost_commits, describe_unexplained_gap};
 pub use self::not_ready::NotReady;
 pub(crate) use self::not_ready::PAST_LIMIT_TEXT;
+pub(crate) use self::setup::Setup;
 pub use self::warning::Warning;
 
 /// The row of a reason or a warning. `None` for a code of a newer daemon.

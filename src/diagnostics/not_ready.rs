@@ -24,7 +24,7 @@ conditions! {
             title: "The stream or the durable is gone",
             part: Consumer,
             remedy: "Find out who deleted or replaced the stream or the durable. Then create what \
-                is missing.",
+                is missing. If the pipeline is no longer needed, stop jetsink.",
         },
         /// Too few replicas of the durable are running. An election causes this briefly.
         NoQuorum = "no_quorum" {
@@ -139,7 +139,8 @@ conditions! {
         Stopped = "stopped" {
             title: "The pipeline has stopped",
             part: Pipeline,
-            remedy: "Correct the error that stopped the pipeline, then send SIGHUP.",
+            remedy: "Correct the error that stopped the pipeline, or remove its file if it is no \
+                longer needed. Then send SIGHUP.",
         },
         /// Older messages went to another process or were lost on the way. Newer ones [wait for
         /// them](docs/internals/guarantees.md#catching-up), to keep the order.

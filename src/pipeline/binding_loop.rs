@@ -22,7 +22,8 @@ use crate::base::backoff::{Backoff, Rng};
 use crate::base::error::chain;
 use crate::config::Settings;
 use crate::delivery::SourceError;
-use crate::diagnostics::{NotReady, Warning};
+use crate::diagnostics::{NotReady, Setup, Warning};
+use crate::jetstream::api::limit;
 use crate::nats::{BoundConsumer, NatsError, OnGone};
 use crate::runner::{BackfillEnd, Ended, RunError, Runner};
 use crate::telemetry::{Health, Metrics};
@@ -272,6 +273,7 @@ impl BindingLoop<'_> {
                 "jetsink watches the durable"
             }
         );
+        self.health.note_setup(setup(self.settings, &consumer));
         self.lost_interest.end();
         for reason in ENDED_BY_BINDING {
             self.health.clear(reason);
@@ -434,6 +436,16 @@ impl BindingLoop<'_> {
 
     fn fatal_if_gone(&self) -> Option<PipelineError> {
         (self.settings.consumer.on_gone == OnGone::Exit).then_some(PipelineError::Missing)
+    }
+}
+
+fn setup(settings: &Settings, consumer: &BoundConsumer) -> Setup {
+    let dead_letter = settings.dead_letter.as_ref();
+    Setup {
+        is_in_directory: settings.location.is_in_directory(),
+        has_unlimited_deliveries: limit(consumer.info.config.max_deliver).is_none(),
+        removes_exhausted: dead_letter.is_some_and(|letters| letters.advisories.remove_exhausted),
+        has_retry_limit: settings.delivery.retry.limit.is_some(),
     }
 }
 

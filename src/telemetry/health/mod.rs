@@ -16,8 +16,7 @@ use self::causes::Cause;
 use super::partition::Assignment;
 use crate::base::activity::Activity;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::diagnostics::NotReady;
-use crate::diagnostics::Warning;
+use crate::diagnostics::{NotReady, Setup, Warning};
 
 /// The most changes that `/status` shows.
 const MAX_CHANGES: usize = 30;
@@ -66,6 +65,8 @@ struct Shared {
     has_ended: AtomicBool,
     /// The pipeline only watches its durable.
     is_watcher: AtomicBool,
+    /// What the remedies depend on.
+    setup: Mutex<Setup>,
     /// How to redrive the dead letters of the pipeline, as the end of a sentence.
     redrive_advice: Mutex<Option<String>>,
     /// The command that raises the limit of the dead-letter stream.
@@ -106,6 +107,7 @@ impl Health {
                 last_progress_ms: AtomicU64::new(0),
                 has_ended: AtomicBool::new(false),
                 is_watcher: AtomicBool::new(false),
+                setup: Mutex::default(),
                 redrive_advice: Mutex::default(),
                 resize_command: Mutex::default(),
                 fatal: Mutex::default(),
@@ -233,6 +235,15 @@ impl Health {
 
     pub(crate) fn note_watcher(&self, is_watcher: bool) {
         self.shared.is_watcher.store(is_watcher, Ordering::Relaxed);
+    }
+
+    pub(crate) fn note_setup(&self, setup: Setup) {
+        *self.shared.setup.lock() = setup;
+    }
+
+    /// What the remedies of this pipeline depend on.
+    pub(crate) fn setup(&self) -> Setup {
+        *self.shared.setup.lock()
     }
 
     pub(crate) fn note_redrive_advice(&self, advice: String) {
