@@ -349,7 +349,11 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
         FetchResult::Missing => findings.push(missing(letters.stream.as_deref(), &letters.pattern)),
         FetchResult::Unseen(why) => {
             let seen = format!("the dead-letter stream cannot be read: {why}");
-            let remedy = "grant what jetsink permissions prints, and set dead_letter.stream to the stream's name";
+            let remedy = if letters.stream.is_some() {
+                "grant what jetsink permissions prints"
+            } else {
+                "grant what jetsink permissions prints, and set dead_letter.stream to the stream's name"
+            };
             findings.push(Finding::warning(Code::NotSeen, seen, remedy));
         }
         FetchResult::NotAsked => {}

@@ -15,10 +15,18 @@ use crate::runner::retry::{HoldReason, describe_parent_wait};
 
 /// Advice for readiness. Messages with unclear errors can fill the memory, and then no good message
 /// can show that the sink works.
-const UNCLEAR_ERRORS_ADVICE: &str = "jetsink waits as in an outage. If the messages are wrong instead, \
-    restart it with delivery.retry.limit, with a policy that rejects them or, \
-    for an HTTP endpoint, with their status as a \
-    refusal: statuses = { 500 = \"refused\" }";
+fn unclear_errors_advice(has_retry_limit: bool) -> String {
+    let with_limit = if has_retry_limit {
+        ""
+    } else {
+        "with delivery.retry.limit, "
+    };
+    format!(
+        "jetsink waits as in an outage. If the messages are wrong instead, restart it \
+         {with_limit}with a policy that rejects them or, for an HTTP endpoint, with their status \
+         as a refusal: statuses = {{ 500 = \"refused\" }}"
+    )
+}
 
 /// A snapshot of the output's state. A hold and the restriction to trials can overlap.
 #[derive(Clone, Copy, Debug)]
@@ -207,7 +215,8 @@ impl Output {
             }
             let mut causes = self.queues.failed().map(|retry| retry.history.cause());
             if causes.any(|cause| cause == Some(RetryCause::Unclear)) {
-                return Some(format!("{error}; {UNCLEAR_ERRORS_ADVICE}").into());
+                let advice = unclear_errors_advice(self.context.settings.retry.limit.is_some());
+                return Some(format!("{error}; {advice}").into());
             }
             Some(error)
         })

@@ -8,9 +8,10 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use crate::base::clock::Clock;
-use crate::disposition::Exemption;
 use crate::disposition::backpressure::Pacer;
+use crate::disposition::{Exemption, GiveUpAfter};
 use crate::runner::context::RunnerContext;
+use crate::runner::settings::DeliverySettings;
 use crate::runner::waiting::WaitLogEntry;
 
 /// How often the waiting messages are examined.
@@ -90,7 +91,7 @@ impl WaitReport {
         self.text = (!parts.is_empty() && !is_sink_down).then(|| parts.join("; ").into());
         self.refreshed = now;
         for message in &summary.unlogged {
-            log(message, exemption());
+            log(message, exemption(), &self.context.settings);
         }
     }
 
@@ -136,19 +137,29 @@ pub(super) const fn describe_no_limit(exemption: Option<Exemption>) -> &'static 
 }
 
 /// Returns the advice for the limit that would end a wait, or nothing if no limit applies.
-const fn advise_limit(counts_attempts: bool, exemption: Option<Exemption>) -> &'static str {
+const fn advise_limit(
+    counts_attempts: bool,
+    exemption: Option<Exemption>,
+    settings: &DeliverySettings,
+) -> &'static str {
     match (counts_attempts, exemption) {
+        (true, None | Some(Exemption::Strict)) if settings.retry.limit.is_some() => {
+            ", or wait until its attempts reach delivery.retry.limit"
+        }
         (true, None | Some(Exemption::Strict)) => ", or set delivery.retry.limit",
+        (false, None) if matches!(settings.give_up_after, Some(GiveUpAfter::Limit(_))) => {
+            ", or wait until delivery.give_up_after has passed"
+        }
         (false, None) => ", or limit its wait with delivery.give_up_after",
         (_, Some(_)) => "",
     }
 }
 
-fn log(message: &WaitLogEntry, exemption: Option<Exemption>) {
+fn log(message: &WaitLogEntry, exemption: Option<Exemption>, settings: &DeliverySettings) {
     let stream_sequence = message.sequence;
     let error = &*message.error;
     if message.may_be_bad {
-        let limit = advise_limit(message.counts_attempts, exemption);
+        let limit = advise_limit(message.counts_attempts, exemption, settings);
         warn!(
             stream_sequence,
             error,
@@ -160,5 +171,27 @@ fn log(message: &WaitLogEntry, exemption: Option<Exemption>) {
             stream_sequence,
             error, "the message waits, since its destination or its batch keeps failing"
         );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_limit_is_advised_only_while_it_is_not_set() {
+        let unlimited = DeliverySettings::default();
+        let mut limited = DeliverySettings {
+            give_up_after: Some(GiveUpAfter::Limit(Duration::from_secs(60))),
+            ..DeliverySettings::default()
+        };
+        limited.retry.limit = Some(3);
+        for (counts_attempts, key) in [(true, "retry.limit"), (false, "give_up_after")] {
+            for (settings, is_set) in [(&unlimited, false), (&limited, true)] {
+                let advice = advise_limit(counts_attempts, None, settings);
+                assert!(advice.contains(key), "{advice}");
+                assert_eq!(advice.contains("wait until"), is_set, "{advice}");
+            }
+        }
     }
 }

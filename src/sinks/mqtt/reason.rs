@@ -63,7 +63,9 @@ impl Reason {
                 "check sink.mqtt.user, its password, the client certificate and sink.mqtt.client_id"
             }
             0x90 => "check sink.mqtt.status_topic",
-            0x9a => "set sink.mqtt.retain = false, and remove sink.mqtt.status_topic",
+            0x9a => {
+                "check sink.mqtt.retain and sink.mqtt.status_topic, which both need retained messages"
+            }
             0x9b => "lower sink.mqtt.qos; sink.mqtt.status_topic needs QoS 1",
             0x9c | 0x9d => "jetsink does not follow redirects, so change sink.mqtt.url",
             _ => return None,

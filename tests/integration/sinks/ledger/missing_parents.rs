@@ -45,7 +45,8 @@ async fn a_row_that_is_to_blame_still_waits_for_the_longest_delay_in_sqlite() {
 async fn the_warning_names_the_setting_that_ends_the_wait_in_sqlite() {
     let log = backfill("UNIQUE", "delivery.give_up_after", "15s").await;
     assert!(
-        log.contains("limit its wait with delivery.give_up_after") && !log.contains("retry.limit"),
+        log.contains("wait until delivery.give_up_after has passed")
+            && !log.contains("retry.limit"),
         "{log}"
     );
 }
