@@ -109,6 +109,7 @@ impl StreamWatch {
             })
         };
         let report = self.watch.take_first(snapshot, in_sink);
+        self.watch.begin_grace(self.bound.created_now);
         self.publish_report(&report);
     }
 
@@ -140,6 +141,11 @@ impl StreamWatch {
                         .compare(&self.bound, &snapshot.stream, &snapshot.durable)
                         .await;
                     let report = self.watch.take(snapshot);
+                    if let Some(end) = self.watch.grace_end()
+                        && end < self.began.elapsed() + self.poll_interval
+                    {
+                        ticks.reset_at(self.began + end);
+                    }
                     is_steady = is_unchanged && report.warnings.is_empty();
                     self.publish_report(&report);
                     self.health.end_warning(Warning::StreamUnseen);

@@ -166,13 +166,13 @@ fn shows_gaps(latest: &StreamSnapshot) -> bool {
 }
 
 /// The sequence up to which the durable has delivered, or the stream has removed, every message.
-fn position(latest: &StreamSnapshot) -> u64 {
+pub(super) fn position(latest: &StreamSnapshot) -> u64 {
     let removed = latest.stream.state.first_seq.saturating_sub(1);
     latest.durable.delivered.stream_seq.max(removed)
 }
 
 /// Whether the size or the age of its messages makes the stream remove the oldest ones.
-fn is_at_limit(stream: &StreamInfo) -> bool {
+pub(super) fn is_at_limit(stream: &StreamInfo) -> bool {
     let is_near = |used: u64, limit: u64| limit > 0 && percent(used, limit) >= NEAR_LIMIT_PERCENT;
     let mut fills = stream.fills().into_iter();
     let is_full = fills.any(|(_, limit, used)| is_near(used, limit.unwrap_or(0)));
@@ -468,7 +468,7 @@ fn overtaken(before: &StreamSnapshot, latest: &StreamSnapshot, caught_up_to: u64
 }
 
 /// Whether the durable delivers every stored message. An interest stream can drop messages at once.
-fn delivers_all(latest: &StreamSnapshot) -> bool {
+pub(super) fn delivers_all(latest: &StreamSnapshot) -> bool {
     latest.stream.config.retention != "interest" && latest.durable.config.filters().is_empty()
 }
 

@@ -6,6 +6,7 @@
 //! without a sink.
 
 mod changes;
+mod grace;
 mod interest;
 mod lost;
 #[cfg(test)]
@@ -14,6 +15,7 @@ mod tests;
 use std::time::Duration;
 
 pub(crate) use self::changes::account_fill;
+use self::grace::Grace;
 pub(crate) use self::interest::Census;
 use self::lost::Losses;
 pub(crate) use self::lost::needs_next_message;
@@ -94,6 +96,7 @@ pub struct Watch {
     first_sequence_moved_at: Duration,
     reported: Reported,
     losses: Losses,
+    grace: Option<Grace>,
 }
 
 /// What was reported and still holds.
@@ -125,6 +128,19 @@ impl Watch {
         report
     }
 
+    /// Tolerates the first removals after the last snapshot, if its durable has never delivered.
+    /// `is_created_now`: jetsink has just created the durable.
+    pub(crate) fn begin_grace(&mut self, is_created_now: bool) {
+        let first = self.before.as_ref();
+        self.grace = first.and_then(|first| Grace::begin(first, is_created_now));
+    }
+
+    /// While the grace lasts, the time of its end. A snapshot at that time tells the tolerated
+    /// removals from later ones.
+    pub(crate) fn grace_end(&self) -> Option<Duration> {
+        self.grace.as_ref().map(|grace| grace.end)
+    }
+
     /// The last snapshot.
     pub(crate) const fn last(&self) -> Option<&StreamSnapshot> {
         self.before.as_ref()
@@ -133,6 +149,7 @@ impl Watch {
     /// Compares a snapshot with the last one.
     pub fn take(&mut self, mut snapshot: StreamSnapshot) -> Report {
         let before = self.before.take();
+        let grace = self.grace.take();
         // One missing response does not mean that there is room again.
         snapshot.account = snapshot
             .account
@@ -151,6 +168,7 @@ impl Watch {
                 self.losses = Losses::starting_at(&snapshot);
             } else {
                 self.losses.compare(before, &snapshot, &mut report);
+                self.grace = grace.and_then(|grace| grace.apply(before, &snapshot, &mut report));
             }
             changes::compare(before, &snapshot, &mut report);
         } else {

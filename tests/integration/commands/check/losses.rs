@@ -173,3 +173,40 @@ async fn an_alarm_comes_if_and_only_if_messages_are_lost() {
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
+
+mod timing {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::support::pace;
+
+    /// The durable is paused, so that the first pull is as late as the test needs.
+    #[tokio::test]
+    async fn a_full_stream_raises_no_alarm_only_in_the_first_seconds_of_a_new_durable() {
+        const REMOVED: &str = "jetsink_stream_removed_unread_messages_total";
+        let plan = RigPlan::default()
+            .source("max_msgs", 100)
+            .durable("pause_until", "2100-01-01T00:00:00Z");
+        let rig = plan.start().await;
+        rig.client.publish_many("src.a", small(100)).await;
+        let mut settings = rig.settings();
+        // The grace must end on time, although no regular comparison is due then.
+        settings.set("delivery.watch_interval", "16s");
+        let mut daemon = Daemon::start(&settings, &[]);
+        daemon.logs("durable_paused").await;
+        daemon.ready().await;
+        rig.client.publish_many("src.a", small(5)).await;
+        eventually("the removed messages are counted", async || {
+            let removed = daemon.metrics().await?.sum(REMOVED, &[]);
+            ensure(removed == 5.0, removed.to_string())
+        })
+        .await;
+        daemon.logs("removed_at_start").await;
+        assert!(!daemon.log().contains("removed_unread"), "{}", daemon.log());
+
+        pace(Duration::from_secs(10)).await;
+        rig.client.publish_many("src.a", small(1)).await;
+        daemon.warns("removed_unread", "1 message").await;
+        daemon.stop().await;
+    }
+}
