@@ -79,6 +79,8 @@ closed_set! {
         Ignored = "ignored",
         /// jetsink cannot judge the advisory now. The server will deliver it again.
         Postponed = "postponed",
+        /// The stream has replaced the unsettled value of a key with a newer one.
+        KeysOverwritten = "keys_overwritten",
     }
 }
 

@@ -6,6 +6,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::{limit, nanoseconds};
+use crate::message::envelope::bucket_of;
 
 /// The clocks of the servers in a cluster are assumed to differ by less than this, in nanoseconds.
 const CLOCK_SKEW: i64 = 500_000_000;
@@ -212,6 +213,20 @@ impl StreamConfig {
         self.max_msgs_per_subject > 0 && !self.discard_new_per_subject
     }
 
+    /// Whether it is meant to keep only the last values of each key.
+    pub(crate) fn keeps_last_values(&self) -> bool {
+        self.max_msgs_per_subject == 1 || bucket_of(&self.name).is_some()
+    }
+
+    /// Whether it keeps last values, and no limit removes a value unless its key has a newer one.
+    pub(crate) fn only_overwrites(&self) -> bool {
+        let expires = self.max_age > 0 || self.allow_msg_ttl;
+        self.keeps_last_values()
+            && self.evicts_per_subject()
+            && !expires
+            && !self.evicts_when_full()
+    }
+
     /// Whether messages stay after they are settled.
     #[must_use]
     pub fn keeps_what_is_settled(&self) -> bool {
@@ -271,5 +286,35 @@ impl StreamConfig {
         feeds
             .map(|feed| (feed.name.clone(), feed.filter_subject.clone()))
             .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stream_only_overwrites_if_nothing_else_removes_its_values() {
+        for (config, expected) in [
+            (r#"{"name":"S","max_msgs_per_subject":1}"#, true),
+            (r#"{"name":"KV_a","max_msgs_per_subject":5}"#, true),
+            (
+                r#"{"max_msgs_per_subject":1,"max_bytes":9,"discard":"new"}"#,
+                true,
+            ),
+            (r#"{"name":"S","max_msgs_per_subject":5}"#, false),
+            (r#"{"name":"KV_a"}"#, false),
+            (r#"{"max_msgs_per_subject":1,"max_age":9}"#, false),
+            (r#"{"max_msgs_per_subject":1,"allow_msg_ttl":true}"#, false),
+            (r#"{"max_msgs_per_subject":1,"max_msgs":9}"#, false),
+            (r#"{"max_msgs_per_subject":1,"max_bytes":9}"#, false),
+            (
+                r#"{"max_msgs_per_subject":1,"discard_new_per_subject":true}"#,
+                false,
+            ),
+        ] {
+            let stream: StreamConfig = serde_json::from_str(config).unwrap();
+            assert_eq!(stream.only_overwrites(), expected, "{config}");
+        }
     }
 }

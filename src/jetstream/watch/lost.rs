@@ -12,7 +12,6 @@ use super::{Notice, Report, StreamSnapshot};
 use crate::diagnostics::Warning;
 use crate::jetstream::api::{StreamInfo, limit, nanoseconds};
 use crate::jetstream::preflight::percent;
-use crate::message::envelope::bucket_of;
 
 /// How many sequences one log line names at most.
 const MAX_NAMED: usize = 10;
@@ -139,7 +138,7 @@ fn skipped(before: &StreamSnapshot, latest: &StreamSnapshot) -> u64 {
 /// overwritten, which is only logged.
 fn warn_of_removed(warning: Warning, text: String, latest: &StreamSnapshot, report: &mut Report) {
     let config = &latest.stream.config;
-    if keeps_last_values(&latest.stream) && !is_at_limit(&latest.stream) {
+    if config.keeps_last_values() && !is_at_limit(&latest.stream) {
         let text = format!(
             "stream {} has replaced values of keys with newer ones before jetsink stored them",
             config.name
@@ -150,10 +149,6 @@ fn warn_of_removed(warning: Warning, text: String, latest: &StreamSnapshot, repo
     }
 }
 
-fn keeps_last_values(stream: &StreamInfo) -> bool {
-    stream.config.max_msgs_per_subject == 1 || bucket_of(&stream.config.name).is_some()
-}
-
 /// Whether each sequence that the durable passes over in the middle of the stream is a message that
 /// it should have delivered. A mirror has the gaps of its origin and of its filter.
 fn shows_gaps(latest: &StreamSnapshot) -> bool {
@@ -161,7 +156,7 @@ fn shows_gaps(latest: &StreamSnapshot) -> bool {
     delivers_all(latest)
         && config.keeps_what_is_settled()
         && config.mirror.is_none()
-        && !keeps_last_values(&latest.stream)
+        && !config.keeps_last_values()
         && !latest.durable.config.replays_at_its_pace()
 }
 

@@ -66,6 +66,7 @@ impl AdvisoryReader {
         let mut in_progress_ticks =
             interval(Duration::from_nanos(advisories.info.config.shortest_wait()) / 3);
         let log_throttle = LogThrottle::<10>::default();
+        let overwrite_throttle = LogThrottle::<60>::default();
         let mut originals = ReadAhead::new(&self.bound.connection);
         loop {
             let mut waiting = match pull_whole(&mut source, budget).await {
@@ -82,7 +83,8 @@ impl AdvisoryReader {
             originals.plan(waiting.iter().filter_map(|captured| {
                 let advisory = self.parse(captured).ok()?;
                 let location = (self.bound.names.stream.as_str(), advisory.stream_sequence);
-                (advisory.kind != Kind::TerminatedByUs).then_some(location)
+                let is_overwrite = advisory.kind == Kind::Deleted && self.expects_overwrites();
+                (advisory.kind != Kind::TerminatedByUs && !is_overwrite).then_some(location)
             }));
             // The state of the durable must be newer than the advisories, and still recent.
             let mut cached_facts = None;
@@ -122,6 +124,13 @@ impl AdvisoryReader {
                     }
                     Validated::Postponed(delay) => (AdvisoryOutcome::Postponed, Some(nak(delay))),
                 };
+                if outcome == AdvisoryOutcome::KeysOverwritten && overwrite_throttle.is_due() {
+                    info!(
+                        code = outcome.as_str(),
+                        "stream {} has replaced values of keys with newer ones before jetsink settled them",
+                        self.bound.names.stream
+                    );
+                }
                 self.bound
                     .connection
                     .observer
@@ -272,6 +281,7 @@ impl AdvisoryReader {
                 );
                 self.hand_over(received, AdvisoryOutcome::Lost).await
             }
+            (AdvisoryValidity::Overwritten, _) => Validated::Done(AdvisoryOutcome::KeysOverwritten),
             (AdvisoryValidity::Settled, _) => Validated::Done(AdvisoryOutcome::Settled),
             (AdvisoryValidity::Superseded, _) => Validated::Done(AdvisoryOutcome::Superseded),
             (AdvisoryValidity::NotBelieved, _) => Validated::Forged(
@@ -319,7 +329,29 @@ impl AdvisoryReader {
             delivered: info.delivered.stream_seq,
             is_work_queue: stream.is_some_and(|stream| stream.config.is_work_queue()),
             is_clustered: self.bound.connection.server().1,
+            only_overwrites: self.only_overwrites().await,
         })
+    }
+
+    /// Whether the stream only overwrote values at the bind. A watcher records every deletion,
+    /// since its application may need each value.
+    fn expects_overwrites(&self) -> bool {
+        let stream = self.bound.stream.as_deref();
+        !self.watches && stream.is_some_and(|stream| stream.config.only_overwrites())
+    }
+
+    /// Reads the stream again, because a limit that was added since the bind causes real losses.
+    async fn only_overwrites(&self) -> bool {
+        if !self.expects_overwrites() {
+            return false;
+        }
+        let stream = self
+            .bound
+            .connection
+            .api
+            .stream(&self.bound.names.stream)
+            .await;
+        stream.is_ok_and(|stream| stream.config.only_overwrites())
     }
 
     /// Waits until the queue to the runner has room for the message.

@@ -26,6 +26,8 @@ pub(super) struct Facts {
     pub(super) is_work_queue: bool,
     /// There are several servers, each with its own clock.
     pub(super) is_clustered: bool,
+    /// A deleted message counts as an overwritten value of a key.
+    pub(super) only_overwrites: bool,
 }
 
 /// What follows from an advisory.
@@ -39,6 +41,8 @@ pub(super) enum AdvisoryValidity {
     },
     /// The message is gone.
     Lost,
+    /// The message is gone, and its key has a newer value.
+    Overwritten,
     /// The message is settled.
     Settled,
     /// The present durable delivers the message again.
@@ -79,6 +83,9 @@ pub(super) fn validate_advisory(
     }
     if is_of_another_durable && facts.is_work_queue {
         return AdvisoryValidity::Superseded;
+    }
+    if advisory.kind == Kind::Deleted && facts.only_overwrites {
+        return AdvisoryValidity::Overwritten;
     }
     AdvisoryValidity::Read {
         may_settle: !is_of_another_durable,
@@ -121,6 +128,7 @@ mod tests {
         delivered: 50,
         is_work_queue: false,
         is_clustered: false,
+        only_overwrites: false,
     };
 
     fn advisory(kind: Kind, stream_sequence: u64, at: i64) -> Advisory {
@@ -164,6 +172,29 @@ mod tests {
             validate_advisory(&advisory(Kind::TerminatedByUs, 99, 1), &FACTS, false),
             AdvisoryValidity::Settled
         );
+    }
+
+    #[test]
+    fn only_a_deletion_from_the_present_stream_of_last_values_is_an_overwrite() {
+        let bucket = Facts {
+            only_overwrites: true,
+            ..FACTS
+        };
+        let read = AdvisoryValidity::Read { may_settle: true };
+        let terminated = Kind::Terminated {
+            reason: String::new(),
+        };
+        for (kind, at, facts, expected) in [
+            (Kind::Deleted, 3000, bucket, AdvisoryValidity::Overwritten),
+            (Kind::Deleted, 500, bucket, AdvisoryValidity::Lost),
+            (Kind::Deleted, 3000, FACTS, read),
+            (Kind::Exhausted, 3000, bucket, read),
+            (terminated, 3000, bucket, read),
+        ] {
+            let advisory = advisory(kind, 1, at);
+            let found = validate_advisory(&advisory, &facts, false);
+            assert_eq!(found, expected, "{advisory:?} {facts:?}");
+        }
     }
 
     #[test]

@@ -157,6 +157,37 @@ async fn a_forged_advisory_about_a_message_in_hand_or_settled_leads_to_nothing()
 }
 
 #[tokio::test]
+async fn an_overwritten_value_is_no_loss_until_the_stream_gets_another_limit() {
+    let plan = RigPlan::unlimited_deliveries().source("max_msgs_per_subject", 1);
+    let rig = plan.start().await;
+    make_advisories(&rig).await;
+    // Two values stay unsettled, as after a kill.
+    for key in ["src.overwritten", "src.expired"] {
+        rig.client.publish(key, "{}").await;
+        take(&rig).await;
+    }
+    let newer = rig.client.publish("src.overwritten", "{}").await;
+    let mut daemon = Daemon::start(&rig.settings_with_usual_limits(), &[]);
+    daemon.logs("keys_overwritten").await;
+    advisories_done(&rig).await;
+    rig.sink_holds(&[newer]).await;
+    assert!(outcomes(&daemon, "keys_overwritten").await >= 1.0);
+    assert_eq!(rig.dead_letters().await, [0_u64; 0]);
+
+    let mut config = rig.client.stream_info("SRC").await["config"].take();
+    config["max_msgs"] = 1.into();
+    rig.client.update_stream(&config).await;
+    daemon.warns("messages_lost", "1 message").await;
+    assert_eq!(rig.dead_letters().await, [2]);
+    let (_, status) = daemon.status(&[]).await;
+    assert!(
+        status.contains("--reason message_lost") && !status.contains("max_deliver = -1"),
+        "{status}"
+    );
+    daemon.stop().await;
+}
+
+#[tokio::test]
 async fn an_advisory_of_an_earlier_stream_is_a_loss_and_never_the_new_messages_letter() {
     let plan = RigPlan::redelivering().durable("max_deliver", 1);
     let rig = plan.clone().start().await;
