@@ -38,10 +38,14 @@ pub(super) struct Sample {
     pub(super) lost: u64,
     /// Messages that are not settled, delivered or not.
     pub(super) waiting: u64,
+    /// The messages that have come for the first time since the start, and those that are not
+    /// delivered yet. It grows with each publish. `None` while the backlog is not known.
+    pub(super) published: Option<u64>,
 }
 
 impl Sample {
     pub(super) fn now(metrics: &Metrics) -> Self {
+        let published = metrics.knows_backlog().then(|| published(metrics));
         let waiting = metrics
             .consumer_pending
             .value()
@@ -58,6 +62,7 @@ impl Sample {
             rejected: metrics.messages_rejected.counts_by("reason"),
             lost: metrics.messages_lost.value(),
             waiting: u64::try_from(waiting).unwrap_or(0),
+            published,
         }
     }
 
@@ -65,6 +70,15 @@ impl Sample {
     pub(super) fn all_rejected(&self) -> u64 {
         self.rejected.values().sum()
     }
+}
+
+/// Each delivery updates all three numbers, so they fit together. The count of unsettled messages
+/// would be as old as the last poll.
+fn published(metrics: &Metrics) -> u64 {
+    let received = metrics.messages_received.value();
+    let first_deliveries = received.saturating_sub(metrics.redeliveries_received.value());
+    let pending = u64::try_from(metrics.consumer_pending.value()).unwrap_or(0);
+    first_deliveries.saturating_add(pending)
 }
 
 /// The samples, the oldest first.
@@ -134,4 +148,10 @@ fn push(samples: &Mutex<VecDeque<Sample>>, sample: Sample, max_samples: usize) {
 pub(super) fn sample_aged(samples: &[Sample], age: Duration) -> Option<&Sample> {
     let newer = samples.iter().position(|sample| sample.at.elapsed() < age);
     samples.get(newer.unwrap_or(samples.len()).saturating_sub(1))
+}
+
+/// The newest samples that all know the backlog.
+pub(super) fn since_backlog_known(samples: &[Sample]) -> &[Sample] {
+    let mut runs = samples.rsplit(|sample| sample.published.is_none());
+    runs.next().unwrap_or_default()
 }

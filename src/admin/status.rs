@@ -6,7 +6,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::counts::{Rates, Totals};
-use super::history::{FLOW_WINDOW, History, SAMPLE_INTERVAL, Sample, sample_aged};
+use super::history::{
+    FLOW_WINDOW, History, SAMPLE_INTERVAL, Sample, sample_aged, since_backlog_known,
+};
 use super::human;
 use super::partition_status::PartitionRole;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
@@ -203,7 +205,8 @@ impl Status {
         }
         // The oldest reason often causes the others. `starting` only waits for them, so it is last.
         reasons.sort_by_key(|one| (one.is_start(), one.since.clone()));
-        let flow = Flow::between(sample_aged(&samples, FLOW_WINDOW), &now, metrics);
+        let recent = history.rate_baseline();
+        let flow = Flow::of(&samples, recent.as_ref(), &now, metrics);
         let letters_read = time(metrics.dead_letter_stream_read.value());
         let assignment = health.assignment();
         let stands_by = assignment.is_some_and(|assignment| assignment.role == Role::Standby);
@@ -261,7 +264,7 @@ impl Status {
             version: VERSION.clone(),
             now: rfc3339(SystemClock.now()),
             totals: Totals::now(metrics, &now),
-            rates: Rates::between(history.rate_baseline().as_ref(), &now),
+            rates: Rates::between(recent.as_ref(), &now),
             missing_columns: health.missing_columns(),
             watches: health.is_watcher(),
             partition: assignment.map(|assignment| PartitionRole {
@@ -326,23 +329,32 @@ impl Reason {
 }
 
 impl Flow {
-    fn between(before: Option<&Sample>, now: &Sample, metrics: &Metrics) -> Self {
-        let before = before.unwrap_or(now);
-        let seconds = now.at.duration_since(before.at).as_secs_f64().max(1.0);
-        let done = |sample: &Sample| sample.stored + sample.skipped + sample.all_rejected();
-        let per_second = |before: u64, now: u64| (now as f64 - before as f64) / seconds;
+    /// `recent` is a few seconds old. Shortly after a start, no older sample knows the backlog.
+    fn of(samples: &[Sample], recent: Option<&Sample>, now: &Sample, metrics: &Metrics) -> Self {
+        let before = sample_aged(samples, FLOW_WINDOW).unwrap_or(now);
+        // A backlog that has just become known was not published just now.
+        let with_backlog = sample_aged(since_backlog_known(samples), FLOW_WINDOW)
+            .into_iter()
+            .chain(recent.filter(|sample| sample.published.is_some()))
+            .min_by_key(|sample| sample.at)
+            .unwrap_or(now);
+        let per_second = |before: &Sample, count: fn(&Sample) -> u64| {
+            let seconds = now.at.duration_since(before.at).as_secs_f64().max(1.0);
+            (count(now) as f64 - count(before) as f64) / seconds
+        };
         let in_tenths = |rate: f64| (rate.max(0.0) * 10.0).round() / 10.0;
-        let (settled, backlog_growth) = (
-            per_second(done(before), done(now)),
-            per_second(before.waiting, now.waiting),
-        );
+        let settled = per_second(before, |sample| {
+            sample.stored + sample.skipped + sample.all_rejected()
+        });
+        let backlog_growth = per_second(with_backlog, |sample| sample.waiting);
+        let published = per_second(with_backlog, |sample| sample.published.unwrap_or(0));
         let until_done = Duration::try_from_secs_f64(now.waiting as f64 / -backlog_growth).ok();
         let until_done = until_done.filter(|_| settled > 0.0 && now.waiting > 0);
         let Timestamp(present) = SystemClock.now();
         let behind = non_negative(present / 1_000_000_000 - metrics.stored_up_to.value());
         Self {
-            stored_per_second: in_tenths(per_second(before.stored, now.stored)),
-            published_per_second: in_tenths(settled + backlog_growth),
+            stored_per_second: in_tenths(per_second(before, |sample| sample.stored)),
+            published_per_second: in_tenths(published),
             waiting: now.waiting,
             behind_seconds: (now.waiting > 0 && metrics.stored_up_to.value() > 0).then_some(behind),
             caught_up_in_seconds: until_done.map(|left| left.as_secs()),
@@ -448,4 +460,34 @@ fn time(seconds: i64) -> Option<String> {
 
 fn rfc3339(at: Timestamp) -> String {
     at.strftime("%Y-%m-%dT%H:%M:%SZ").unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_publish_rate_counts_from_the_first_sample_that_knows_the_backlog() {
+        let metrics = Metrics::new().unwrap();
+        let flow = |samples: &[Sample]| Flow::of(samples, None, &Sample::now(&metrics), &metrics);
+        let mut samples = vec![Sample::now(&metrics)];
+        metrics.consumer_pending.set(300);
+        metrics.note_backlog_known(true);
+        advance(SAMPLE_INTERVAL).await;
+        assert_eq!(flow(&samples).published_per_second, 0.0);
+
+        samples.push(Sample::now(&metrics));
+        advance(SAMPLE_INTERVAL).await;
+        metrics.messages_received.add(105_u64);
+        metrics.redeliveries_received.add(5_u64);
+        metrics.consumer_pending.set(200);
+        metrics.messages_committed.add(20_u64);
+        assert_eq!(flow(&samples).published_per_second, 0.0);
+        assert_eq!(flow(&samples).stored_per_second, 1.0);
+
+        metrics.consumer_pending.set(250);
+        assert_eq!(flow(&samples).published_per_second, 5.0);
+    }
 }

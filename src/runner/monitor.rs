@@ -131,6 +131,9 @@ impl Monitor {
         if response.poll_reason == PollReason::Regular {
             self.next_request = Some(now + self.interval);
         }
+        if response.facts.is_err() {
+            metrics.note_backlog_known(false);
+        }
         let facts = match response.facts {
             Ok(facts) => facts,
             Err(error @ (SourceError::Gone { .. } | SourceError::Changed { .. })) => {
@@ -149,6 +152,7 @@ impl Monitor {
         metrics.consumer_ack_pending.set(facts.ack_pending);
         metrics.consumer_redelivered.set(facts.redelivered);
         metrics.consumer_ack_floor.set(facts.ack_floor);
+        metrics.note_backlog_known(true);
         self.ack_floor.send_replace(facts.ack_floor);
         Ok(Some(facts))
     }

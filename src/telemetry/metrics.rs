@@ -2,6 +2,7 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 #[cfg(target_os = "linux")]
 use prometheus::process_collector::ProcessCollector;
@@ -46,6 +47,8 @@ macro_rules! metrics {
             registry: Registry,
             /// Only a partition has it.
             role: Option<IntGaugeVec>,
+            /// The gauges of the durable have the values of the last poll.
+            knows_backlog: AtomicBool,
             $(#[doc = $help] pub $field: $kind,)*
         }
 
@@ -56,6 +59,7 @@ macro_rules! metrics {
                     $($field,)*
                     registry,
                     role: None,
+                    knows_backlog: AtomicBool::new(false),
                 })
             }
         }
@@ -295,8 +299,18 @@ impl Metrics {
         })
     }
 
+    /// Notes whether the gauges of the durable are current. Before its first poll they are zero.
+    pub(crate) fn note_backlog_known(&self, is_known: bool) {
+        self.knows_backlog.store(is_known, Ordering::Release);
+    }
+
+    pub(crate) fn knows_backlog(&self) -> bool {
+        self.knows_backlog.load(Ordering::Acquire)
+    }
+
     /// Zeroes the gauges of messages in flight or waiting, after their pipeline has ended.
     pub(crate) fn clear_activity(&self) {
+        self.note_backlog_known(false);
         for gauge in [
             &self.pinned,
             &self.hold_active,
