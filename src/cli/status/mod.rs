@@ -1,9 +1,10 @@
 //! `jetsink status` and `jetsink top`: ask a running daemon for its state.
 //!
-//! `target` finds the daemon, `client` asks it, `text` words its response, and `top` is the
-//! full-screen view.
+//! `target` finds the daemon, `client` asks it, `text` and `problems` word its response, and `top`
+//! is the full-screen view.
 
 mod client;
+mod problems;
 mod target;
 mod text;
 mod top;

@@ -1,11 +1,11 @@
 //! A status as text for people. Subjects and errors come from strangers, so each line is escaped.
 
 use super::client::Report;
+use super::problems;
 use crate::admin::Status;
 use crate::admin::human::{self, count};
 use crate::base::terminal::{self, shortened};
 use crate::cli::output::on_one_line;
-use crate::diagnostics::Warning;
 
 /// The characters of a small chart.
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
@@ -127,19 +127,7 @@ fn of_directory(verdict: &str, pipelines: &[(&str, &Status)]) -> Vec<String> {
             "DEAD LETTERS is counted periodically, so it can lag behind REJECTED.".to_owned(),
         );
     }
-    for (name, status) in pipelines {
-        if let Some((_, problem)) = status.problems().first() {
-            lines.push(String::new());
-            lines.push(format!("{name}: {}", status.verdict));
-            lines.push(format!("    -> {}", problem.remedy));
-        }
-        // Another problem must not hide a continuing loss, and the command that ends it.
-        for (_, problem) in status.problems().into_iter().skip(1) {
-            if problem.reason == Warning::PublishesVanish.as_str() {
-                lines.push(format!("  {}: {}", problem.reason, problem.detail));
-            }
-        }
-    }
+    lines.extend(problems::lines(pipelines));
     lines
 }
 

@@ -186,6 +186,48 @@ async fn a_retried_pipeline_stays_stopped_until_it_meets_another_cause() {
     shows(&mut daemon, &["good: ready", "late: stopped: "]).await;
 }
 
+#[tokio::test]
+async fn the_status_tells_a_shared_cause_once_and_different_causes_apart() {
+    let mut rig = RigPlan::default().source("storage", "memory").start().await;
+    let folder = Folder::new(&rig, "");
+    folder.add("a");
+    folder.add("b");
+    for name in ["x", "y"] {
+        folder.write(name, &(folder.text(name, "SRC") + "polcy = 1\n"));
+    }
+    let mut daemon = Daemon::start_folder(&folder.path, &[]);
+    shows(
+        &mut daemon,
+        &["a: ready", "b: ready", "x: stopped", "y: stopped"],
+    )
+    .await;
+    rig.server.kill();
+    rig.server.restart().await;
+    let text = eventually("one line names the missing stream", async || {
+        let (code, text) = daemon.status(&[]).await;
+        let is_shared = |line: &str| {
+            line.starts_with("a, b: consumer_gone for ")
+                && line.contains("stream SRC does not exist")
+        };
+        ensure(code == Some(1) && text.lines().any(is_shared), &text).map(|()| text)
+    })
+    .await;
+    assert!(text.starts_with("Not ready: 4 of 4 pipelines: "), "{text}");
+    assert!(
+        text.contains("x.toml:4") && text.contains("y.toml:4"),
+        "{text}"
+    );
+    let remedies: Vec<_> = text
+        .lines()
+        .filter(|line| line.starts_with("    -> "))
+        .collect();
+    assert_eq!(remedies.len(), 2, "{text}");
+    assert!(
+        remedies[0].contains("remove its file and send SIGHUP"),
+        "{text}"
+    );
+}
+
 async fn assert_metrics_are_labelled(daemon: &Daemon) {
     let metrics = daemon.metrics().await.unwrap();
     let stopped = ["reason=\"stopped\""];
