@@ -15,13 +15,14 @@
 //! | `quiet.rs` | the slower pace of a pipeline that has nothing to do |
 //! | `watcher.rs` | warns of a watched durable that is absent, and of a filling account |
 //! | `lost_interest.rs` | warns of an interest stream whose durable was deleted, and creates that durable at a reload |
-//! | `memory.rs` | how much memory pipelines need |
+//! | `memory.rs`, `burst_memory.rs` | how much memory pipelines need; returns the memory of a burst |
 //! | `rule_watch.rs` | turns what `stages/watch/` has counted and proved about rules and paths into findings and warnings |
 //! | `stream_watch.rs`, `interest_watch.rs`, `observer.rs` | turn the state of the stream, its consumers and the events of the connection into metrics and readiness |
 
 mod backfill;
 mod binder;
 mod binding_loop;
+mod burst_memory;
 mod comparison;
 mod creation;
 mod deletes;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tracing::{info, warn};
 
+use super::burst_memory::BurstMemory;
 use super::comparison::Comparison;
 use crate::base::activity::QuietSleep;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
@@ -119,13 +120,14 @@ impl StreamWatch {
         // Whether the last snapshot showed no change and no problem.
         let mut is_steady = false;
         let mut settled = self.settlements();
+        let mut burst_memory = BurstMemory::default();
         let mut ticks = interval(self.poll_interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 biased;
                 _due = ticks.tick() => {}
-                never = self.refresh_at_pauses(&mut settled), if !is_failing => match never {},
+                never = self.refresh_at_pauses(&mut settled, &mut burst_memory), if !is_failing => match never {},
             }
             if is_steady && self.may_skip_snapshot().await {
                 continue;
@@ -198,8 +200,12 @@ impl StreamWatch {
     }
 
     /// Refreshes the gauges whenever the flow pauses. Otherwise the backlog of a finished burst
-    /// would be shown until the next regular read.
-    async fn refresh_at_pauses(&self, settlements_at_refresh: &mut u64) -> Infallible {
+    /// would be shown until the next regular read. The burst's memory is returned then too.
+    async fn refresh_at_pauses(
+        &self,
+        settlements_at_refresh: &mut u64,
+        burst_memory: &mut BurstMemory,
+    ) -> Infallible {
         loop {
             let before = self.settlements();
             self.health
@@ -209,6 +215,7 @@ impl StreamWatch {
             if before != self.settlements() || before == *settlements_at_refresh {
                 continue;
             }
+            burst_memory.note_pause(&self.metrics);
             // The regular read reports errors.
             if let Ok((stream, durable)) = self.bound.read_state().await {
                 self.update_gauges(&stream, &durable);
