@@ -1,6 +1,6 @@
 //! The threads of one pipeline.
 //!
-//! Each pipeline has its own runtime (adr/0029). So a call that blocks holds no other pipeline up,
+//! Each pipeline has its own runtime (adr/0040). So a call that blocks holds no other pipeline up,
 //! every log line has the pipeline's name, and none of its tasks outlives it.
 
 use std::io;
