@@ -78,6 +78,9 @@ impl Runner {
         crate::base::failpoint::hit("runner.tick");
         self.flow_control.note_alive();
         self.measure_memory();
+        if self.messages_in_memory() == 0 {
+            self.output.shrink_queues();
+        }
         self.output.report();
         self.update_breaker();
         let is_probing = self.output.status().hold == Some(HoldReason::RoutineProbe);

@@ -476,6 +476,11 @@ impl Output {
         }
     }
 
+    /// Frees the room that a burst has left in the queues.
+    pub(super) fn shrink_queues(&mut self) {
+        self.queues.lanes.shrink();
+    }
+
     /// Probes the sink before anything more is pulled.
     pub(super) fn begin_routine_probe(&mut self, now: Instant) {
         self.hold.begin_routine_probe(now);

@@ -25,6 +25,9 @@ const PIPELINED_BATCHES: usize = 2;
 /// and one acknowledgement serve several messages.
 pub(in crate::runner) const MIN_BATCH_INTERVAL: Duration = Duration::from_millis(5);
 
+/// The room for messages that an idle lane keeps.
+const IDLE_CAPACITY: usize = 128;
+
 /// All lanes: one with `order = "stream"` or `"any"`, several with `"subject"`.
 #[derive(Debug)]
 pub(in crate::runner) struct Lanes {
@@ -138,6 +141,13 @@ impl Lanes {
     /// The largest number of records in a batch.
     pub(in crate::runner) const fn batch_size(&self) -> usize {
         self.limits.messages
+    }
+
+    /// Frees the room that a burst has left in the queues.
+    pub(in crate::runner) fn shrink(&mut self) {
+        for lane in &mut self.lanes {
+            lane.queue.shrink_to(IDLE_CAPACITY);
+        }
     }
 
     /// Appends a delivery to its lane.
