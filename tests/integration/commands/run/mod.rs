@@ -2,6 +2,7 @@
 
 mod advice;
 mod backfill;
+mod closed_sink;
 mod destinations;
 mod directory;
 mod first_try;
