@@ -1,6 +1,4 @@
-//! Recognizes that a server has refused a connection because it has too many, and has the advice.
-
-use super::sink_remedy::for_sink;
+//! The advice for a server that has too many connections, and the test for such a refusal by NATS.
 
 pub(crate) const NATS_REMEDY: &str = "Raise max_connections of the NATS account or server, or connect \
     through a leaf node, which needs one connection for all pipelines (docs/guides/pipelines.md#connections).";
@@ -11,9 +9,4 @@ pub(crate) const DATABASE_REMEDY: &str = "Raise the limit on connections, or con
 /// The NATS protocol has no codes for its errors, so only the text tells.
 pub(crate) fn is_of_nats(error: &str) -> bool {
     error.to_lowercase().contains("connections exceeded")
-}
-
-/// Whether a sink's failure is such a refusal.
-pub(crate) fn is_of_sink(detail: &str) -> bool {
-    is_of_nats(detail) || for_sink(detail) == Some(DATABASE_REMEDY)
 }

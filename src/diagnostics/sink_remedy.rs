@@ -4,14 +4,18 @@
 use super::{NotReady, connection_limit};
 use crate::base::tls::VERSION_1_REMEDY;
 
-/// Words of the operating system or of a server, in lower case, and the remedy for a sink that
-/// reports them. The first match applies.
-const SINK_CAUSES: [(&[&str], &str); 12] = [
+/// Words or error codes of the operating system, a library or a server, in lower case, and the
+/// remedy for a sink that reports them. The first match applies. jetsink's own words do not belong
+/// here, because anybody may reword them.
+const SINK_CAUSES: [(&[&str], &str); 11] = [
     (
         &[
             "too many connections",
-            "limit on connections",
             "max_client_conn",
+            "(sqlstate 53300)",
+            "(error 1040",
+            "(error 1203",
+            "(error 1226",
         ],
         connection_limit::DATABASE_REMEDY,
     ),
@@ -36,10 +40,6 @@ const SINK_CAUSES: [(&[&str], &str); 12] = [
         "Check the address in [sink], and the network and firewalls on the way to that server.",
     ),
     (&["unsupportedcertversion"], VERSION_1_REMEDY),
-    (
-        &["ca:false"],
-        "Give the server a certificate that is not marked as a CA.",
-    ),
     (
         &["causedasendentity"],
         "The server's certificate is self-signed. Set the sink's ca_file to that certificate, which must have the host name in subjectAltName.",
@@ -121,6 +121,8 @@ mod tests {
             ("invalid peer certificate: UnknownIssuer", "trusts its CA"),
             ("corrupt message of type InvalidContentType", "the scheme"),
             ("password authentication failed", "the password"),
+            ("any words (SQLSTATE 53300)", "pooler"),
+            ("any words (error 1040)", "pooler"),
         ] {
             let remedy = for_sink(detail).unwrap();
             assert!(remedy.contains(expected), "{detail}: {remedy}");

@@ -55,7 +55,7 @@ use self::binder::CLOSE_TIMEOUT;
 use self::comparison::StartAudit;
 pub(crate) use self::creation::create_durable;
 use self::deletes::Deletes;
-pub(crate) use self::open_sink::{OpenSinkError, check_destination, open_sink, sink_of};
+pub(crate) use self::open_sink::{OpenSinkError, check_sink, open_sink, sink_of};
 pub(crate) use self::preflight::{plan, wanted_ack_pending};
 pub(crate) use self::rule_watch::{filters_in_effect, reach, review_rules};
 pub use self::state::{PipelineError, State};

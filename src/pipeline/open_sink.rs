@@ -10,13 +10,14 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::backfill::Backfill;
-use super::setup_problem::diagnose;
+use super::setup_problem::SetupProblem;
 use crate::base::backoff::{Backoff, Rng};
 use crate::config::Settings;
 use crate::delivery::Sink;
 use crate::diagnostics::NotReady;
 use crate::diagnostics::sink_remedy;
 use crate::message::envelope::SourceNames;
+use crate::sinks::sql_sink::{OpenFailure, SinkCheck};
 use crate::sinks::{DestinationCheck, OpenError, SinkTable};
 use crate::telemetry::Health;
 
@@ -54,10 +55,10 @@ pub(crate) async fn open_sink(
     };
     let mut rng = Rng::random();
     let mut failures = 0u32;
-    let mut last_cause = String::new();
+    let mut last_text = String::new();
     let mut detail = String::new();
     loop {
-        let (reason, cause) = match attempt(&sink, &source, health, failures == 0).await {
+        let failure = match attempt(&sink, &source, health, failures == 0).await {
             Ok(sink) => {
                 health.clear(NotReady::SinkLocked);
                 health.clear(NotReady::SinkDown);
@@ -66,16 +67,27 @@ pub(crate) async fn open_sink(
                 }
                 return Ok(sink);
             }
-            Err(OpenError::Refused(error)) => return Err(OpenSinkError::Refused(error)),
-            Err(OpenError::Locked(cause)) => (NotReady::SinkLocked, cause),
-            Err(OpenError::Down(cause)) => {
+            Err(failure) => failure,
+        };
+        let (reason, text) = match failure.error {
+            OpenError::Refused(error) => return Err(OpenSinkError::Refused(error)),
+            OpenError::Locked(text) => (NotReady::SinkLocked, text),
+            OpenError::Down(text) => {
                 health.clear(NotReady::SinkLocked);
-                (NotReady::SinkDown, cause)
+                (NotReady::SinkDown, text)
             }
         };
-        if cause != last_cause {
-            detail = report(settings, &cause, backfill).await?;
-            last_cause = cause;
+        let problem = failure
+            .cause
+            .and_then(|cause| SetupProblem::of(&cause, settings));
+        if backfill.is_some_and(Backfill::is_attended)
+            && let Some(SetupProblem { advice }) = problem
+        {
+            return Err(OpenSinkError::Refused(advice.unwrap_or(text).into()));
+        }
+        if text != last_text {
+            detail = report(settings, &text, problem.as_ref(), backfill);
+            last_text = text;
         }
         health.not_ready(reason, detail.clone());
         failures = failures.saturating_add(1);
@@ -92,25 +104,17 @@ pub(crate) async fn open_sink(
 }
 
 /// Logs a new cause, and returns its text for the status.
-///
-/// # Errors
-/// Only a person can remove the cause, and that person is watching the backfill.
-async fn report(
+fn report(
     settings: &Settings,
     cause: &str,
+    problem: Option<&SetupProblem>,
     backfill: Option<&Backfill>,
-) -> Result<String, OpenSinkError> {
-    let problem = diagnose(settings, cause).await;
-    let advice = problem
-        .as_ref()
-        .and_then(|problem| problem.advice.as_deref());
+) -> String {
+    let advice = problem.and_then(|problem| problem.advice.as_deref());
     let explanation = advice.unwrap_or(cause);
     let mut waiting = "jetsink cannot open the sink yet, and pulls nothing until it can";
     if let Some(backfill) = backfill {
         if problem.is_some() {
-            if backfill.is_attended() {
-                return Err(OpenSinkError::Refused(explanation.into()));
-            }
             waiting = "jetsink cannot open the sink, and waits for a repair";
         }
         backfill.note_closed_sink(Some(explanation));
@@ -130,7 +134,7 @@ async fn report(
     // The detail is part of the message: in a log field its quotes would be escaped, and SQL in it
     // could not be pasted.
     warn!(remedy, "{waiting}: {detail}");
-    Ok(detail.to_owned())
+    detail.to_owned()
 }
 
 /// Tries once to open the sink. There is no timeout, since recovering files can take long. The
@@ -140,8 +144,8 @@ async fn attempt(
     source: &Arc<SourceNames>,
     health: &Health,
     mut logs_delay: bool,
-) -> Result<Arc<dyn Sink>, OpenError> {
-    let mut opening = sink.chosen().open(source);
+) -> Result<Arc<dyn Sink>, OpenFailure> {
+    let mut opening = Box::pin(sink.open_with_cause(source));
     loop {
         if let Ok(opened) = timeout(SLOW_OPEN_INTERVAL, &mut opening).await {
             return opened;
@@ -159,11 +163,14 @@ async fn attempt(
 }
 
 /// What the sink sees at its destination, without opening it.
-pub(crate) async fn check_destination(settings: &Settings) -> DestinationCheck {
-    sink_of(settings)
-        .chosen()
-        .check_destination(&source_of(settings))
-        .await
+pub(super) async fn check_destination(settings: &Settings) -> DestinationCheck {
+    check_sink(settings).await.destination
+}
+
+/// As [`check_destination`], and tells whether the database had no connection left.
+pub(crate) async fn check_sink(settings: &Settings) -> SinkCheck {
+    let sink = sink_of(settings);
+    sink.check_with_cause(&source_of(settings)).await
 }
 
 /// The sink, which knows the connection settings of `[nats]`.

@@ -1,16 +1,9 @@
 //! Tells a wrong set-up of a database, which only a person can repair, from an outage.
 
-use std::time::Duration;
-
-use tokio::time::timeout;
-
-use super::check_destination;
 use super::table_advice::table_advice;
 use crate::config::Settings;
-use crate::diagnostics::Code;
-
-/// A database that responds more slowly counts as down.
-const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(5);
+use crate::sinks::TableOutline;
+use crate::sinks::sql_failure::SqlFailureCause;
 
 /// The database responds, but refuses the login or has no suitable table.
 pub(super) struct SetupProblem {
@@ -18,37 +11,78 @@ pub(super) struct SetupProblem {
     pub(super) advice: Option<String>,
 }
 
-/// Asks the database why the sink has failed to open with `cause`. `None` for an outage, and
-/// whenever there is a doubt.
-pub(super) async fn diagnose(settings: &Settings, cause: &str) -> Option<SetupProblem> {
-    let inspection = Box::pin(inspect(settings, cause));
-    timeout(DIAGNOSIS_TIMEOUT, inspection).await.ok()?
+impl SetupProblem {
+    /// `None` if the sink's failure can pass by itself, and whenever there is a doubt.
+    pub(super) fn of(cause: &SqlFailureCause, settings: &Settings) -> Option<Self> {
+        let sink = settings.sink.chosen();
+        let outline = sink.table_outline()?;
+        if !needs_person(cause, &outline, sink.has_ledger()) {
+            return None;
+        }
+        let SqlFailureCause::TableShape(Some(table)) = cause else {
+            return Some(Self { advice: None });
+        };
+        // The advice proposes columns for the first table, and does not fit a ledger.
+        let first_table = outline.catalog.as_ref()?.configured_table();
+        let advice = (!sink.has_ledger() && table.name == first_table)
+            .then(|| table_advice(settings, &outline, table))
+            .flatten();
+        Some(Self { advice })
+    }
 }
 
-async fn inspect(settings: &Settings, cause: &str) -> Option<SetupProblem> {
-    let outline = settings.sink.chosen().table_outline()?;
-    let table = outline.existing_table().await;
-    let server = &outline.connections.as_ref()?.server;
-    if !matches!(table, Ok(Some(_))) && server.lacks_database_or_login().await {
-        return Some(SetupProblem { advice: None });
+fn needs_person(cause: &SqlFailureCause, outline: &TableOutline, has_ledger: bool) -> bool {
+    match cause {
+        SqlFailureCause::Login
+        | SqlFailureCause::MissingDatabase
+        | SqlFailureCause::TableShape(None) => true,
+        // With a ledger, the table belongs to an application, whose next migration may repair it.
+        SqlFailureCause::TableShape(Some(table)) => {
+            !has_ledger || !outline.matches_columns_of(table)
+        }
+        // A secret's file can still appear, and a privilege can still be granted.
+        SqlFailureCause::MissingSecret
+        | SqlFailureCause::Privilege
+        | SqlFailureCause::ConnectionLimit
+        | SqlFailureCause::Unreachable => false,
     }
-    let table = table.ok()?;
-    // With a ledger, the check also reports a lock or a lost connection as a problem of the table.
-    let has_ledger = settings.sink.chosen().has_ledger();
-    if has_ledger
-        && table
-            .as_ref()
-            .is_some_and(|table| outline.matches_columns_of(table))
-    {
-        return None;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::SqlFailureCause::{
+        ConnectionLimit, Login, MissingDatabase, MissingSecret, Privilege, TableShape, Unreachable,
+    };
+    use super::*;
+    use crate::message::expression::RowExpression;
+
+    #[test]
+    fn only_a_wrong_login_database_or_table_needs_a_person() {
+        for (cause, expected) in [
+            (Login, true),
+            (MissingDatabase, true),
+            (TableShape(None), true),
+            (MissingSecret, false),
+            (Privilege, false),
+            (ConnectionLimit, false),
+            (Unreachable, false),
+        ] {
+            for has_ledger in [false, true] {
+                let found = needs_person(&cause, &TableOutline::default(), has_ledger);
+                assert_eq!(found, expected, "{cause:?}");
+            }
+        }
     }
-    // Other findings about the table are only warnings, which do not keep the sink closed.
-    let findings = check_destination(settings).await.findings;
-    findings
-        .iter()
-        .find(|finding| finding.code == Code::SinkTable && finding.text() == cause)?;
-    let advice = table
-        .filter(|_| !has_ledger)
-        .and_then(|table| table_advice(settings, &outline, &table));
-    Some(SetupProblem { advice })
+
+    #[test]
+    fn the_table_of_a_ledger_needs_a_person_only_if_its_columns_differ() {
+        let cause = TableShape(Some(Box::default()));
+        let mut outline = TableOutline::default();
+        assert!(needs_person(&cause, &outline, false));
+        assert!(!needs_person(&cause, &outline, true));
+
+        let value = RowExpression::parse("payload.id").unwrap();
+        outline.values.push(("id".to_owned(), value));
+        assert!(needs_person(&cause, &outline, true));
+    }
 }

@@ -1,5 +1,4 @@
-//! How many connections a database server allows, for `jetsink init` and `jetsink check`, and
-//! whether it admits the user at all.
+//! How many connections a database server allows, for `jetsink init` and `jetsink check`.
 
 #![cfg_attr(
     not(any(feature = "postgres", feature = "mysql")),
@@ -9,9 +8,9 @@
 use std::fmt;
 use std::sync::Arc;
 
+use super::sql_failure::SqlFailure;
 use crate::base::value::Url;
 use crate::delivery::BoxFuture;
-use crate::disposition::Fault;
 
 /// A database server, as one user of one database sees it.
 pub(crate) trait LimitedServer: Send + Sync + fmt::Debug {
@@ -20,10 +19,7 @@ pub(crate) trait LimitedServer: Send + Sync + fmt::Debug {
     fn url(&self) -> Option<Url>;
 
     /// Reads the limits over a connection of its own, within a deadline.
-    fn limits(&self) -> BoxFuture<'_, Result<ServerLimits, Fault>>;
-
-    /// Whether the server responds, and does not know the database, the user or the password.
-    fn lacks_database_or_login(&self) -> BoxFuture<'_, bool>;
+    fn limits(&self) -> BoxFuture<'_, Result<ServerLimits, SqlFailure>>;
 }
 
 /// The connections that a running sink holds.

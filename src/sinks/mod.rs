@@ -47,6 +47,8 @@ mod registry;
 pub(crate) mod setting_flags;
 mod settings;
 mod shorthand;
+pub(crate) mod sql_failure;
+pub(crate) mod sql_sink;
 #[cfg(feature = "sqlite")]
 pub mod sqlite;
 pub mod stdout;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::ReadBackError;
 use super::catalog::{ExistingTable, TableCatalog};
 use super::connection_limits::SinkConnections;
+use super::sql_sink::SqlSink;
 use crate::base::value::{ColumnOptions, DataType, Digits};
 use crate::message::expression::RowExpression;
 use crate::message::record::FieldPath;
@@ -30,6 +31,8 @@ pub struct TableOutline {
     pub(crate) catalog: Option<Arc<dyn TableCatalog>>,
     /// `None` unless the database limits its connections.
     pub(crate) connections: Option<SinkConnections>,
+    /// `None` unless the sink writes to an SQL database.
+    pub(crate) sql_sink: Option<Arc<dyn SqlSink>>,
     /// The columns of the setting `key`.
     pub(crate) key: Vec<String>,
     pub(crate) limits: ColumnLimits,

@@ -36,7 +36,7 @@ use crate::nats::{
 use crate::operations::trial;
 use crate::pipeline::memory::Peak;
 use crate::pipeline::restored::repeated_by_new_durable;
-use crate::pipeline::{check_destination, filters_in_effect, plan, reach, review_rules};
+use crate::pipeline::{check_sink, filters_in_effect, plan, reach, review_rules};
 use crate::sinks::DestinationCheck;
 use crate::stages::authenticity::{Authenticity, KeySettings};
 use crate::stages::encryption::EncryptionSettings;
@@ -287,17 +287,20 @@ struct AtServer {
     error: Option<NatsError>,
     /// The stream is a work queue, and the durable does not exist yet.
     joins_work_queue: bool,
+    /// The sink's database has admitted no further connection.
+    met_database_limit: bool,
 }
 
 impl AtServer {
     /// Whether a server has refused the check because it has too many connections.
     fn met_connection_limit(&self) -> bool {
         let mut errors = self.error.iter();
-        errors.any(|error| connection_limit::is_of_nats(&chain(error)))
+        self.met_database_limit
+            || errors.any(|error| connection_limit::is_of_nats(&chain(error)))
             || self
                 .findings
                 .iter()
-                .any(|finding| connection_limit::is_of_sink(&finding.seen))
+                .any(|finding| connection_limit::is_of_nats(&finding.seen))
     }
 
     /// The exit code, if the server could not be asked.
@@ -318,7 +321,8 @@ impl AtServer {
 /// Checks the configuration at the server. `keys` says what is wrong with the keys.
 async fn at_server(settings: Settings, keys: Vec<String>) -> AtServer {
     let mut findings: Vec<_> = keys.into_iter().map(cannot_start).collect();
-    let mut destination = check_destination(&settings).await;
+    let check = check_sink(&settings).await;
+    let mut destination = check.destination;
     findings.append(&mut destination.findings);
     let is_table_down = settings.sink.chosen().table_outline().is_some()
         && findings
@@ -330,6 +334,7 @@ async fn at_server(settings: Settings, keys: Vec<String>) -> AtServer {
         ..AtServer::default()
     });
     result.findings.splice(..0, findings);
+    result.met_database_limit = check.met_connection_limit;
     result
 }
 
@@ -468,6 +473,7 @@ async fn inspect_server(
     Ok(AtServer {
         findings,
         error: None,
+        met_database_limit: false,
         joins_work_queue: stream.is_some_and(|stream| stream.config.is_work_queue())
             && facts.durable.found().is_none()
             && !plan.watches,

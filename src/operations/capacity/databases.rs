@@ -6,7 +6,7 @@ use super::PipelineState;
 use crate::base::text::counted;
 use crate::base::value::Url;
 use crate::config::Settings;
-use crate::diagnostics::connection_limit::{self, DATABASE_REMEDY};
+use crate::diagnostics::connection_limit::DATABASE_REMEDY;
 use crate::diagnostics::sink_remedy::as_clause;
 use crate::diagnostics::{Code, Finding};
 use crate::sinks::connection_limits::{ConnectionLimit, ServerLimits, SinkConnections};
@@ -70,11 +70,11 @@ pub(crate) async fn assess(demands: Vec<DatabaseDemand>) -> Vec<(String, Finding
                 );
                 Finding::info(Code::ConnectionLimit, seen)
             }
-            Err(fault) if connection_limit::is_of_sink(fault.detail()) => warning(fault.detail()),
-            Err(fault) => {
+            Err(failure) if failure.is_connection_limit() => warning(failure.fault.detail()),
+            Err(failure) => {
                 let seen = format!(
                     "the limits on connections were not read: {}",
-                    fault.detail()
+                    failure.fault.detail()
                 );
                 Finding::info(Code::NotSeen, seen)
             }

@@ -4,6 +4,7 @@
 use reqwest::StatusCode;
 
 use crate::disposition::{Fault, Refusal};
+use crate::sinks::sql_failure::SqlFailureCause;
 
 /// Why a request failed.
 #[derive(Debug)]
@@ -11,6 +12,8 @@ pub(super) struct Failure {
     /// The line that ClickHouse names, from 0. Text of publishers can stand before the true number.
     pub(super) line: Option<usize>,
     fault: Fault,
+    /// `None` unless ClickHouse has reported the failure.
+    code: Option<u32>,
     origin: Origin,
 }
 
@@ -23,8 +26,6 @@ enum Origin {
     Value,
     /// A materialized view, during an insert.
     View,
-    /// ClickHouse, which does not know the database, the user or the password.
-    Login,
     /// ClickHouse, at another step.
     Server,
 }
@@ -44,6 +45,7 @@ impl From<Fault> for Failure {
         Self {
             line: None,
             fault,
+            code: None,
             origin: Origin::Transport,
         }
     }
@@ -91,29 +93,19 @@ impl Failure {
             }
             _ => Fault::transient(detail),
         };
-        if column(code, text, names).is_some() {
-            Self {
-                line,
-                fault,
-                origin: Origin::Value,
-            }
+        let (line, origin) = if column(code, text, names).is_some() {
+            (line, Origin::Value)
         } else if text.contains("while pushing to view") {
             // The line would be one of the view's result, and the table can have the rows already.
-            Self {
-                line: None,
-                fault,
-                origin: Origin::View,
-            }
+            (None, Origin::View)
         } else {
-            Self {
-                line,
-                fault,
-                origin: if [UNKNOWN_DATABASE, AUTHENTICATION_FAILED].contains(&code) {
-                    Origin::Login
-                } else {
-                    Origin::Server
-                },
-            }
+            (line, Origin::Server)
+        };
+        Self {
+            line,
+            fault,
+            code: Some(code),
+            origin,
         }
     }
 
@@ -135,8 +127,14 @@ impl Failure {
         self.origin == Origin::View
     }
 
-    pub(super) fn is_of_login(&self) -> bool {
-        self.origin == Origin::Login
+    /// What the failure means for a sink that is opening.
+    pub(super) const fn cause(&self) -> SqlFailureCause {
+        match self.code {
+            Some(AUTHENTICATION_FAILED) => SqlFailureCause::Login,
+            Some(UNKNOWN_DATABASE) => SqlFailureCause::MissingDatabase,
+            Some(ACCESS_DENIED) => SqlFailureCause::Privilege,
+            _ => SqlFailureCause::Unreachable,
+        }
     }
 
     /// Whether the same request can succeed later, without anybody changing something.

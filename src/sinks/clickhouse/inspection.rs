@@ -6,9 +6,9 @@ use super::schema::{Schema, create};
 use super::session::Server;
 use super::views::Views;
 use crate::diagnostics::Finding;
-use crate::disposition::Fault;
 use crate::sinks::kit::table::lifecycle::TableInspector;
 use crate::sinks::kit::table::{SqlSettings, TableLayout, TableSchema};
+use crate::sinks::sql_failure::SqlFailure;
 
 const SYNCS_BY_DEFAULT: &str =
     "SELECT value FROM system.merge_tree_settings WHERE name = 'fsync_after_insert'";
@@ -29,16 +29,19 @@ impl<'a> Inspection<'a> {
         }
     }
 
-    pub(super) async fn views(&self) -> Result<Views, Fault> {
+    pub(super) async fn views(&self) -> Result<Views, SqlFailure> {
         self.or_down(Views::read(self.server, &self.schema).await)
     }
 
-    async fn run(&self, sql: &str) -> Result<String, Fault> {
+    async fn run(&self, sql: &str) -> Result<String, SqlFailure> {
         self.or_down(self.server.query(sql.to_owned()).await)
     }
 
-    fn or_down<T>(&self, result: Result<T, Failure>) -> Result<T, Fault> {
-        result.map_err(|failure| self.settings.cannot_use(failure.detail()))
+    fn or_down<T>(&self, result: Result<T, Failure>) -> Result<T, SqlFailure> {
+        result.map_err(|failure| SqlFailure {
+            cause: failure.cause(),
+            fault: self.settings.cannot_use(failure.detail()),
+        })
     }
 }
 
@@ -55,23 +58,23 @@ impl TableInspector for Inspection<'_> {
         self.schema.table.as_mut()
     }
 
-    async fn read(&mut self) -> Result<(), Fault> {
+    async fn read(&mut self) -> Result<(), SqlFailure> {
         let table = &self.settings.table;
         let schema = Schema::read(self.server, &table.table, &TableLayout::new(table)).await;
         self.schema = self.or_down(schema)?;
         Ok(())
     }
 
-    async fn create(&mut self) -> Result<(), Fault> {
+    async fn create(&mut self) -> Result<(), SqlFailure> {
         let sql = create(&self.settings.table.table, &self.layout(), None);
         self.alter(&sql).await
     }
 
-    async fn alter(&mut self, sql: &str) -> Result<(), Fault> {
+    async fn alter(&mut self, sql: &str) -> Result<(), SqlFailure> {
         self.run(sql).await.map(drop)
     }
 
-    async fn is_true(&mut self, sql: &str) -> Result<bool, Fault> {
+    async fn is_true(&mut self, sql: &str) -> Result<bool, SqlFailure> {
         Ok(self.run(sql).await?.trim() != "0")
     }
 
@@ -80,7 +83,7 @@ impl TableInspector for Inspection<'_> {
             .missing(&self.settings.table.table, &self.layout())
     }
 
-    async fn warnings(&mut self) -> Result<Vec<Finding>, Fault> {
+    async fn warnings(&mut self) -> Result<Vec<Finding>, SqlFailure> {
         // The remedy for what is missing can be a new table.
         if self.missing().is_some() {
             return Ok(Vec::new());

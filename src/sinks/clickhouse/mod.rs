@@ -22,6 +22,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures_util::TryFutureExt as _;
 use parking_lot::Mutex;
 
 pub use settings::ClickhouseSettings;
@@ -36,6 +37,7 @@ use crate::sinks::kit::table::{
     BatchRows, Database, IntegerRows, Literals, RowVersion, WarnedColumns, qualified,
 };
 use crate::sinks::kit::web_client::WebClient;
+use crate::sinks::sql_failure::SqlFailure;
 
 struct Clickhouse {
     settings: ClickhouseSettings,
@@ -52,7 +54,7 @@ struct Clickhouse {
 
 impl Clickhouse {
     /// Inspects the table, and creates it if jetsink knows its columns.
-    async fn open(settings: ClickhouseSettings) -> Result<Self, Fault> {
+    async fn open(settings: ClickhouseSettings) -> Result<Self, SqlFailure> {
         let client = settings.client()?;
         let warned = WarnedColumns::default();
         let session =
@@ -75,7 +77,7 @@ impl Clickhouse {
                 let client = Arc::clone(&self.client);
                 let connecting =
                     Session::connect(&self.settings, client, self.warned.clone(), false);
-                let session = Arc::new(self.client.probe(Box::pin(connecting)).await?);
+                let session = Arc::new(self.client.probe(Box::pin(connecting.err_into())).await?);
                 Ok(Arc::clone(self.session.lock().insert(session)))
             }
         }

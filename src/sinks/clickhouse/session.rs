@@ -28,6 +28,7 @@ use crate::sinks::kit::table::{
 use crate::sinks::kit::url::UrlSettings as _;
 use crate::sinks::kit::web;
 use crate::sinks::kit::web_client::{Auth, WebClient};
+use crate::sinks::sql_failure::{SqlFailure, SqlFailureCause};
 
 /// Settings of each insert. jetsink makes the batches itself, and ClickHouse confirms them when all
 /// shards have them.
@@ -79,16 +80,18 @@ impl Server {
     pub(super) fn new(
         settings: &ClickhouseSettings,
         client: Arc<WebClient>,
-    ) -> Result<Self, Fault> {
-        let url = settings
-            .current_url()
-            .map_err(|cause| settings.cannot_use(&cause))?;
+    ) -> Result<Self, SqlFailure> {
+        let missing_secret = |detail: String| SqlFailure {
+            cause: SqlFailureCause::MissingSecret,
+            fault: settings.cannot_use(&detail),
+        };
+        let url = settings.current_url().map_err(missing_secret)?;
         let mut url =
             Url::parse(url.expose()).map_err(|error| settings.cannot_use(&error.to_string()))?;
         if let Some(source) = settings.password.source() {
             let password = source
                 .read()
-                .map_err(|error| settings.cannot_use(&chain(&error)))?;
+                .map_err(|error| missing_secret(chain(&error)))?;
             if url.username().is_empty() {
                 // A URL of HTTP always takes a user.
                 let _infallible = url.set_username("default");
@@ -212,7 +215,7 @@ impl Session {
         client: Arc<WebClient>,
         warned: WarnedColumns,
         may_create: bool,
-    ) -> Result<Self, Fault> {
+    ) -> Result<Self, SqlFailure> {
         let server = Server::new(settings, client)?;
         let mut inspection = Inspection::new(settings, &server);
         let has_created_table = lifecycle::prepare(&mut inspection, may_create).await?;

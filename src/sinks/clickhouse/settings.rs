@@ -18,12 +18,12 @@ use crate::disposition::Fault;
 use crate::sinks::kit::table::ledger::ConnectionPurpose;
 use crate::sinks::kit::table::{
     AuditConnection, Database, Dialect, SqlSettings, SqlSinkProfile, TableSettings, lifecycle,
-    qualified,
 };
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::kit::web;
 use crate::sinks::kit::web_client::{Protocol, WebClient};
+use crate::sinks::sql_failure::SqlFailure;
 use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError};
 
 /// Writes each message as a row of a ClickHouse table. See docs/guides/databases.md#clickhouse.
@@ -163,22 +163,12 @@ impl SqlSettings for ClickhouseSettings {
         format!("{database}{table} of {}", self.shown_url())
     }
 
-    async fn lacks_database_or_login(&self) -> bool {
-        let Ok(server) = self.client().and_then(|client| Server::new(self, client)) else {
-            return false;
-        };
-        let response = server
-            .query(format!("DESCRIBE {}", qualified(&self.table.table)))
-            .await;
-        response.is_err_and(|failure| failure.is_of_login())
-    }
-
-    async fn check_table(&self, stream: &str) -> Result<DestinationCheck, Fault> {
+    async fn check_table(&self, stream: &str) -> Result<DestinationCheck, SqlFailure> {
         let server = Server::new(self, self.client()?)?;
         lifecycle::inspect(&mut Inspection::new(self, &server), stream).await
     }
 
-    async fn open_table(&self) -> Result<Box<dyn Database>, Fault> {
+    async fn open_table(&self) -> Result<Box<dyn Database>, SqlFailure> {
         Ok(Box::new(Clickhouse::open(self.clone()).await?))
     }
 

@@ -9,15 +9,16 @@ use mysql_async::{Conn, Error, OptsBuilder, Row, Value};
 use tokio::time::timeout;
 
 use super::dialect::Flavor;
-use super::error::{UNSUPPORTED_AUTHENTICATION, code_of, why_unusable};
+use super::error::{UNSUPPORTED_AUTHENTICATION, cause_of_refusal, why_unusable};
 use super::server::Server;
 use super::{MysqlSettings, tls};
 use crate::base::error::chain;
+use crate::base::secret::SecretError;
 use crate::base::variable::without_final_line_break;
 use crate::diagnostics::{Code, Finding};
-use crate::disposition::Fault;
 use crate::sinks::kit::table::literal;
 use crate::sinks::kit::url::UrlSettings as _;
+use crate::sinks::sql_failure::{SqlFailure, SqlFailureCause};
 
 /// The timeout for everything from resolving the host name to setting up the session.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -60,12 +61,18 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Connects, without reading the table.
-    pub(super) async fn open(settings: &MysqlSettings) -> Result<Self, Fault> {
-        let url = settings.current_url().map_err(Fault::sink_down)?;
-        let down = |cause: String| Fault::sink_down(format!("cannot use {url}: {cause}"));
+    pub(super) async fn open(settings: &MysqlSettings) -> Result<Self, SqlFailure> {
+        let url = settings
+            .current_url()
+            .map_err(|detail| SqlFailure::new(SqlFailureCause::MissingSecret, detail))?;
+        let failure =
+            |cause, detail: String| SqlFailure::new(cause, format!("cannot use {url}: {detail}"));
+        let down = |detail| failure(SqlFailureCause::Unreachable, detail);
         let server =
             Server::parse(url.expose(), &settings.tls).map_err(|invalid| down(invalid.what))?;
-        let options = options(settings, server).map_err(down)?;
+        let password = password(settings, &server)
+            .map_err(|error| failure(SqlFailureCause::MissingSecret, chain(&error)))?;
+        let options = options(settings, server).map_err(down)?.pass(password);
         let connect = async {
             let mut client = authenticate(options).await?;
             let mut rows = query(&mut client, &format!("{SET_UP}; {SHOW_ISOLATION}"))
@@ -83,7 +90,9 @@ impl Connection {
             .await
             .map_err(|_| down(format!("no response within {CONNECT_TIMEOUT:?}")))?
             .map_err(|_| down(UNSUPPORTED_AUTHENTICATION.into()))?
-            .map_err(|error: Error| down(why_unusable(settings, &error)))?;
+            .map_err(|error: Error| {
+                failure(cause_of_refusal(&error), why_unusable(settings, &error))
+            })?;
         Ok(Self {
             client,
             flavor: flavor(cell(&facts, 0)).map_err(down)?,
@@ -119,20 +128,6 @@ impl Connection {
     }
 }
 
-/// Whether the server refuses the database, the user or the password.
-pub(super) async fn is_login_refused(settings: &MysqlSettings) -> bool {
-    const REFUSALS: [u16; 4] = [1044, 1045, 1049, 1698];
-    let error_code = async {
-        let url = settings.current_url().ok()?;
-        let server = Server::parse(url.expose(), &settings.tls).ok()?;
-        let options = options(settings, server).ok()?;
-        code_of(&authenticate(options).await.err()?)
-    };
-    // As in `Connection::open`, the library can panic.
-    let result = timeout(CONNECT_TIMEOUT, AssertUnwindSafe(error_code).catch_unwind()).await;
-    matches!(result, Ok(Ok(Some(code))) if REFUSALS.contains(&code))
-}
-
 /// jetsink acknowledges a message whose row it finds, so it must see only committed rows. Other
 /// isolation levels stay, since the user's triggers run in them.
 async fn avoid_dirty_reads(client: &mut Conn, levels: &[TextRow]) -> Result<(), Error> {
@@ -160,20 +155,15 @@ async fn authenticate(options: OptsBuilder) -> Result<Conn, Error> {
     }
 }
 
+fn password(settings: &MysqlSettings, server: &Server) -> Result<Option<String>, SecretError> {
+    Ok(match (settings.password.source(), &server.password) {
+        (Some(source), _) => Some(source.read_verbatim()?.expose().to_owned()),
+        (None, Some(password)) => Some(password.to_string()),
+        (None, None) => std::env::var("MYSQL_PWD").ok(),
+    })
+}
+
 fn options(settings: &MysqlSettings, server: Server) -> Result<OptsBuilder, String> {
-    let password = match settings.password.source() {
-        Some(source) => Some(
-            source
-                .read_verbatim()
-                .map_err(|error| chain(&error))?
-                .expose()
-                .to_owned(),
-        ),
-        None => match server.password {
-            Some(password) => Some(password.to_string()),
-            None => std::env::var("MYSQL_PWD").ok(),
-        },
-    };
     let tls = server
         .tls
         .map(|verify_mode| tls::options(&settings.tls, verify_mode));
@@ -188,7 +178,6 @@ fn options(settings: &MysqlSettings, server: Server) -> Result<OptsBuilder, Stri
         .tcp_keepalive(Some(KEEPALIVE_INTERVAL))
         .ssl_opts(tls.transpose()?)
         .user(Some(server.user))
-        .pass(password)
         .db_name(Some(server.database)))
 }
 

@@ -3,8 +3,8 @@
 use super::MysqlSettings;
 use super::connect::{Connection, cell};
 use super::error::cannot_use;
-use crate::disposition::Fault;
 use crate::sinks::connection_limits::{ConnectionLimit, ServerLimits};
+use crate::sinks::sql_failure::SqlFailure;
 
 /// Two rows, which need no privilege. In a session, `max_user_connections` is the account's own
 /// limit if it has one.
@@ -13,7 +13,7 @@ const LIMITS: &str = "SELECT CONNECTION_ID(), CONCAT(@@hostname, ':', @@port), @
     WHERE USER = LEFT(USER(), CHAR_LENGTH(USER()) - LOCATE('@', REVERSE(USER()))); \
     SHOW GLOBAL STATUS LIKE 'Threads_connected'";
 
-pub(super) async fn read(settings: &MysqlSettings) -> Result<ServerLimits, Fault> {
+pub(super) async fn read(settings: &MysqlSettings) -> Result<ServerLimits, SqlFailure> {
     let mut connection = Connection::open(settings).await?;
     let rows = connection.query(LIMITS).await;
     let id_in_handshake = connection.client.id().to_string();

@@ -9,6 +9,7 @@ use crate::base::value::size;
 use crate::disposition::{Fault, Refusal};
 use crate::sinks::kit::table::TableLayout;
 use crate::sinks::kit::url::UrlSettings as _;
+use crate::sinks::sql_failure::{SqlFailure, SqlFailureCause};
 
 pub(super) const NO_SUCH_TABLE: u16 = 1146;
 pub(super) const UNSUPPORTED_AUTHENTICATION: &str = "the user has an authentication plugin that \
@@ -332,10 +333,28 @@ pub(super) const fn is_denied(error: &Error) -> bool {
     matches!(code_of(error), Some(1142 | 1143))
 }
 
-/// The fault when jetsink cannot connect or cannot read the table.
-pub(super) fn cannot_use(settings: &MysqlSettings, error: &Error) -> Fault {
-    let (url, cause) = (settings.shown_url(), why_unusable(settings, error));
-    Fault::sink_down(format!("cannot use {url}: {cause}"))
+/// The failure when jetsink cannot read or prepare the table.
+pub(super) fn cannot_use(settings: &MysqlSettings, error: &Error) -> SqlFailure {
+    let (url, why) = (settings.shown_url(), why_unusable(settings, error));
+    SqlFailure::new(cause_of(error), format!("cannot use {url}: {why}"))
+}
+
+/// Why a statement has failed.
+pub(super) const fn cause_of(error: &Error) -> SqlFailureCause {
+    match code_of(error) {
+        Some(1040 | 1203 | 1226) => SqlFailureCause::ConnectionLimit,
+        _ if is_denied(error) => SqlFailureCause::Privilege,
+        _ => SqlFailureCause::Unreachable,
+    }
+}
+
+/// Why an attempt to connect has failed.
+pub(super) const fn cause_of_refusal(error: &Error) -> SqlFailureCause {
+    match code_of(error) {
+        Some(1044 | 1045 | 1698) => SqlFailureCause::Login,
+        Some(1049) => SqlFailureCause::MissingDatabase,
+        _ => cause_of(error),
+    }
 }
 
 /// Why jetsink cannot connect or read the table, with a remedy if one is known.

@@ -28,6 +28,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use futures_util::TryFutureExt as _;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::warn;
@@ -43,6 +44,7 @@ use crate::sinks::kit::table::{
     BatchRows, Database, InsertLimit, IntegerRows, Literals, RowVersion, SessionSlot,
     StoredMessage, TableLayout, TakenSession, TestRow, qualified,
 };
+use crate::sinks::sql_failure::SqlFailure;
 
 /// One connection, and the settings to open another one.
 struct Mysql {
@@ -56,14 +58,14 @@ struct Mysql {
 
 impl Mysql {
     /// Connects, and creates the table if jetsink knows its columns.
-    async fn open(settings: MysqlSettings) -> Result<Self, Fault> {
+    async fn open(settings: MysqlSettings) -> Result<Self, SqlFailure> {
         let settings = Arc::new(settings);
         let session = Session::connect(Arc::clone(&settings), true).await?;
         let is_new = session.has_created_table;
         let shared = Arc::clone(&settings);
         let slot = SessionSlot::new(
             session,
-            Box::new(move || Box::pin(Session::connect(Arc::clone(&shared), false))),
+            Box::new(move || Box::pin(Session::connect(Arc::clone(&shared), false).err_into())),
         );
         Ok(Self {
             settings,

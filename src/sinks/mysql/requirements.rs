@@ -6,18 +6,18 @@ use mysql_async::Error;
 use super::MysqlSettings;
 use super::connect::{Connection, cell};
 use super::dialect::with_backticks;
-use super::error::{cannot_use, is_denied};
+use super::error::{cannot_use, cause_of, is_denied};
 use super::schema::{Column, Schema};
 use super::time_zone;
 use super::types::TypeName;
 use crate::diagnostics::{Finding, Level};
-use crate::disposition::Fault;
 use crate::sinks::kit::table::lifecycle::{TableInspector, in_time};
 use crate::sinks::kit::table::{
     ColumnType, Dialect, RowConverter, SqlSettings, TableLayout, TableProblem, TableSchema,
     literal, nullable_warning, qualified, quoted,
 };
 use crate::sinks::kit::url::UrlSettings as _;
+use crate::sinks::sql_failure::{SqlFailure, SqlFailureCause};
 
 /// A table of the settings, as the server has it now.
 pub(super) struct Inspection<'a> {
@@ -31,7 +31,7 @@ pub(super) struct Inspection<'a> {
 }
 
 impl<'a> Inspection<'a> {
-    pub(super) async fn connect(settings: &'a MysqlSettings) -> Result<Self, Fault> {
+    pub(super) async fn connect(settings: &'a MysqlSettings) -> Result<Self, SqlFailure> {
         Ok(Self {
             settings,
             connection: in_time(settings.shown_url(), Connection::open(settings)).await?,
@@ -41,8 +41,8 @@ impl<'a> Inspection<'a> {
         })
     }
 
-    /// The fault for an error of a statement about the table.
-    fn fault(&self, error: &Error) -> Fault {
+    /// The failure for an error of a statement about the table.
+    fn failure(&self, error: &Error) -> SqlFailure {
         if !is_denied(error) {
             return cannot_use(self.settings, error);
         }
@@ -53,7 +53,8 @@ impl<'a> Inspection<'a> {
             description: format!("the user lacks a privilege for table {name}"),
             sql: format!("GRANT SELECT, INSERT, UPDATE ON {name} TO {user}@{host};"),
         };
-        Fault::sink_down(for_operator(missing.finding("run")).text())
+        let detail = for_operator(missing.finding("run")).text();
+        SqlFailure::new(SqlFailureCause::Privilege, detail)
     }
 
     fn unwritable(&self, schema: &Schema) -> Option<TableProblem> {
@@ -259,35 +260,38 @@ impl TableInspector for Inspection<'_> {
         self.schema.as_mut().map(|schema| &mut schema.table)
     }
 
-    async fn create(&mut self) -> Result<(), Fault> {
+    async fn create(&mut self) -> Result<(), SqlFailure> {
         let sql = self.dialect().create(&self.name, &self.layout, None);
-        match self.connection.query(&sql).await {
-            Ok(_) => Ok(()),
-            Err(Error::Server(error)) => Err(Fault::sink_down(format!(
-                "cannot create table {}: {} (error {}); jetsink has tried: {}",
-                self.name,
-                error.message,
-                error.code,
-                with_backticks(&sql)
-            ))),
-            Err(error) => Err(self.fault(&error)),
-        }
+        let Err(error) = self.connection.query(&sql).await else {
+            return Ok(());
+        };
+        let Error::Server(refusal) = &error else {
+            return Err(self.failure(&error));
+        };
+        let detail = format!(
+            "cannot create table {}: {} (error {}); jetsink has tried: {}",
+            self.name,
+            refusal.message,
+            refusal.code,
+            with_backticks(&sql)
+        );
+        Err(SqlFailure::new(cause_of(&error), detail))
     }
 
-    async fn alter(&mut self, sql: &str) -> Result<(), Fault> {
+    async fn alter(&mut self, sql: &str) -> Result<(), SqlFailure> {
         let altered = self.connection.query(sql).await.map(drop);
         altered.map_err(|error| cannot_use(self.settings, &error))
     }
 
-    async fn is_true(&mut self, sql: &str) -> Result<bool, Fault> {
+    async fn is_true(&mut self, sql: &str) -> Result<bool, SqlFailure> {
         let rows = self.connection.query(sql).await;
-        let rows = rows.map_err(|error| self.fault(&error))?;
+        let rows = rows.map_err(|error| self.failure(&error))?;
         Ok(rows.iter().any(|row| cell(row, 0) != "0"))
     }
 
-    async fn read(&mut self) -> Result<(), Fault> {
+    async fn read(&mut self) -> Result<(), SqlFailure> {
         let schema = Schema::read(&mut self.connection, &self.name).await;
-        self.schema = schema.map_err(|error| self.fault(&error))?;
+        self.schema = schema.map_err(|error| self.failure(&error))?;
         let table = self.table();
         self.layout = TableLayout::new(&self.settings.table).for_table(table);
         Ok(())
@@ -295,7 +299,7 @@ impl TableInspector for Inspection<'_> {
 
     /// Runs statements that change nothing, but fail if the user may not write or the server is
     /// read-only. Unlike the catalog, they know the privileges of roles.
-    async fn check_access(&mut self) -> Result<(), Fault> {
+    async fn check_access(&mut self) -> Result<(), SqlFailure> {
         let Self { name, layout, .. } = self;
         let nulls = vec!["NULL"; layout.names().count()].join(", ");
         let any_column = quoted(layout.names().next().unwrap_or_default());
@@ -305,7 +309,7 @@ impl TableInspector for Inspection<'_> {
             layout.columns_in_sql()
         );
         let checked = self.connection.query(&sql).await;
-        checked.map(drop).map_err(|error| self.fault(&error))
+        checked.map(drop).map_err(|error| self.failure(&error))
     }
 
     fn missing(&self) -> Option<Finding> {
@@ -322,7 +326,7 @@ impl TableInspector for Inspection<'_> {
         Some(for_operator(missing.finding("run")))
     }
 
-    async fn warnings(&mut self) -> Result<Vec<Finding>, Fault> {
+    async fn warnings(&mut self) -> Result<Vec<Finding>, SqlFailure> {
         // The query for foreign keys can be slow in a database with many tables.
         let changes_types = self.schema.as_ref().is_some_and(|schema| {
             !self.clashing_keys(schema).is_empty() || !self.narrow_columns(schema).is_empty()

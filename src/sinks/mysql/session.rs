@@ -19,6 +19,7 @@ use crate::sinks::kit::table::locks::LOCK_TIMEOUT;
 use crate::sinks::kit::table::{
     BatchRows, IntegerRows, Literals, RefusalSearch, RowVersion, StoredMessage, lifecycle,
 };
+use crate::sinks::sql_failure::SqlFailure;
 
 /// The usual size of a statement. A larger statement costs more to repeat after a refused row.
 pub(super) const STATEMENT_BYTES: usize = 256 << 10;
@@ -66,7 +67,7 @@ impl Session {
     pub(super) async fn connect(
         settings: Arc<MysqlSettings>,
         may_create: bool,
-    ) -> Result<Self, Fault> {
+    ) -> Result<Self, SqlFailure> {
         let mut inspection = Inspection::connect(&settings).await?;
         let has_created_table = lifecycle::prepare(&mut inspection, may_create).await?;
         let Inspection {

@@ -9,46 +9,29 @@ use futures_util::stream::poll_fn;
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 use tokio_postgres::config::{Host, LoadBalanceHosts, SslNegotiation};
-use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Config};
 use tokio_postgres_rustls::MakeRustlsConnect;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::error::why_not_connected;
+use super::error::{cause_of_refusal, why_not_connected};
 use super::server::{Endpoint, Server};
 use super::ssl_mode::Variables;
 use super::{PostgresSettings, password};
 use crate::base::error::chain;
-use crate::disposition::Fault;
 use crate::sinks::kit::tls::VerifyMode;
 use crate::sinks::kit::url::UrlSettings as _;
+use crate::sinks::sql_failure::{SqlFailure, SqlFailureCause};
 
 /// Connects to the first host that takes writes, without looking at the table.
 pub(super) async fn connect(
     settings: &PostgresSettings,
-) -> Result<(Client, AbortOnDropHandle<()>), Fault> {
-    try_hosts(settings, &mut Vec::new()).await
-}
-
-/// Whether each server that responds refuses the database, the user or the password.
-pub(super) async fn is_login_refused(settings: &PostgresSettings) -> bool {
-    const REFUSALS: [SqlState; 3] = [
-        SqlState::INVALID_CATALOG_NAME,
-        SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
-        SqlState::INVALID_PASSWORD,
-    ];
-    let mut codes = Vec::new();
-    let has_failed = try_hosts(settings, &mut codes).await.is_err();
-    has_failed && !codes.is_empty() && codes.iter().all(|code| REFUSALS.contains(code))
-}
-
-/// `codes` gets the error code of each server that refuses the connection.
-async fn try_hosts(
-    settings: &PostgresSettings,
-    codes: &mut Vec<SqlState>,
-) -> Result<(Client, AbortOnDropHandle<()>), Fault> {
-    let url = settings.current_url().map_err(Fault::sink_down)?;
-    let down = |detail: String| Fault::sink_down(format!("cannot use {url}: {detail}"));
+) -> Result<(Client, AbortOnDropHandle<()>), SqlFailure> {
+    let url = settings
+        .current_url()
+        .map_err(|detail| SqlFailure::new(SqlFailureCause::MissingSecret, detail))?;
+    let failure =
+        |cause, detail: String| SqlFailure::new(cause, format!("cannot use {url}: {detail}"));
+    let down = |detail| failure(SqlFailureCause::Unreachable, detail);
     let server = Server::parse(&url, &settings.tls, &Variables::of_process());
     let Server {
         mut config,
@@ -59,7 +42,10 @@ async fn try_hosts(
         ..
     } = server.map_err(|invalid| down(invalid.what))?;
     if let Some(source) = settings.password.source() {
-        config.password(source.read().map_err(|error| down(chain(&error)))?.expose());
+        let password = source
+            .read()
+            .map_err(|error| failure(SqlFailureCause::MissingSecret, chain(&error)))?;
+        config.password(password.expose());
     }
     // A client for TLS does no harm to a connection without it.
     let mut tls = files
@@ -74,6 +60,7 @@ async fn try_hosts(
         endpoints.sort_by_cached_key(|_| getrandom::u32().unwrap_or_default());
     }
     let mut causes = Vec::new();
+    let mut refusals = Vec::new();
     for endpoint in &endpoints {
         let address_configs = address_configs(&config, endpoint, connect_timeout)
             .await
@@ -95,7 +82,7 @@ async fn try_hosts(
                     return Ok((client, AbortOnDropHandle::new(connection)));
                 }
                 Ok(Err(error)) => {
-                    codes.extend(error.code().cloned());
+                    refusals.extend(cause_of_refusal(&error));
                     causes.push(why_not_connected(settings, &attempt, &error));
                 }
                 Err(_) => causes.push(format!(
@@ -105,7 +92,22 @@ async fn try_hosts(
         }
     }
     causes.dedup();
-    Err(down(causes.join("; ")))
+    Err(failure(deciding_cause(refusals), causes.join("; ")))
+}
+
+/// The cause that stands for the refusals of all hosts. The login or the database is wrong only if
+/// no server has reported an error that can pass.
+fn deciding_cause(refusals: Vec<SqlFailureCause>) -> SqlFailureCause {
+    let precedence = |cause: &SqlFailureCause| match cause {
+        SqlFailureCause::ConnectionLimit => 3,
+        SqlFailureCause::Privilege | SqlFailureCause::Unreachable => 2,
+        SqlFailureCause::Login
+        | SqlFailureCause::MissingDatabase
+        | SqlFailureCause::TableShape(_) => 1,
+        SqlFailureCause::MissingSecret => 0,
+    };
+    let deciding = refusals.into_iter().max_by_key(precedence);
+    deciding.unwrap_or(SqlFailureCause::Unreachable)
 }
 
 /// A configuration for each address of the endpoint.
@@ -142,4 +144,24 @@ async fn address_configs(
         .into_iter()
         .map(|address| config.clone().hostaddr(address).clone())
         .collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::SqlFailureCause::{ConnectionLimit, Login, MissingSecret, Unreachable};
+    use super::*;
+
+    #[test]
+    fn a_login_is_wrong_only_if_no_host_has_an_error_that_can_pass() {
+        assert!(matches!(deciding_cause(Vec::new()), Unreachable));
+        assert!(matches!(deciding_cause(vec![Login, MissingSecret]), Login));
+        assert!(matches!(
+            deciding_cause(vec![Unreachable, Login]),
+            Unreachable
+        ));
+        assert!(matches!(
+            deciding_cause(vec![ConnectionLimit, Unreachable, Login]),
+            ConnectionLimit
+        ));
+    }
 }

@@ -6,8 +6,8 @@ use super::PostgresSettings;
 use super::connect::connect;
 use super::error::cannot_use;
 use super::query::rows;
-use crate::disposition::Fault;
 use crate::sinks::connection_limits::{ConnectionLimit, ServerLimits};
+use crate::sinks::sql_failure::SqlFailure;
 
 /// The id of the session's process, and its age in seconds.
 const PROCESS: &str = "SELECT pid, extract(epoch FROM clock_timestamp() - backend_start) \
@@ -36,7 +36,7 @@ const LIMITS: &str = "
         FROM pg_database WHERE datname = current_database()
     ) AS limits";
 
-pub(super) async fn read(settings: &PostgresSettings) -> Result<ServerLimits, Fault> {
+pub(super) async fn read(settings: &PostgresSettings) -> Result<ServerLimits, SqlFailure> {
     let (client, connection) = connect(settings).await?;
     let unusable = |error| cannot_use(settings, &error);
     let limits = rows(&client, LIMITS).await.map_err(unusable)?;

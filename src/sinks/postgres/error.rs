@@ -17,6 +17,7 @@ use crate::disposition::{Fault, Refusal};
 use crate::sinks::kit::table::ledger::{Execution, SavepointFailure};
 use crate::sinks::kit::table::{ColumnValue, TableLayout};
 use crate::sinks::kit::url::UrlSettings as _;
+use crate::sinks::sql_failure::{SqlFailure, SqlFailureCause};
 
 /// Why a transaction failed. It has stored nothing, but a write that commits in parts keeps its
 /// earlier parts.
@@ -395,13 +396,37 @@ fn is_wraparound(error: &DbError) -> bool {
     )
 }
 
-/// The fault when jetsink cannot connect or cannot read the table.
-pub(super) fn cannot_use(settings: &PostgresSettings, error: &Error) -> Fault {
-    Fault::sink_down(format!(
-        "cannot use {}: {}",
-        settings.shown_url(),
-        why_unusable(settings, error)
-    ))
+/// The failure when jetsink cannot read or prepare the table.
+pub(super) fn cannot_use(settings: &PostgresSettings, error: &Error) -> SqlFailure {
+    let cause = if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) {
+        SqlFailureCause::Privilege
+    } else {
+        SqlFailureCause::Unreachable
+    };
+    let (url, why) = (settings.shown_url(), why_unusable(settings, error));
+    SqlFailure::new(cause, format!("cannot use {url}: {why}"))
+}
+
+/// Why a server has refused a connection. `None` if no server has responded.
+pub(super) fn cause_of_refusal(error: &Error) -> Option<SqlFailureCause> {
+    let Some(error) = error.as_db_error() else {
+        return lacks_password(error).then_some(SqlFailureCause::MissingSecret);
+    };
+    Some(match error.code().code() {
+        "28000" | "28P01" => SqlFailureCause::Login,
+        "3D000" => SqlFailureCause::MissingDatabase,
+        "42501" => SqlFailureCause::Privilege,
+        "53300" => SqlFailureCause::ConnectionLimit,
+        // PgBouncer gives one code to all its errors.
+        _ if error.message().contains("max_client_conn") => SqlFailureCause::ConnectionLimit,
+        _ => SqlFailureCause::Unreachable,
+    })
+}
+
+/// Whether the server wants a password, and the client has none. The library has no code for that.
+fn lacks_password(error: &Error) -> bool {
+    std::error::Error::source(error)
+        .is_some_and(|cause| cause.to_string().contains("password missing"))
 }
 
 /// Why a connection attempt has failed. Poolers give one code to all their errors, so this includes
@@ -447,7 +472,7 @@ fn why_unusable(settings: &PostgresSettings, error: &Error) -> String {
             format!("{meaning} (SQLSTATE {}){hint}", error.code().code())
         }
         None => match std::error::Error::source(error).map(ToString::to_string) {
-            Some(cause) if cause.contains("password missing") => {
+            Some(_) if lacks_password(error) => {
                 "the server wants a password: set sink.postgres.password_file".into()
             }
             Some(cause) if cause.contains("does not support TLS") => {

@@ -9,9 +9,9 @@ use super::query::rows;
 use super::schema::Schema;
 use super::session::set_lock_timeout;
 use crate::diagnostics::Finding;
-use crate::disposition::Fault;
 use crate::sinks::kit::table::lifecycle::TableInspector;
 use crate::sinks::kit::table::{SqlSettings, TableLayout, TableSchema, quoted};
+use crate::sinks::sql_failure::SqlFailure;
 
 /// The table of the settings, as the server has it now.
 pub(super) struct Inspection<'a> {
@@ -31,14 +31,14 @@ impl<'a> Inspection<'a> {
 
     /// Runs SQL with a lock timeout. A statement that waits for a lock makes other sessions wait
     /// behind it, and outlives its connection, so the server must end the wait.
-    async fn run(&self, sql: &str) -> Result<Vec<[String; 1]>, Fault> {
+    async fn run(&self, sql: &str) -> Result<Vec<[String; 1]>, SqlFailure> {
         let sql = format!("{}; {sql}", set_lock_timeout(true));
         rows(self.client, &sql)
             .await
-            .map_err(|error| self.fault(&error))
+            .map_err(|error| self.failure(&error))
     }
 
-    fn fault(&self, error: &Error) -> Fault {
+    fn failure(&self, error: &Error) -> SqlFailure {
         cannot_use(self.settings, error)
     }
 }
@@ -56,12 +56,12 @@ impl TableInspector for Inspection<'_> {
         self.schema.table.as_mut()
     }
 
-    async fn read(&mut self) -> Result<(), Fault> {
+    async fn read(&mut self) -> Result<(), SqlFailure> {
         let table = &self.settings.table;
         let layout = TableLayout::new(table);
         let schema =
             Schema::read_after(self.client, &set_lock_timeout(true), &table.table, &layout).await;
-        self.schema = schema.map_err(|error| self.fault(&error))?;
+        self.schema = schema.map_err(|error| self.failure(&error))?;
         Ok(())
     }
 
@@ -69,7 +69,7 @@ impl TableInspector for Inspection<'_> {
         self.schema.can_create(&self.layout())
     }
 
-    async fn create(&mut self) -> Result<(), Fault> {
+    async fn create(&mut self) -> Result<(), SqlFailure> {
         let name = self.name();
         let layout = self.layout();
         let create = DIALECT.create(&name, &layout, None);
@@ -92,11 +92,11 @@ impl TableInspector for Inspection<'_> {
         self.alter(&create).await
     }
 
-    async fn alter(&mut self, sql: &str) -> Result<(), Fault> {
+    async fn alter(&mut self, sql: &str) -> Result<(), SqlFailure> {
         self.run(sql).await.map(drop)
     }
 
-    async fn is_true(&mut self, sql: &str) -> Result<bool, Fault> {
+    async fn is_true(&mut self, sql: &str) -> Result<bool, SqlFailure> {
         let result = self.run(sql).await?;
         Ok(result != [["0"]] && result != [["f"]])
     }
@@ -106,7 +106,7 @@ impl TableInspector for Inspection<'_> {
             .missing(&self.settings.table.table, &self.layout())
     }
 
-    async fn warnings(&mut self) -> Result<Vec<Finding>, Fault> {
+    async fn warnings(&mut self) -> Result<Vec<Finding>, SqlFailure> {
         Ok(self
             .schema
             .warnings(&self.settings.table.table, &self.layout()))

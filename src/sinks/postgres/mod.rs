@@ -35,6 +35,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures_util::TryFutureExt as _;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::warn;
@@ -51,6 +52,7 @@ use crate::sinks::kit::table::{
     StoredMessage, TableLayout, TestRow, lifecycle, qualified,
 };
 use crate::sinks::kit::url::UrlSettings as _;
+use crate::sinks::sql_failure::SqlFailure;
 
 /// How often a write is repeated because another program behind the same pooler has used the name
 /// of its prepared statement.
@@ -72,14 +74,14 @@ struct Postgres {
 
 impl Postgres {
     /// Connects, and creates the table if jetsink knows its columns.
-    async fn open(settings: PostgresSettings) -> Result<Self, Fault> {
+    async fn open(settings: PostgresSettings) -> Result<Self, SqlFailure> {
         let settings = Arc::new(settings);
         let session = Session::connect(Arc::clone(&settings), true).await?;
         let is_new = session.has_created_table;
         let shared = Arc::clone(&settings);
         let slot = SessionSlot::new(
             session,
-            Box::new(move || Box::pin(Session::connect(Arc::clone(&shared), false))),
+            Box::new(move || Box::pin(Session::connect(Arc::clone(&shared), false).err_into())),
         );
         let slot = Arc::new(slot);
         let database = Self {

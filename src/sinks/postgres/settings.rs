@@ -14,7 +14,6 @@ use super::server::Server;
 use super::ssl_mode::Variables;
 use crate::base::value::{Checks, Password, Url};
 use crate::delivery::BacklogStrategy;
-use crate::disposition::Fault;
 use crate::sinks::connection_limits::ServerLimits;
 use crate::sinks::kit::table::ledger::{ConnectionPurpose, LedgerConnection};
 use crate::sinks::kit::table::{
@@ -22,6 +21,7 @@ use crate::sinks::kit::table::{
 };
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
+use crate::sinks::sql_failure::SqlFailure;
 use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError};
 
 /// Writes each message as a row of a PostgreSQL table. See docs/guides/databases.md#postgresql.
@@ -123,19 +123,19 @@ impl SqlSettings for PostgresSettings {
         self.shown_url()
     }
 
-    async fn check_table(&self, stream: &str) -> Result<DestinationCheck, Fault> {
+    async fn check_table(&self, stream: &str) -> Result<DestinationCheck, SqlFailure> {
         let (client, _connection) = connect(self).await?;
         lifecycle::inspect(&mut Inspection::new(self, &client), stream).await
     }
 
-    async fn open_table(&self) -> Result<Box<dyn Database>, Fault> {
+    async fn open_table(&self) -> Result<Box<dyn Database>, SqlFailure> {
         Ok(Box::new(Postgres::open(self.clone()).await?))
     }
 
     async fn open_ledger(
         &self,
         _purpose: ConnectionPurpose,
-    ) -> Result<Box<dyn LedgerConnection>, Fault> {
+    ) -> Result<Box<dyn LedgerConnection>, SqlFailure> {
         Ok(Box::new(PostgresLedger::connect(self).await?))
     }
 
@@ -146,15 +146,11 @@ impl SqlSettings for PostgresSettings {
         Ok(Box::new(PostgresAudit::connect(self).await?))
     }
 
-    async fn lacks_database_or_login(&self) -> bool {
-        super::connect::is_login_refused(self).await
-    }
-
     fn limited_url(&self) -> Option<Url> {
         self.current_url().ok()
     }
 
-    async fn connection_limits(&self) -> Result<ServerLimits, Fault> {
+    async fn connection_limits(&self) -> Result<ServerLimits, SqlFailure> {
         let limits = super::connection_limits::read(self);
         lifecycle::in_time(self.shown_url(), limits).await
     }

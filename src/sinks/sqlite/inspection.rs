@@ -12,12 +12,13 @@ use crate::disposition::Fault;
 use crate::sinks::DestinationCheck;
 use crate::sinks::kit::table::lifecycle::{self, TableInspector};
 use crate::sinks::kit::table::{SqlSettings, TableSchema, nullable_warning};
+use crate::sinks::sql_failure::{SqlFailure, SqlFailureCause};
 
 /// Inspects the file without changing it.
 pub(super) async fn inspect(
     settings: SqliteSettings,
     stream: String,
-) -> Result<DestinationCheck, Fault> {
+) -> Result<DestinationCheck, SqlFailure> {
     on_blocking_thread(settings.path.display().to_string(), async move {
         let connection = if settings.path.exists() {
             connect(&settings, OpenFlags::SQLITE_OPEN_READ_ONLY)
@@ -31,7 +32,7 @@ pub(super) async fn inspect(
 }
 
 /// Creates the file, and prepares its table. Returns whether it has created the table.
-pub(super) async fn prepare(settings: SqliteSettings) -> Result<bool, Fault> {
+pub(super) async fn prepare(settings: SqliteSettings) -> Result<bool, SqlFailure> {
     on_blocking_thread(settings.path.display().to_string(), async move {
         check_orphaned_wal(&settings.path)?;
         let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE;
@@ -45,8 +46,8 @@ pub(super) async fn prepare(settings: SqliteSettings) -> Result<bool, Fault> {
 /// thread has the deadline.
 async fn on_blocking_thread<T: Send + 'static>(
     path: String,
-    work: impl Future<Output = Result<T, Fault>> + Send + 'static,
-) -> Result<T, Fault> {
+    work: impl Future<Output = Result<T, SqlFailure>> + Send + 'static,
+) -> Result<T, SqlFailure> {
     let thread = tokio::task::spawn_blocking(|| Handle::current().block_on(work));
     let ended = |_| Fault::sink_down("the thread of the database has ended");
     lifecycle::in_time(path, async { thread.await.map_err(ended)? }).await
@@ -63,10 +64,19 @@ impl<'a> Inspection<'a> {
     fn new(
         settings: &'a SqliteSettings,
         opened: rusqlite::Result<Connection>,
-    ) -> Result<Self, Fault> {
+    ) -> Result<Self, SqlFailure> {
+        let connection = opened.map_err(|error| {
+            // jetsink creates the file, but never its directory.
+            let cause = match settings.path.with_file_name(".").try_exists() {
+                Ok(false) => SqlFailureCause::MissingDatabase,
+                Ok(true) | Err(_) => SqlFailureCause::Unreachable,
+            };
+            let fault = cannot_use(settings, &error);
+            SqlFailure { cause, fault }
+        })?;
         Ok(Self {
             settings,
-            connection: opened.map_err(|error| cannot_use(settings, &error))?,
+            connection,
             table: None,
         })
     }
@@ -85,19 +95,19 @@ impl TableInspector for Inspection<'_> {
         self.table.as_mut()
     }
 
-    async fn read(&mut self) -> Result<(), Fault> {
+    async fn read(&mut self) -> Result<(), SqlFailure> {
         let table = read_table(&self.connection, &self.settings.table);
         self.table = table.map_err(|error| cannot_use(self.settings, &error))?;
         Ok(())
     }
 
-    async fn create(&mut self) -> Result<(), Fault> {
+    async fn create(&mut self) -> Result<(), SqlFailure> {
         let sql = DIALECT.create(&self.name(), &self.layout(), None);
         self.alter(&sql).await
     }
 
     /// Takes the write lock first, since another partition or daemon may change the table too.
-    async fn alter(&mut self, sql: &str) -> Result<(), Fault> {
+    async fn alter(&mut self, sql: &str) -> Result<(), SqlFailure> {
         let transaction = self
             .connection
             .transaction_with_behavior(TransactionBehavior::Immediate);
@@ -105,19 +115,19 @@ impl TableInspector for Inspection<'_> {
             transaction.execute_batch(sql)?;
             transaction.commit()
         });
-        altered.map_err(|error| cannot_use(self.settings, &error))
+        altered.map_err(|error| cannot_use(self.settings, &error).into())
     }
 
-    async fn is_true(&mut self, sql: &str) -> Result<bool, Fault> {
+    async fn is_true(&mut self, sql: &str) -> Result<bool, SqlFailure> {
         let result = self.connection.query_row(sql, [], |row| row.get(0));
-        result.map_err(|error| cannot_use(self.settings, &error))
+        result.map_err(|error| cannot_use(self.settings, &error).into())
     }
 
     fn missing(&self) -> Option<Finding> {
         self.settings.missing(self.table())
     }
 
-    async fn warnings(&mut self) -> Result<Vec<Finding>, Fault> {
+    async fn warnings(&mut self) -> Result<Vec<Finding>, SqlFailure> {
         let mut warnings = Vec::new();
         if let Some(directory) = self.settings.path.parent()
             && !directory.as_os_str().is_empty()

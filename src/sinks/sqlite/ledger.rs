@@ -25,6 +25,7 @@ use crate::sinks::kit::table::ledger::{
     TableDescription, TextRows,
 };
 use crate::sinks::kit::table::{ColumnValue, Dialect, TableLayout, TableSettings};
+use crate::sinks::sql_failure::{SqlFailure, SqlFailureCause};
 
 /// If taking the lock needs longer than this, another connection has held it.
 const NOTICEABLE_WAIT: Duration = Duration::from_millis(5);
@@ -51,13 +52,14 @@ impl SqliteLedger {
     pub(super) async fn connect(
         settings: SqliteSettings,
         purpose: ConnectionPurpose,
-    ) -> Result<Self, Fault> {
+    ) -> Result<Self, SqlFailure> {
         let opening = spawn_blocking(move || {
             if settings.path.try_exists().is_ok_and(|exists| !exists) {
                 let path = settings.path.display();
-                return Err(Fault::sink_down(format!(
-                    "{path} does not exist, and with ledger jetsink does not create it"
-                )));
+                return Err(SqlFailure::new(
+                    SqlFailureCause::MissingDatabase,
+                    format!("{path} does not exist, and with ledger jetsink does not create it"),
+                ));
             }
             let connection = connect(&settings, open_flags(purpose))
                 .map_err(|error| cannot_use(&settings, &error))?;
@@ -198,7 +200,7 @@ impl LedgerConnection for SqliteLedger {
         &mut self,
         name: &str,
         _layout: &TableLayout,
-    ) -> Result<TableDescription, Fault> {
+    ) -> Result<TableDescription, SqlFailure> {
         let settings = TableSettings {
             table: name.to_owned(),
             ..TableSettings::default()
@@ -211,7 +213,7 @@ impl LedgerConnection for SqliteLedger {
         })
     }
 
-    async fn table_version(&mut self, _name: &str) -> Result<String, Fault> {
+    async fn table_version(&mut self, _name: &str) -> Result<String, SqlFailure> {
         let rows = self.query("PRAGMA schema_version").await?;
         Ok(rows.into_iter().flatten().flatten().collect())
     }

@@ -26,6 +26,7 @@ use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::{
     BatchRows, Database, IntegerRows, Literals, RowVersion, StoredMessage, TestRow, quoted,
 };
+use crate::sinks::sql_failure::SqlFailure;
 
 /// The database file. One thread uses it at a time.
 struct Sqlite {
@@ -38,7 +39,7 @@ struct Sqlite {
 
 impl Sqlite {
     /// Opens the file, and creates the table if jetsink knows its columns.
-    async fn open(settings: SqliteSettings) -> Result<Self, Fault> {
+    async fn open(settings: SqliteSettings) -> Result<Self, SqlFailure> {
         let database = Self {
             is_new: inspection::prepare(settings.clone()).await?,
             settings,

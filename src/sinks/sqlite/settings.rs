@@ -13,12 +13,12 @@ use super::ledger::SqliteLedger;
 use crate::base::value::{Checks, is_not_set};
 use crate::delivery::BacklogStrategy;
 use crate::diagnostics::Finding;
-use crate::disposition::Fault;
 use crate::sinks::kit::table::ledger::{ConnectionPurpose, LedgerConnection};
 use crate::sinks::kit::table::{
     AuditConnection, Database, Dialect, SqlSettings, SqlSinkProfile, TableLayout, TableSchema,
     TableSettings, quoted,
 };
+use crate::sinks::sql_failure::SqlFailure;
 use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError};
 
 /// Writes each message as a row of a table in one SQLite file. See docs/guides/databases.md#sqlite.
@@ -97,27 +97,18 @@ impl SqlSettings for SqliteSettings {
         self.path.display().to_string()
     }
 
-    /// jetsink never creates the directory, and with a ledger not the file either.
-    async fn lacks_database_or_login(&self) -> bool {
-        let needed = match self.table.ledger() {
-            Some(_) => self.path.clone(),
-            None => self.path.with_file_name("."),
-        };
-        needed.try_exists().is_ok_and(|exists| !exists)
-    }
-
-    async fn check_table(&self, stream: &str) -> Result<DestinationCheck, Fault> {
+    async fn check_table(&self, stream: &str) -> Result<DestinationCheck, SqlFailure> {
         super::inspection::inspect(self.clone(), stream.to_owned()).await
     }
 
-    async fn open_table(&self) -> Result<Box<dyn Database>, Fault> {
+    async fn open_table(&self) -> Result<Box<dyn Database>, SqlFailure> {
         Ok(Box::new(Sqlite::open(self.clone()).await?))
     }
 
     async fn open_ledger(
         &self,
         purpose: ConnectionPurpose,
-    ) -> Result<Box<dyn LedgerConnection>, Fault> {
+    ) -> Result<Box<dyn LedgerConnection>, SqlFailure> {
         Ok(Box::new(
             SqliteLedger::connect(self.clone(), purpose).await?,
         ))

@@ -6,7 +6,7 @@ use super::layout::{ColumnSource, LayoutColumn, TableLayout};
 use super::settings::TableSettings;
 use super::sql::quoted;
 use crate::diagnostics::{Code, Finding};
-use crate::disposition::Fault;
+use crate::sinks::sql_failure::SqlFailure;
 
 /// A configured column that the table lacks.
 #[derive(Debug)]
@@ -87,20 +87,23 @@ impl ColumnAddition {
     /// statement, since another daemon can have added the column first.
     pub(in crate::sinks) fn report_result(
         &self,
-        result: Result<(), Fault>,
+        result: Result<(), SqlFailure>,
         table: Option<&TableSchema>,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), SqlFailure> {
         let name = &self.column.name;
         let is_there = table.is_some_and(|table| table.column(name).is_some());
         match result {
             Ok(()) => tracing::info!(sql = self.sql, "jetsink has added column {name}"),
             Err(_) if is_there => {}
-            Err(fault) => {
-                return Err(Fault::sink_down(format!(
-                    "cannot add column {name}: {}; jetsink tries again, or run: {};",
-                    fault.detail(),
-                    self.sql
-                )));
+            Err(SqlFailure { cause, fault }) => {
+                return Err(SqlFailure::new(
+                    cause,
+                    format!(
+                        "cannot add column {name}: {}; jetsink tries again, or run: {};",
+                        fault.detail(),
+                        self.sql
+                    ),
+                ));
             }
         }
         Ok(())

@@ -15,6 +15,7 @@ use crate::sinks::catalog::{
     TableCatalog, TableSql,
 };
 use crate::sinks::connection_limits::{LimitedServer, ServerLimits};
+use crate::sinks::sql_failure::{SqlFailure, SqlFailureCause};
 use crate::sinks::table_features::TableFeatures;
 
 /// The catalog of the database that these settings name.
@@ -42,7 +43,7 @@ impl TableCatalog for SqlCatalog {
                 table: name.to_owned(),
                 ..TableSettings::default()
             };
-            let described = async { Ok(self.0.describe(&settings).await) };
+            let described = async { Ok::<_, Fault>(self.0.describe(&settings).await) };
             let table = in_time(self.0.shown_table(), described).await??;
             Ok(table.map(|table| summarize(name, table, &self.0.dialect())))
         })
@@ -88,13 +89,19 @@ impl LimitedServer for SqlCatalog {
         self.0.limited_url()
     }
 
-    fn limits(&self) -> BoxFuture<'_, Result<ServerLimits, Fault>> {
+    fn limits(&self) -> BoxFuture<'_, Result<ServerLimits, SqlFailure>> {
         self.0.connection_limits()
     }
+}
 
-    fn lacks_database_or_login(&self) -> BoxFuture<'_, bool> {
-        self.0.lacks_database_or_login()
-    }
+/// The failure for a table into which jetsink cannot write. `table` is `None` if it does not exist.
+pub(in crate::sinks) fn unfit_table(
+    name: &str,
+    table: Option<&TableSchema>,
+    detail: impl Into<String>,
+) -> SqlFailure {
+    let table = table.map(|table| Box::new(summarize(name, table.clone())));
+    SqlFailure::new(SqlFailureCause::TableShape(table), detail)
 }
 
 fn summarize(name: &str, table: TableSchema, dialect: &Dialect<'_>) -> ExistingTable {

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::{Dialect, SqlSettings, TableLayout, TableSchema};
+use super::{Dialect, SqlSettings, TableLayout, TableSchema, unfit_table};
 use crate::diagnostics::Finding;
 use crate::disposition::Fault;
 use crate::jetstream::preflight::DestinationHistory;
 use crate::sinks::DestinationCheck;
+use crate::sinks::sql_failure::SqlFailure;
 
 /// The timeout for all statements that inspect or prepare one table. It does not include
 /// connecting, which can take a timeout for each of several hosts.
@@ -28,7 +29,7 @@ pub(in crate::sinks) trait TableInspector: Send {
     }
 
     /// Reads the table from the catalog.
-    fn read(&mut self) -> impl Future<Output = Result<(), Fault>> + Send;
+    fn read(&mut self) -> impl Future<Output = Result<(), SqlFailure>> + Send;
 
     /// Returns the table as it was last read, or `None` if it does not exist.
     fn table(&self) -> Option<&TableSchema>;
@@ -45,32 +46,32 @@ pub(in crate::sinks) trait TableInspector: Send {
         self.table().is_none() && self.layout().is_creatable()
     }
 
-    fn create(&mut self) -> impl Future<Output = Result<(), Fault>> + Send;
+    fn create(&mut self) -> impl Future<Output = Result<(), SqlFailure>> + Send;
 
     /// Runs a statement that changes the table.
-    fn alter(&mut self, sql: &str) -> impl Future<Output = Result<(), Fault>> + Send;
+    fn alter(&mut self, sql: &str) -> impl Future<Output = Result<(), SqlFailure>> + Send;
 
     /// Returns whether a query gives true, or a number other than 0.
-    fn is_true(&mut self, sql: &str) -> impl Future<Output = Result<bool, Fault>> + Send;
+    fn is_true(&mut self, sql: &str) -> impl Future<Output = Result<bool, SqlFailure>> + Send;
 
     /// Returns the problem that keeps jetsink from writing, if there is one.
     fn missing(&self) -> Option<Finding>;
 
     /// Tries the privileges that the catalog does not show.
-    fn check_access(&mut self) -> impl Future<Output = Result<(), Fault>> + Send {
+    fn check_access(&mut self) -> impl Future<Output = Result<(), SqlFailure>> + Send {
         std::future::ready(Ok(()))
     }
 
     /// Returns this database's own warnings about a writable table that can still lose, duplicate
     /// or refuse rows.
-    fn warnings(&mut self) -> impl Future<Output = Result<Vec<Finding>, Fault>> + Send;
+    fn warnings(&mut self) -> impl Future<Output = Result<Vec<Finding>, SqlFailure>> + Send;
 }
 
 /// Compares the table with the settings, and changes nothing.
 pub(in crate::sinks) async fn inspect(
     database: &mut impl TableInspector,
     stream: &str,
-) -> Result<DestinationCheck, Fault> {
+) -> Result<DestinationCheck, SqlFailure> {
     in_time(database.sink().location(), compare(database, stream)).await
 }
 
@@ -79,7 +80,7 @@ pub(in crate::sinks) async fn inspect(
 pub(in crate::sinks) async fn prepare(
     database: &mut impl TableInspector,
     may_change: bool,
-) -> Result<bool, Fault> {
+) -> Result<bool, SqlFailure> {
     in_time(database.sink().location(), async {
         database.read().await?;
         let is_new = may_change && create(database).await?;
@@ -87,7 +88,8 @@ pub(in crate::sinks) async fn prepare(
             add_columns(database).await?;
         }
         if let Some(missing) = database.missing() {
-            return Err(Fault::sink_down(missing.text()));
+            let name = &database.sink().table().table;
+            return Err(unfit_table(name, database.table(), missing.text()));
         }
         database.check_access().await?;
         Ok(is_new)
@@ -96,16 +98,16 @@ pub(in crate::sinks) async fn prepare(
 }
 
 /// Runs a step with [`INSPECTION_TIMEOUT`], after which the database at `location` counts as down.
-pub(in crate::sinks) fn in_time<T>(
+pub(in crate::sinks) fn in_time<T, E: From<Fault>>(
     location: String,
-    step: impl Future<Output = Result<T, Fault>> + Send,
-) -> impl Future<Output = Result<T, Fault>> + Send {
+    step: impl Future<Output = Result<T, E>> + Send,
+) -> impl Future<Output = Result<T, E>> + Send {
     let step = Box::pin(step);
     async move {
         timeout(INSPECTION_TIMEOUT, step).await.unwrap_or_else(|_| {
-            Err(Fault::sink_down(format!(
-                "cannot use {location}: no response within {INSPECTION_TIMEOUT:?}"
-            )))
+            let detail =
+                format!("cannot use {location}: no response within {INSPECTION_TIMEOUT:?}");
+            Err(Fault::sink_down(detail).into())
         })
     }
 }
@@ -114,7 +116,7 @@ pub(in crate::sinks) fn in_time<T>(
 async fn compare(
     database: &mut impl TableInspector,
     stream: &str,
-) -> Result<DestinationCheck, Fault> {
+) -> Result<DestinationCheck, SqlFailure> {
     let dialect = database.dialect();
     let for_operator = |finding: Finding| Finding {
         remedy: (dialect.syntax.for_operator)(&finding.remedy),
@@ -161,7 +163,7 @@ async fn compare(
 
 /// Creates the table if it is missing and jetsink can create it. Returns whether this call has
 /// created the table.
-async fn create(database: &mut impl TableInspector) -> Result<bool, Fault> {
+async fn create(database: &mut impl TableInspector) -> Result<bool, SqlFailure> {
     if !database.can_create() {
         return Ok(false);
     }
@@ -171,11 +173,11 @@ async fn create(database: &mut impl TableInspector) -> Result<bool, Fault> {
         Ok(()) => Ok(true),
         // Another daemon was faster.
         Err(_) if database.table().is_some() => Ok(false),
-        Err(fault) => Err(fault),
+        Err(failure) => Err(failure),
     }
 }
 
-async fn add_columns(database: &mut impl TableInspector) -> Result<(), Fault> {
+async fn add_columns(database: &mut impl TableInspector) -> Result<(), SqlFailure> {
     let dialect = database.dialect();
     let additions = dialect.additions(&database.name(), database.table(), database.sink().table());
     for mut addition in additions {

@@ -1,7 +1,5 @@
 //! Picks the table of a message, for the setting `tables`.
 
-use futures_util::future::join_all;
-
 use super::settings::TableSettings;
 use crate::base::value::Checks;
 use crate::disposition::Refusal;
@@ -123,11 +121,8 @@ impl TableSettings {
     }
 }
 
-/// Runs the checks of all tables at once, and joins their results.
-pub(super) async fn check_tables(
-    checks: Vec<impl Future<Output = DestinationCheck>>,
-) -> DestinationCheck {
-    let mut checks = join_all(checks).await.into_iter();
+/// Joins the results of the checks of all tables.
+pub(super) fn join_checks(mut checks: impl Iterator<Item = DestinationCheck>) -> DestinationCheck {
     let mut joined = checks.next().unwrap_or_default();
     for check in checks {
         if check.past != joined.past {

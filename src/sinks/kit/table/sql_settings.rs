@@ -9,11 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures_util::future::join_all;
 
 use super::catalog::SqlCatalog;
 use super::fill::TableFill;
 use super::ledger::{ConnectionPurpose, LedgerConnection, LedgerSetup};
-use super::routing::check_tables;
+use super::routing::join_checks;
 use super::{AuditConnection, Database, Dialect, TableReader, TableSettings, TableSink};
 use crate::base::value::{Checks, Url};
 use crate::delivery::{BacklogStrategy, BoxFuture, Sink};
@@ -21,6 +22,8 @@ use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
 use crate::sinks::connection_limits::{ServerLimits, SinkConnections};
+use crate::sinks::sql_failure::SqlFailure;
+use crate::sinks::sql_sink::{OpenFailure, SinkCheck, SqlSink};
 use crate::sinks::{
     BatchDefaults, ColumnFill, ColumnLimits, DestinationCheck, OpenError, ReadBack, ReadBackError,
     ReadScope, RecordKey, RowValue, Shorthand, SinkSettings, TableOutline, TableRows,
@@ -72,10 +75,10 @@ pub(in crate::sinks) trait SqlSettings:
     }
 
     /// Inspects the single table of these settings, and changes nothing.
-    async fn check_table(&self, stream: &str) -> Result<DestinationCheck, Fault>;
+    async fn check_table(&self, stream: &str) -> Result<DestinationCheck, SqlFailure>;
 
     /// Connects to the database, and prepares the single table of these settings.
-    async fn open_table(&self) -> Result<Box<dyn Database>, Fault>;
+    async fn open_table(&self) -> Result<Box<dyn Database>, SqlFailure>;
 
     async fn open_audit(
         &self,
@@ -86,13 +89,8 @@ pub(in crate::sinks) trait SqlSettings:
     async fn open_ledger(
         &self,
         _purpose: ConnectionPurpose,
-    ) -> Result<Box<dyn LedgerConnection>, Fault> {
-        Err(Fault::sink_down("the database does not support ledger"))
-    }
-
-    /// Returns whether the server responds, and does not know the database, the user or the password.
-    async fn lacks_database_or_login(&self) -> bool {
-        false
+    ) -> Result<Box<dyn LedgerConnection>, SqlFailure> {
+        Err(Fault::sink_down("the database does not support ledger").into())
     }
 
     /// Returns the URL of a server whose limit on connections a sink could exhaust.
@@ -101,7 +99,7 @@ pub(in crate::sinks) trait SqlSettings:
     }
 
     /// Reads the limits of that server over a connection of its own, within a deadline.
-    async fn connection_limits(&self) -> Result<ServerLimits, Fault> {
+    async fn connection_limits(&self) -> Result<ServerLimits, SqlFailure> {
         Ok(ServerLimits::Direct(Vec::new()))
     }
 }
@@ -181,6 +179,7 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
             catalog: (!self.table().has_sql())
                 .then(|| Arc::new(SqlCatalog(Arc::clone(&settings))) as _),
             connections: Some(connections(settings)),
+            sql_sink: Some(Arc::new(self.clone())),
             supports_ledger: self.dialect().ledger.is_some()
                 && self.table().mapping.tables.is_empty(),
             follows_source: self.table().follows_source(),
@@ -260,16 +259,7 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
         &'a self,
         source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, DestinationCheck> {
-        if let Some(ledger) = ledger(self) {
-            return Box::pin(ledger.check(source));
-        }
-        let check = |settings: S| async move {
-            let check = settings.check_table(&source.stream).await;
-            check.unwrap_or_else(|fault| DestinationCheck::down(fault.detail()))
-        };
-        let tables = each_table(self, source).into_iter();
-        let tables = tables.chain(each_parent_table(self, source));
-        Box::pin(check_tables(tables.map(check).collect()))
+        Box::pin(async move { self.check_with_cause(source).await.destination })
     }
 
     fn read_back(&self, source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError> {
@@ -310,6 +300,18 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
         &'a self,
         source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
+        Box::pin(async move {
+            let opened = self.open_with_cause(source).await;
+            opened.map_err(|failure| failure.error)
+        })
+    }
+}
+
+impl<S: SqlSettings + Clone> SqlSink for S {
+    fn open_with_cause<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenFailure>> {
         if let Some(ledger) = ledger(self) {
             return Box::pin(ledger.open(source));
         }
@@ -317,10 +319,42 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
             let mut databases = Vec::new();
             let tables = each_table(self, source).into_iter();
             for settings in tables.chain(each_parent_table(self, source)) {
-                let opened = settings.open_table().await;
-                databases.push(opened.map_err(|fault| OpenError::Down(fault.detail().to_owned()))?);
+                databases.push(settings.open_table().await?);
             }
             Ok(Arc::new(TableSink::new(databases, self, source)) as _)
         })
     }
+
+    fn check_with_cause<'a>(&'a self, source: &'a SourceNames) -> BoxFuture<'a, SinkCheck> {
+        Box::pin(async move {
+            let results = match ledger(self) {
+                Some(ledger) => vec![ledger.check(source).await],
+                None => check_each_table(self, source).await,
+            };
+            let met_connection_limit = results
+                .iter()
+                .any(|result| result.as_ref().is_err_and(SqlFailure::is_connection_limit));
+            let checks = results.into_iter().map(|result| {
+                result.unwrap_or_else(|failure| DestinationCheck::down(failure.fault.detail()))
+            });
+            SinkCheck {
+                destination: join_checks(checks),
+                met_connection_limit,
+            }
+        })
+    }
+}
+
+/// Checks all tables at once, including those of parents.
+async fn check_each_table<S: SqlSettings + Clone>(
+    settings: &S,
+    source: &SourceNames,
+) -> Vec<Result<DestinationCheck, SqlFailure>> {
+    let mut tables = each_table(settings, source);
+    tables.extend(each_parent_table(settings, source));
+    let mut checks = Vec::new();
+    for table in &tables {
+        checks.push(table.check_table(&source.stream));
+    }
+    join_all(checks).await
 }

@@ -17,7 +17,8 @@ use crate::sinks::kit::table::ledger::{
     Execution, FailureCause, LEDGER_LOCK_TIMEOUT, LedgerConnection, SavepointFailure, Statement,
     TableDescription, TextRows,
 };
-use crate::sinks::kit::table::{Dialect, TableLayout, qualified};
+use crate::sinks::kit::table::{Dialect, TableLayout, qualified, unfit_table};
+use crate::sinks::sql_failure::SqlFailure;
 
 pub(super) struct MysqlLedger {
     connection: Connection,
@@ -35,7 +36,7 @@ pub(super) struct MysqlLedger {
 }
 
 impl MysqlLedger {
-    pub(super) async fn connect(settings: &MysqlSettings) -> Result<Self, Fault> {
+    pub(super) async fn connect(settings: &MysqlSettings) -> Result<Self, SqlFailure> {
         Ok(Self {
             connection: Connection::open(settings).await?,
             time_zone: settings.time_zone.clone(),
@@ -204,7 +205,7 @@ impl LedgerConnection for MysqlLedger {
         &mut self,
         name: &str,
         layout: &TableLayout,
-    ) -> Result<TableDescription, Fault> {
+    ) -> Result<TableDescription, SqlFailure> {
         let mut description = TableDescription {
             warnings: Vec::from_iter(self.connection.durability_warning()),
             ..TableDescription::default()
@@ -214,14 +215,15 @@ impl LedgerConnection for MysqlLedger {
             return Ok(description);
         };
         if let Some(engine) = schema.engine().filter(|engine| *engine != "InnoDB") {
-            return Err(Fault::sink_down(format!(
+            let problem = format!(
                 "table {name} has the engine {engine}, and jetsink needs the transactions of InnoDB"
-            )));
+            );
+            return Err(unfit_table(name, Some(&schema.table), problem));
         }
         if let Some(conflict) =
             time_zone::conflict(self.time_zone.as_deref(), name, &schema, layout)
         {
-            return Err(Fault::sink_down(conflict.description));
+            return Err(unfit_table(name, Some(&schema.table), conflict.description));
         }
         if self.time_zone.is_none() {
             description
@@ -232,7 +234,7 @@ impl LedgerConnection for MysqlLedger {
         Ok(description)
     }
 
-    async fn table_version(&mut self, name: &str) -> Result<String, Fault> {
+    async fn table_version(&mut self, name: &str) -> Result<String, SqlFailure> {
         match self
             .connection
             .query(&format!("SHOW CREATE TABLE {}", qualified(name)))
@@ -240,7 +242,7 @@ impl LedgerConnection for MysqlLedger {
         {
             Ok(rows) => Ok(definition(&rows)),
             Err(error) if code_of(&error) == Some(NO_SUCH_TABLE) => Ok(String::new()),
-            Err(error) => Err(own_fault(&error)),
+            Err(error) => Err(own_fault(&error).into()),
         }
     }
 

@@ -30,7 +30,8 @@ use crate::sinks::kit::table::ledger::{
     Execution, FailureCause, LEDGER_LOCK_TIMEOUT, LedgerConnection, SavepointFailure, Statement,
     TableDescription, TextRows,
 };
-use crate::sinks::kit::table::{ColumnValue, Dialect, TableLayout, qualified};
+use crate::sinks::kit::table::{ColumnValue, Dialect, TableLayout, qualified, unfit_table};
+use crate::sinks::sql_failure::SqlFailure;
 
 /// A stricter isolation would hide the entries that the previous holder of the lock has added. The
 /// timeout frees the ledger if this process freezes.
@@ -49,7 +50,7 @@ pub(super) struct PostgresLedger {
 }
 
 impl PostgresLedger {
-    pub(super) async fn connect(settings: &PostgresSettings) -> Result<Self, Fault> {
+    pub(super) async fn connect(settings: &PostgresSettings) -> Result<Self, SqlFailure> {
         let (client, connection) = connect(settings).await?;
         Ok(Self {
             client,
@@ -237,13 +238,13 @@ impl LedgerConnection for PostgresLedger {
         &mut self,
         name: &str,
         layout: &TableLayout,
-    ) -> Result<TableDescription, Fault> {
+    ) -> Result<TableDescription, SqlFailure> {
         let schema = Schema::read(&self.client, name, layout)
             .await
             .map_err(|error| own_fault(&error))?;
         let mut warnings = schema.durability_warnings();
         if let Some(missing) = schema.namespace {
-            return Err(Fault::sink_down(missing.finding("run").text()));
+            return Err(unfit_table(name, None, missing.finding("run").text()));
         }
         let sequences = if self.is_replica {
             replica::unadvanced_sequences(&self.client, name, layout).await
@@ -260,11 +261,17 @@ impl LedgerConnection for PostgresLedger {
         })
     }
 
-    async fn table_version(&mut self, name: &str) -> Result<String, Fault> {
+    async fn table_version(&mut self, name: &str) -> Result<String, SqlFailure> {
         let queries = [version_query, select_row_security, select_unique_indexes];
         let sql = queries.map(|query| query(name)).join("; ");
-        let rows = self.query(&sql).await?;
-        Ok(rows.into_iter().flatten().flatten().collect())
+        match query(&self.client, &sql).await {
+            Ok(responses) => Ok(responses.rows().flatten().flatten().collect()),
+            // The user may not use the table's schema, so for this user there is no such table.
+            Err(error) if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) => {
+                Err(unfit_table(name, None, own_fault(&error).detail()))
+            }
+            Err(error) => Err(own_fault(&error).into()),
+        }
     }
 
     async fn prepare(&mut self, statements: &[Statement]) -> Result<Vec<Vec<String>>, Fault> {

@@ -37,6 +37,7 @@ use crate::sinks::kit::table::locks::LOCK_TIMEOUT;
 use crate::sinks::kit::table::{
     BatchRows, IntegerRows, Literals, Lookup, RowConverter, RowVersion, StoredMessage, qualified,
 };
+use crate::sinks::sql_failure::SqlFailure;
 
 /// The smallest batch for a search method. It is cheaper to split a smaller batch around its bad
 /// message.
@@ -118,7 +119,7 @@ impl Session {
     pub(super) async fn connect(
         settings: Arc<PostgresSettings>,
         may_create: bool,
-    ) -> Result<Self, Fault> {
+    ) -> Result<Self, SqlFailure> {
         let (client, connection) = connect(&settings).await?;
         let mut inspection = Inspection::new(&settings, &client);
         let has_created_table = lifecycle::prepare(&mut inspection, may_create).await?;

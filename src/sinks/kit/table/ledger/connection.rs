@@ -13,6 +13,7 @@ use super::statements::{Statement, StatementRole};
 use crate::diagnostics::Finding;
 use crate::disposition::{Fault, Refusal};
 use crate::sinks::kit::table::{ColumnValue, Dialect, TableLayout, TableSchema};
+use crate::sinks::sql_failure::SqlFailure;
 
 /// The timeout for the ledger's lock, which all daemons and partitions of a pipeline take in turn.
 pub(in crate::sinks) const LEDGER_LOCK_TIMEOUT: Duration = Duration::from_secs(15);
@@ -179,11 +180,11 @@ pub(in crate::sinks) trait LedgerConnection: Send + Sync + 'static {
         &mut self,
         name: &str,
         layout: &TableLayout,
-    ) -> Result<TableDescription, Fault>;
+    ) -> Result<TableDescription, SqlFailure>;
 
     /// Returns a text that changes whenever a column of the table, or its row-level security,
     /// changes.
-    async fn table_version(&mut self, name: &str) -> Result<String, Fault>;
+    async fn table_version(&mut self, name: &str) -> Result<String, SqlFailure>;
 
     /// Prepares statements for this transaction. Returns the type names of each statement's
     /// placeholders, or nothing if the database infers none.

@@ -20,7 +20,10 @@ use crate::diagnostics::Finding;
 use crate::disposition::Fault;
 use crate::message::envelope::SourceNames;
 use crate::message::record::Record;
-use crate::sinks::kit::table::{BatchRows, LedgerDialect, SqlSettings, TableLayout, WarnedColumns};
+use crate::sinks::kit::table::{
+    BatchRows, LedgerDialect, SqlSettings, TableLayout, TableSchema, WarnedColumns, unfit_table,
+};
+use crate::sinks::sql_failure::SqlFailure;
 use crate::sinks::table_features::TableFeatures;
 
 /// The settings and the state that outlive a connection.
@@ -107,12 +110,15 @@ impl LedgerSession {
     pub(super) async fn verify(
         &mut self,
         context: &LedgerContext,
-    ) -> Result<TransactionPlan<'static>, Fault> {
+    ) -> Result<TransactionPlan<'static>, SqlFailure> {
         self.connection.begin().await?;
         let mut events = SourceEvents::default();
-        if context.layout.follows_source {
+        if !context.settings.table().has_sql() {
+            // `prepare` would read the target too, but its fault does not tell the cause.
             let table = self.refresh_target(context).await?;
-            events = SourceEvents::for_all_columns(&table.schema, &context.parameters);
+            if context.layout.follows_source {
+                events = SourceEvents::for_all_columns(&table.schema, &context.parameters);
+            }
         }
         let plan = self.prepare(context, events).await?;
         self.connection.verify(&plan.statements()).await?;
@@ -183,7 +189,10 @@ impl LedgerSession {
 
     /// Returns the target, and reads it again if its definition has changed. Fails if jetsink cannot
     /// write the configured columns into that table.
-    async fn refresh_target(&mut self, context: &LedgerContext) -> Result<Arc<TargetTable>, Fault> {
+    async fn refresh_target(
+        &mut self,
+        context: &LedgerContext,
+    ) -> Result<Arc<TargetTable>, SqlFailure> {
         let settings = context.settings.table();
         let name = &settings.table;
         let layout = &context.parameters;
@@ -193,19 +202,19 @@ impl LedgerSession {
         }
         let description = self.connection.describe(name, layout).await?;
         let schema = description.table.ok_or_else(|| {
-            Fault::sink_down(format!(
-                "table {name} does not exist, and with ledger jetsink does not create it"
-            ))
+            let problem =
+                format!("table {name} does not exist, and with ledger jetsink does not create it");
+            unfit_table(name, None, problem)
         })?;
         let dialect = self.connection.dialect();
         if let Some(problem) = target::problem(name, &schema, layout, &dialect) {
-            return Err(Fault::sink_down(problem));
+            return Err(unfit_table(name, Some(&schema), problem));
         }
         self.findings = description.warnings;
         self.findings
             .extend(target::findings(name, &schema, layout, &dialect));
         let features = if settings.is_replica() {
-            self.check_replica(context).await?
+            self.check_replica(context, &schema).await?
         } else {
             TableFeatures::default()
         };
@@ -226,7 +235,11 @@ impl LedgerSession {
 
     /// Returns the features of the target. Fails if the target needs its triggers or rules to store
     /// a row.
-    async fn check_replica(&mut self, context: &LedgerContext) -> Result<TableFeatures, Fault> {
+    async fn check_replica(
+        &mut self,
+        context: &LedgerContext,
+        schema: &TableSchema,
+    ) -> Result<TableFeatures, SqlFailure> {
         let name = &context.settings.table().table;
         let sql = (context.dialect.select_features)(name);
         let rows = self.connection.query(&sql).await?;
@@ -238,7 +251,7 @@ impl LedgerSession {
         } else {
             features.check_replica(name, &Vec::from_iter(context.parameters.names()))
         };
-        checked.map_err(|obstacle| Fault::sink_down(obstacle.to_string()))?;
+        checked.map_err(|obstacle| unfit_table(name, Some(schema), obstacle.to_string()))?;
         Ok(features)
     }
 

@@ -21,6 +21,8 @@ use crate::message::record::Record;
 use crate::sinks::catalog::CascadingKey;
 use crate::sinks::kit::table::lifecycle::in_time;
 use crate::sinks::kit::table::{BatchRows, Dialect, LedgerDialect, SqlSettings, TableSink};
+use crate::sinks::sql_failure::SqlFailure;
+use crate::sinks::sql_sink::OpenFailure;
 use crate::sinks::table_features::TableFeatures;
 use crate::sinks::{DestinationCheck, OpenError};
 
@@ -37,13 +39,14 @@ impl LedgerSetup {
         Some(Self { settings, dialect })
     }
 
-    /// Inspects the statements and the ledger, and changes nothing.
-    pub(in crate::sinks) async fn check(self, source: &SourceNames) -> DestinationCheck {
+    /// Inspects the statements and the ledger, and changes nothing. Fails if it cannot connect.
+    pub(in crate::sinks) async fn check(
+        self,
+        source: &SourceNames,
+    ) -> Result<DestinationCheck, SqlFailure> {
         let context = Arc::new(LedgerContext::new(&self, source));
-        let mut session = match self.settings.open_ledger(ConnectionPurpose::Check).await {
-            Ok(connection) => LedgerSession::new(connection),
-            Err(fault) => return DestinationCheck::down(fault.detail()),
-        };
+        let connection = self.settings.open_ledger(ConnectionPurpose::Check).await?;
+        let mut session = LedgerSession::new(connection);
         let mut check = DestinationCheck::default();
         let inspected = in_time(
             self.settings.shown_table(),
@@ -63,7 +66,7 @@ impl LedgerSetup {
                     .push(Finding::warning(Code::SinkTable, fault.detail(), ""))
             }
         }
-        check
+        Ok(check)
     }
 
     /// Returns the foreign keys by which a delete in this table deletes or changes other rows.
@@ -92,27 +95,20 @@ impl LedgerSetup {
     pub(in crate::sinks) async fn open(
         self,
         source: &Arc<SourceNames>,
-    ) -> Result<Arc<dyn Sink>, OpenError> {
-        let down = |fault: Fault| OpenError::Down(fault.detail().to_owned());
+    ) -> Result<Arc<dyn Sink>, OpenFailure> {
         let context = LedgerContext::new(&self, source);
-        let mut session = LedgerSession::new(
-            self.settings
-                .open_ledger(ConnectionPurpose::Write)
-                .await
-                .map_err(down)?,
-        );
+        let connection = self.settings.open_ledger(ConnectionPurpose::Write).await?;
+        let mut session = LedgerSession::new(connection);
         let prepared = in_time(self.settings.shown_table(), async {
             session.verify(&context).await?;
             let is_new = session.create(&context.tables).await?;
             session.verify_ledger(&context.tables).await?;
-            Ok((
-                is_new,
-                session.select(&context.tables.select_state()).await?,
-            ))
+            let state = session.select(&context.tables.select_state()).await?;
+            Ok::<_, SqlFailure>((is_new, state))
         });
-        let (is_new, state) = prepared.await.map_err(down)?;
+        let (is_new, state) = prepared.await?;
         if let Err(refusal) = context.tables.read_state(&state) {
-            return Err(OpenError::Refused(refusal.text().into()));
+            return Err(OpenError::Refused(refusal.text().into()).into());
         }
         let ledger = Ledger::new(context, session, is_new);
         Ok(Arc::new(TableSink::new(

@@ -1,0 +1,75 @@
+//! Why an SQL sink cannot use its database or its table.
+//!
+//! [`Fault`] and [`OpenError`](super::OpenError) are released, and have no place for a cause. So
+//! the steps that connect and prepare a table return an [`SqlFailure`], which becomes a plain fault
+//! wherever the cause does not matter.
+
+#![cfg_attr(
+    not(feature = "postgres"),
+    allow(dead_code, reason = "only PostgreSQL reports every cause")
+)]
+
+use super::ReadBackError;
+use super::catalog::ExistingTable;
+use crate::disposition::Fault;
+
+/// What keeps an SQL sink from opening.
+#[derive(Debug)]
+pub(crate) enum SqlFailureCause {
+    /// The server refuses the user or the password.
+    Login,
+    /// jetsink cannot read the password or the URL, or has no password for a server that wants one.
+    MissingSecret,
+    MissingDatabase,
+    /// The catalog shows that jetsink cannot write to the table, which is given unless it is absent
+    /// or hidden from the user.
+    TableShape(Option<Box<ExistingTable>>),
+    /// The server or a pooler admits no further connection.
+    ConnectionLimit,
+    /// The server refuses a statement, because the user lacks a privilege.
+    Privilege,
+    /// The database does not respond, or fails in a way that jetsink cannot tell from an outage.
+    Unreachable,
+}
+
+/// A fault of an SQL sink, with its cause.
+#[derive(Debug)]
+pub(crate) struct SqlFailure {
+    pub(crate) cause: SqlFailureCause,
+    pub(crate) fault: Fault,
+}
+
+impl SqlFailure {
+    /// The sink is down for this cause.
+    pub(super) fn new(cause: SqlFailureCause, detail: impl Into<String>) -> Self {
+        Self {
+            cause,
+            fault: Fault::sink_down(detail),
+        }
+    }
+
+    pub(crate) const fn is_connection_limit(&self) -> bool {
+        matches!(self.cause, SqlFailureCause::ConnectionLimit)
+    }
+}
+
+impl From<Fault> for SqlFailure {
+    fn from(fault: Fault) -> Self {
+        Self {
+            cause: SqlFailureCause::Unreachable,
+            fault,
+        }
+    }
+}
+
+impl From<SqlFailure> for Fault {
+    fn from(failure: SqlFailure) -> Self {
+        failure.fault
+    }
+}
+
+impl From<SqlFailure> for ReadBackError {
+    fn from(failure: SqlFailure) -> Self {
+        failure.fault.into()
+    }
+}
