@@ -186,7 +186,7 @@ impl Status {
         let mut reasons: Vec<_> = reasons
             .map(|(reason, why)| {
                 let remedy = reason.remedy_for(&why.detail);
-                Reason::new(reason.as_str(), why, remedy)
+                Reason::new(reason.as_str(), why, &remedy)
             })
             .collect();
         let warnings = health.warnings().into_iter();

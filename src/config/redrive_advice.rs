@@ -2,9 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{Environment, FlagCommands, Settings};
+use super::{Environment, Settings};
 use crate::base::input::{Input, expand_home};
 use crate::base::text::shell_word;
+use crate::diagnostics::{FlagCommands, PipelineForm};
 use crate::nats::BindMode;
 
 const WITH_VARIABLES: &str = " with the daemon's JETSINK_ variables";
@@ -63,6 +64,14 @@ impl Location {
 
     pub(crate) const fn is_in_directory(&self) -> bool {
         matches!(self.source, Source::FileOfDirectory(_))
+    }
+
+    /// How the user has described the pipeline, which advice must follow.
+    pub(crate) fn form(&self) -> PipelineForm<'_> {
+        match &self.flag_commands {
+            Some(commands) => PipelineForm::Flags(commands),
+            None => PipelineForm::File(self.toml_file()),
+        }
     }
 
     pub(crate) fn toml_file(&self) -> Option<&Path> {

@@ -10,10 +10,12 @@
 //! A sink has no `Health`. It adds a [`SinkNotice`](crate::delivery::SinkNotice), which the pipeline
 //! raises. A new reason or warning also needs a line in docs/guides/troubleshooting.md.
 
+mod advice;
 mod code;
 mod condition;
 pub(crate) mod connection_limit;
 mod finding;
+mod flag_commands;
 mod lost_commits;
 mod not_ready;
 mod setup;
@@ -21,9 +23,11 @@ pub(crate) mod sink_remedy;
 mod warning;
 pub(crate) mod watcher_remedy;
 
+pub(crate) use self::advice::{Advice, PipelineForm};
 pub use self::code::Code;
 pub(crate) use self::condition::{EVENT_LIFETIME, Lifetime, Part, Row};
 pub use self::finding::{Finding, Level};
+pub(crate) use self::flag_commands::FlagCommands;
 pub(crate) use self::lost_commits::{describe_lost_commits, describe_unexplained_gap};
 pub use self::not_ready::NotReady;
 pub(crate) use self::not_ready::PAST_LIMIT_TEXT;

@@ -1,13 +1,14 @@
 //! Chooses the remedy for a failure of the sink, from the words of its cause. The choice only
 //! affects advice, never what happens to a message.
 
-use super::{NotReady, connection_limit};
+use super::Advice::{AboutAddress, Plain};
+use super::{Advice, NotReady, PipelineForm, connection_limit};
 use crate::base::tls::VERSION_1_REMEDY;
 
 /// Words or error codes of the operating system, a library or a server, in lower case, and the
 /// remedy for a sink that reports them. The first match applies. jetsink's own words do not belong
 /// here, because anybody may reword them.
-const SINK_CAUSES: [(&[&str], &str); 11] = [
+static SINK_CAUSES: [(&[&str], Advice); 11] = [
     (
         &[
             "too many connections",
@@ -17,67 +18,89 @@ const SINK_CAUSES: [(&[&str], &str); 11] = [
             "(error 1203",
             "(error 1226",
         ],
-        connection_limit::DATABASE_REMEDY,
+        Plain(connection_limit::DATABASE_REMEDY),
     ),
     (
         &["no space left", "disk quota exceeded", "disk is full"],
-        "Free some space on the disk that the sink writes to, or enlarge the disk.",
+        Plain("Free some space on the disk that the sink writes to, or enlarge the disk."),
     ),
     (
         &["read-only file system"],
-        "Mount the sink's directory writable. Under systemd, add it to ReadWritePaths.",
+        Plain("Mount the sink's directory writable. Under systemd, add it to ReadWritePaths."),
     ),
     (
         &["connection refused"],
-        "Check that the sink's server is running, and that its address and port in [sink] are right.",
+        AboutAddress(
+            "Check that the sink's server is running, and that its address and port in ",
+            " are right.",
+        ),
     ),
     (
         &["failed to lookup address"],
-        "Check the host name in [sink], and that DNS resolves it on this machine.",
+        AboutAddress(
+            "Check the host name in ",
+            ", and that DNS resolves it on this machine.",
+        ),
     ),
     (
         &["no route to host", "network is unreachable"],
-        "Check the address in [sink], and the network and firewalls on the way to that server.",
+        AboutAddress(
+            "Check the address in ",
+            ", and the network and firewalls on the way to that server.",
+        ),
     ),
-    (&["unsupportedcertversion"], VERSION_1_REMEDY),
+    (&["unsupportedcertversion"], Plain(VERSION_1_REMEDY)),
     (
         &["causedasendentity"],
-        "The server's certificate is self-signed. Set the sink's ca_file to that certificate, which must have the host name in subjectAltName.",
+        Plain(
+            "The server's certificate is self-signed. Set the sink's ca_file to that certificate, which must have the host name in subjectAltName.",
+        ),
     ),
     (
         &["invalid peer certificate"],
-        "Check that the server's certificate is valid for the host name in [sink], and that the sink trusts its CA.",
+        AboutAddress(
+            "Check that the server's certificate is valid for the host name in ",
+            ", and that the sink trusts its CA.",
+        ),
     ),
     (
         &["invalidcontenttype"],
-        "The server does not use TLS on this port. Check the scheme and the port in [sink].",
+        AboutAddress(
+            "The server does not use TLS on this port. Check the scheme and the port in ",
+            ".",
+        ),
     ),
     (
         &["authentication failed"],
-        "Check the user name and the password that the sink uses.",
+        Plain("Check the user name and the password that the sink uses."),
     ),
 ];
 
 impl NotReady {
     /// The remedy, or a more exact one for the failure that `detail` describes.
-    pub(crate) fn remedy_for(self, detail: &str) -> &'static str {
+    pub(crate) fn remedy_for(self, detail: &str) -> String {
         if connection_limit::is_of_nats(detail) {
-            return connection_limit::NATS_REMEDY;
+            return connection_limit::NATS_REMEDY.to_owned();
         }
         let is_of_sink = matches!(self, Self::SinkDown | Self::SinkPlaceDown);
         for_sink(detail)
             .filter(|_| is_of_sink)
-            .unwrap_or_else(|| self.remedy())
+            .unwrap_or_else(|| self.remedy().to_owned())
     }
 }
 
 /// What an operator can do about a failure of the sink, if its cause is a common one.
-pub(crate) fn for_sink(detail: &str) -> Option<&'static str> {
+pub(crate) fn advice_for(detail: &str) -> Option<&'static Advice> {
     let detail = detail.to_lowercase();
     SINK_CAUSES
         .iter()
         .find(|(signs, _)| signs.iter().any(|sign| detail.contains(*sign)))
-        .map(|&(_, remedy)| remedy)
+        .map(|(_, advice)| advice)
+}
+
+/// That advice in words, for a caller that does not know the form of the pipeline.
+pub(crate) fn for_sink(detail: &str) -> Option<String> {
+    advice_for(detail).map(|advice| advice.render(PipelineForm::File(None)))
 }
 
 /// A remedy in the form in which it follows a semicolon.

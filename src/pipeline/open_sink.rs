@@ -119,12 +119,8 @@ fn report(
         }
         backfill.note_closed_sink(Some(explanation));
     }
-    let place = if settings.location.flag_commands.is_some() {
-        "--to"
-    } else {
-        "[sink]"
-    };
-    let usual_remedy = sink_remedy::for_sink(cause).map(|remedy| remedy.replace("[sink]", place));
+    let form = settings.location.form();
+    let usual_remedy = sink_remedy::advice_for(cause).map(|advice| advice.render(form));
     // A log keeps the whole cause, and one line for each event.
     let (detail, remedy) = if settings.logging.is_for_terminal() {
         (explanation, usual_remedy.as_deref())

@@ -1,8 +1,8 @@
-//! Words the repair of a table that does not fit: as flags for a pipeline without a file, and
-//! otherwise as settings.
+//! Chooses the advice for a table that does not fit.
 
-use crate::base::text::{on_one_line, shell_word};
-use crate::config::{FlagCommands, Settings};
+use crate::base::text::on_one_line;
+use crate::config::Settings;
+use crate::diagnostics::{Advice, FlagCommands, PipelineForm};
 use crate::sinks::TableOutline;
 use crate::sinks::catalog::ExistingTable;
 use crate::sinks::table_repair::TableRepair;
@@ -15,70 +15,50 @@ pub(super) fn table_advice(
     table: &ExistingTable,
 ) -> Option<String> {
     let name = &table.name;
-    match (outline.repair_for(table)?, &settings.location.flag_commands) {
-        (TableRepair::Propose, Some(commands)) => Some(proposal_advice(commands, name)),
-        // A proposal can only be appended to a file without columns.
-        (TableRepair::Propose, None) if outline.values.is_empty() => {
-            let file = shell_word(&settings.location.toml_file()?.to_string_lossy());
-            Some(format!(
-                "{} run this, and start jetsink again:\n  jetsink columns -c {file} >> {file}",
-                proposal_opening(name)
-            ))
-        }
-        (TableRepair::Propose, None) => None,
-        (TableRepair::CorrectNames(absent), commands) => {
-            let place = if commands.is_some() {
-                "--column NAME=VALUE"
-            } else {
-                "the setting columns"
+    let form = settings.location.form();
+    let lacks = |absent: &[String]| {
+        format!(
+            "table {name} has no column {}.",
+            on_one_line(&absent.join(", "))
+        )
+    };
+    match outline.repair_for(table)? {
+        TableRepair::Propose => {
+            let can_take_proposal = match form {
+                PipelineForm::Flags(_) => true,
+                // A proposal can only be appended to a TOML file without columns.
+                PipelineForm::File(path) => path.is_some() && outline.values.is_empty(),
             };
-            let names: Vec<_> = table
-                .columns
-                .iter()
-                .map(|column| on_one_line(&column.name))
-                .collect();
+            can_take_proposal.then(|| proposal_for(form, name))
+        }
+        TableRepair::CorrectNames(absent) => {
+            let names = table.columns.iter().map(|column| on_one_line(&column.name));
+            let advice = Advice::ChooseColumns(names.collect());
+            Some(format!("{}\n{}", lacks(&absent), advice.render(form)))
+        }
+        TableRepair::AddColumns { absent, kept } => {
+            let advice = Advice::Set {
+                key: format!("sink.{}.add_columns", settings.sink.name()),
+                value: "true",
+                columns: kept,
+            };
             Some(format!(
-                "table {name} has no column {}.\nIn {place}, choose from: {}",
-                on_one_line(&absent.join(", ")),
-                names.join(", ")
+                "{}\nTo let jetsink extend the table, {}",
+                lacks(&absent),
+                advice.render(form)
             ))
         }
-        (TableRepair::AddColumns { absent, kept }, _) => Some(format!(
-            "table {name} has no column {}.\nTo let jetsink extend the table, {}",
-            on_one_line(&absent.join(", ")),
-            addition_advice(settings, &kept)
-        )),
     }
-}
-
-fn addition_advice(settings: &Settings, kept: &[&str]) -> String {
-    let key = format!("sink.{}.add_columns", settings.sink.name());
-    if let Some(commands) = &settings.location.flag_commands {
-        let mut advice = format!("{}:\n  {}", commands.instruction, commands.run);
-        advice.extend(kept.iter().map(|name| format!(" --column {name}")));
-        return format!("{advice} --set {key}=true");
-    }
-    let mut advice = format!("set {key} = true");
-    if !kept.is_empty() {
-        advice.push_str(", and add these lines to columns:");
-        advice.extend(kept.iter().map(|name| format!("\n  {name} = \"{name}\"")));
-    }
-    advice
 }
 
 /// The commands that fill this table with proposed columns.
 pub(crate) fn proposal_advice(commands: &FlagCommands, table: &str) -> String {
-    format!(
-        "{} {}:\n  {}\n  {}",
-        proposal_opening(table),
-        commands.instruction,
-        commands.init,
-        commands.run_file
-    )
+    proposal_for(PipelineForm::Flags(commands), table)
 }
 
-fn proposal_opening(table: &str) -> String {
+fn proposal_for(form: PipelineForm<'_>, table: &str) -> String {
     format!(
-        "table {table} exists, and has other columns than jetsink would write.\nTo fill the table as it is,"
+        "table {table} exists, and has other columns than jetsink would write.\nTo fill the table as it is, {}",
+        Advice::ProposeColumns.render(form)
     )
 }

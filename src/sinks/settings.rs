@@ -419,7 +419,7 @@ impl DestinationCheck {
     pub fn down(detail: &str) -> Self {
         let remedy = sink_remedy::for_sink(detail).map_or_else(
             || "jetsink tries again until the sink works".to_owned(),
-            sink_remedy::as_clause,
+            |remedy| sink_remedy::as_clause(&remedy),
         );
         Self {
             findings: vec![Finding::warning(Code::SinkDown, detail, remedy)],

@@ -11,7 +11,8 @@ use super::{Draft, parse_assignments};
 use crate::base::secret::Secret;
 use crate::base::text::shell_word;
 use crate::cli::{DEFAULT_CONFIG, command};
-use crate::config::{Environment, FlagCommands};
+use crate::config::Environment;
+use crate::diagnostics::FlagCommands;
 
 /// The flags that `run` has and `init` lacks.
 const RUN_FLAGS: [&str; 5] = [
