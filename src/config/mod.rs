@@ -33,6 +33,7 @@ mod partitions;
 mod problem;
 mod quotes;
 mod redrive_advice;
+mod secret_variables;
 mod settings;
 mod spelling;
 mod suspicious;

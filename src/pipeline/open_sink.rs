@@ -47,6 +47,11 @@ pub(crate) async fn open_sink(
     stop: &CancellationToken,
     backfill: Option<&Backfill>,
 ) -> Result<Arc<dyn Sink>, OpenSinkError> {
+    let is_attended = backfill.is_some_and(Backfill::is_attended);
+    // Some sinks read a secret only when they write, so a failed attempt would not show it.
+    if is_attended && let Err(unset) = settings.require_secret_variables() {
+        return Err(OpenSinkError::Refused(unset.into()));
+    }
     let sink = sink_of(settings);
     let source = source_of(settings);
     let backoff = Backoff {
@@ -80,9 +85,7 @@ pub(crate) async fn open_sink(
         let problem = failure
             .cause
             .and_then(|cause| SetupProblem::of(&cause, settings));
-        if backfill.is_some_and(Backfill::is_attended)
-            && let Some(SetupProblem { advice }) = problem
-        {
+        if is_attended && let Some(SetupProblem { advice }) = problem {
             return Err(OpenSinkError::Refused(advice.unwrap_or(text).into()));
         }
         if text != last_text {

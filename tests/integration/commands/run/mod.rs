@@ -13,4 +13,5 @@ mod quiet;
 mod settings;
 mod terminal;
 mod text;
+mod unset_secrets;
 mod watchers;
