@@ -4,23 +4,23 @@
 macro_rules! closed_set {
     (
         $(#[$about:meta])*
-        pub enum $Set:ident {
+        $visibility:vis enum $Set:ident {
             $($(#[$about_member:meta])* $Member:ident = $text:literal,)*
         }
     ) => {
         $(#[$about])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-        pub enum $Set {
+        $visibility enum $Set {
             $($(#[$about_member])* $Member,)*
         }
 
         impl $Set {
             /// All members, in the order of their declaration.
-            pub const ALL: &'static [Self] = &[$(Self::$Member,)*];
+            $visibility const ALL: &'static [Self] = &[$(Self::$Member,)*];
 
             /// The stable text.
             #[must_use]
-            pub const fn as_str(self) -> &'static str {
+            $visibility const fn as_str(self) -> &'static str {
                 match self {
                     $(Self::$Member => $text,)*
                 }

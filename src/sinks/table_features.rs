@@ -6,7 +6,27 @@
     allow(dead_code, reason = "only these databases describe such features")
 )]
 
+use crate::base::closed_set::closed_set;
 use crate::diagnostics::{Code, Finding};
+
+closed_set! {
+    /// What a row of the catalog query says about a table. The query takes the tag with which the
+    /// row begins from here, and each member fills one field of [`TableFeatures`].
+    pub(super) enum TableFeature {
+        Name = "name",
+        Reference = "reference",
+        Ancestor = "ancestor",
+        Trigger = "trigger",
+        Deferrable = "deferrable",
+        Grant = "grant",
+        Inheritable = "inheritable",
+        View = "view",
+        Router = "router",
+        Unavoidable = "unavoidable",
+        Filling = "filling",
+        Required = "required",
+    }
+}
 
 /// The triggers, constraints and related tables of a table.
 #[derive(Debug, Default)]
@@ -70,27 +90,30 @@ pub(crate) enum ReplicaObstacle {
 }
 
 impl TableFeatures {
-    /// Reads the result of a catalog query. Each row has a tag, a name and a statement.
+    /// Reads the result of a catalog query. Each row has the tag of a [`TableFeature`], a name and
+    /// a statement.
     pub(super) fn from_rows(rows: Vec<Vec<Option<String>>>) -> Self {
         let mut features = Self::default();
         for row in rows {
             let mut values = row.into_iter();
             let [tag, name, sql] =
                 std::array::from_fn(|_| values.next().flatten().unwrap_or_default());
-            match tag.as_str() {
-                "name" => features.catalog_name = name,
-                "reference" => features.referenced_tables.push(name),
-                "ancestor" => features.partition_ancestors.push(name),
-                "trigger" => features.triggers.push(name),
-                "deferrable" => features.deferrable_constraints.push(name),
-                "grant" => features.missing_grant = Some(sql),
-                "inheritable" => features.is_inheritable = true,
-                "view" => features.is_view = true,
-                "router" => features.routers.add(name, sql),
-                "unavoidable" => features.unavoidable_triggers.add(name, sql),
-                "filling" => features.filling_triggers.add(name, sql),
-                "required" => features.required_columns.push(name),
-                _ => {}
+            let Some(feature) = TableFeature::ALL.iter().find(|known| known.as_str() == tag) else {
+                continue;
+            };
+            match feature {
+                TableFeature::Name => features.catalog_name = name,
+                TableFeature::Reference => features.referenced_tables.push(name),
+                TableFeature::Ancestor => features.partition_ancestors.push(name),
+                TableFeature::Trigger => features.triggers.push(name),
+                TableFeature::Deferrable => features.deferrable_constraints.push(name),
+                TableFeature::Grant => features.missing_grant = Some(sql),
+                TableFeature::Inheritable => features.is_inheritable = true,
+                TableFeature::View => features.is_view = true,
+                TableFeature::Router => features.routers.add(name, sql),
+                TableFeature::Unavoidable => features.unavoidable_triggers.add(name, sql),
+                TableFeature::Filling => features.filling_triggers.add(name, sql),
+                TableFeature::Required => features.required_columns.push(name),
             }
         }
         features

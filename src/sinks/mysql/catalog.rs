@@ -1,6 +1,7 @@
 //! The queries for the foreign keys and triggers of a table.
 
 use crate::sinks::kit::table::literal;
+use crate::sinks::table_features::TableFeature::{Name, Reference, Unavoidable, View};
 
 pub(super) fn select_cascades(parent: &str) -> String {
     format!(
@@ -36,11 +37,11 @@ pub(super) fn select_features(name: &str) -> String {
         "FROM information_schema.tables WHERE table_schema = {schema} AND table_name = {table}"
     );
     format!(
-        "SELECT 'name', CONCAT(table_schema, '.', table_name) {tables}; \
-         SELECT 'view' {tables} AND table_type = 'VIEW'; \
-         SELECT 'reference', CONCAT(unique_constraint_schema, '.', referenced_table_name) \
+        "SELECT '{Name}', CONCAT(table_schema, '.', table_name) {tables}; \
+         SELECT '{View}' {tables} AND table_type = 'VIEW'; \
+         SELECT '{Reference}', CONCAT(unique_constraint_schema, '.', referenced_table_name) \
            FROM information_schema.referential_constraints WHERE constraint_schema = {schema} AND table_name = {table}; \
-         SELECT 'unavoidable', trigger_name, CONCAT('DROP TRIGGER ', {}, '.', {}, ';') FROM information_schema.triggers \
+         SELECT '{Unavoidable}', trigger_name, CONCAT('DROP TRIGGER ', {}, '.', {}, ';') FROM information_schema.triggers \
            WHERE event_object_schema = {schema} AND event_object_table = {table} ORDER BY 2",
         quoted("trigger_schema"),
         quoted("trigger_name"),

@@ -8,6 +8,7 @@ use crate::sinks::kit::table::{
     Dialect, KeySyntax, LedgerDialect, Repertoire, Replacement, Syntax, TextRules, TimePrecision,
     literal, quoted,
 };
+use crate::sinks::table_features::TableFeature::{Name, Reference, Router, Trigger, View};
 
 pub(super) const DIALECT: Dialect<'_> = Dialect {
     number: "integer",
@@ -78,10 +79,11 @@ fn select_features(name: &str) -> String {
     let name = literal(name);
     let objects = format!("FROM sqlite_schema WHERE tbl_name = {name} COLLATE NOCASE");
     format!(
-        "SELECT 'name', lower(name), '' {objects} AND type = 'table' \
-         UNION ALL SELECT type, name, '' {objects} AND type IN ('view', 'trigger') \
-         UNION ALL SELECT 'router', 'trigger ' || name, printf('DROP TRIGGER \"%w\";', name) {objects} \
+        "SELECT '{Name}', lower(name), '' {objects} AND type = 'table' \
+         UNION ALL SELECT '{View}', name, '' {objects} AND type = 'view' \
+         UNION ALL SELECT '{Trigger}', name, '' {objects} AND type = 'trigger' \
+         UNION ALL SELECT '{Router}', 'trigger ' || name, printf('DROP TRIGGER \"%w\";', name) {objects} \
            AND type = 'trigger' AND sql LIKE '%BEGIN%INTO%RAISE%(%IGNORE%)%' \
-         UNION ALL SELECT 'reference', lower(\"table\"), '' FROM pragma_foreign_key_list({name})"
+         UNION ALL SELECT '{Reference}', lower(\"table\"), '' FROM pragma_foreign_key_list({name})"
     )
 }

@@ -11,6 +11,10 @@ use crate::sinks::kit::table::ledger::{Execution, SavepointFailure};
 use crate::sinks::kit::table::{TableLayout, qualified};
 use crate::sinks::postgres::copy_text::text_literal;
 use crate::sinks::postgres::query::{Responses, rows};
+use crate::sinks::table_features::TableFeature::{
+    Ancestor, Deferrable, Filling, Grant, Inheritable, Name, Reference, Required, Router, Trigger,
+    View,
+};
 
 /// Sets the role until the transaction ends, so a pooler passes it on to nobody. A user who has the
 /// role by default needs no privilege.
@@ -103,29 +107,29 @@ pub(in crate::sinks::postgres) fn select_features(name: &str) -> String {
     let triggers = format!("FROM pg_trigger WHERE tgrelid = {table} AND NOT tgisinternal");
     let before_insert = format!("{triggers} AND tgtype & {BEFORE_INSERT} = {BEFORE_INSERT}");
     format!(
-        "SELECT 'name', oid::regclass FROM pg_class WHERE oid = {table};
-         SELECT 'view' FROM pg_class WHERE oid = {table} AND relkind = 'v';
-         SELECT 'inheritable' FROM pg_class WHERE oid = {table} AND relkind = 'r';
-         SELECT 'grant', '', format('GRANT USAGE, CREATE ON SCHEMA %s TO %I;', relnamespace::regnamespace, current_user)
+        "SELECT '{Name}', oid::regclass FROM pg_class WHERE oid = {table};
+         SELECT '{View}' FROM pg_class WHERE oid = {table} AND relkind = 'v';
+         SELECT '{Inheritable}' FROM pg_class WHERE oid = {table} AND relkind = 'r';
+         SELECT '{Grant}', '', format('GRANT USAGE, CREATE ON SCHEMA %s TO %I;', relnamespace::regnamespace, current_user)
             FROM pg_class WHERE oid = {table} AND NOT has_schema_privilege(relnamespace, 'USAGE');
-         SELECT 'reference', confrelid::regclass FROM pg_constraint WHERE conrelid = {table} AND contype = 'f';
-         SELECT 'deferrable', conname FROM pg_constraint
+         SELECT '{Reference}', confrelid::regclass FROM pg_constraint WHERE conrelid = {table} AND contype = 'f';
+         SELECT '{Deferrable}', conname FROM pg_constraint
             WHERE conrelid = {table} AND condeferrable AND contype <> 't' ORDER BY 2;
          WITH RECURSIVE line (member) AS (SELECT {table} UNION SELECT inhparent FROM line
                 JOIN pg_inherits ON inhrelid = member JOIN pg_class ON pg_class.oid = member WHERE relispartition)
-            SELECT 'ancestor', member::regclass FROM line WHERE member <> {table};
-         SELECT 'trigger', tgname {triggers} AND tgenabled = 'O' ORDER BY 2;
-         SELECT 'router', 'rule ' || rulename, format('ALTER TABLE %s DISABLE RULE %I;', ev_class::regclass, rulename)
+            SELECT '{Ancestor}', member::regclass FROM line WHERE member <> {table};
+         SELECT '{Trigger}', tgname {triggers} AND tgenabled = 'O' ORDER BY 2;
+         SELECT '{Router}', 'rule ' || rulename, format('ALTER TABLE %s DISABLE RULE %I;', ev_class::regclass, rulename)
             FROM pg_rewrite WHERE ev_class = {table} AND ev_enabled = 'O';
-         SELECT 'router', 'trigger ' || tgname, format('ALTER TABLE %s DISABLE TRIGGER %I;', tgrelid::regclass, tgname)
+         SELECT '{Router}', 'trigger ' || tgname, format('ALTER TABLE %s DISABLE TRIGGER %I;', tgrelid::regclass, tgname)
             {before_insert} AND tgenabled = 'O' AND (
                 EXISTS (SELECT FROM pg_inherits JOIN pg_class ON pg_class.oid = inhrelid
                     WHERE inhparent = tgrelid AND NOT relispartition)
                 OR EXISTS (SELECT FROM pg_proc WHERE pg_proc.oid = tgfoid AND prosrc !~* 'return[[:space:]]+new'
                     AND prosrc ~* 'insert[[:space:]]+into.*return[[:space:]]+null'));
-         SELECT 'filling', tgname, format('ALTER TABLE %s ENABLE ALWAYS TRIGGER %I;', tgrelid::regclass, tgname)
+         SELECT '{Filling}', tgname, format('ALTER TABLE %s ENABLE ALWAYS TRIGGER %I;', tgrelid::regclass, tgname)
             {before_insert} AND tgenabled = 'O' ORDER BY 2;
-         SELECT 'required', attname FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid
+         SELECT '{Required}', attname FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid
             WHERE attrelid = {table} AND attnum > 0 AND attnotnull AND NOT atthasdef AND attidentity = ''
             AND typdefaultbin IS NULL AND NOT EXISTS (SELECT {before_insert} AND tgenabled IN ('A', 'R'))
             ORDER BY attnum"
