@@ -12,7 +12,7 @@ use crate::diagnostics::{Code, Finding};
 use crate::sinks::connection_limits::{ConnectionLimit, ServerLimits, SinkConnections};
 
 /// The connections that are still to be opened with one URL.
-pub(crate) struct DatabaseDemand {
+pub(super) struct DatabaseDemand {
     /// The pipeline under whose name findings appear.
     pipeline: String,
     url: Url,
@@ -21,7 +21,7 @@ pub(crate) struct DatabaseDemand {
 
 impl DatabaseDemand {
     /// `None` if the sink has no database with such limits.
-    pub(crate) fn of(name: &str, settings: &Settings, state: PipelineState) -> Option<Self> {
+    pub(super) fn of(name: &str, settings: &Settings, state: PipelineState) -> Option<Self> {
         let mut connections = settings.sink.chosen().table_outline()?.connections?;
         if !state.needs_connections() {
             connections.count = 0;
@@ -34,7 +34,7 @@ impl DatabaseDemand {
     }
 
     /// Takes the URL and the password of `other`, if that names the same database.
-    pub(crate) fn borrow_credentials(&mut self, other: &Self) {
+    pub(super) fn borrow_credentials(&mut self, other: &Self) {
         // A URL is displayed without its credentials.
         if self.url.to_string() == other.url.to_string() {
             self.url.clone_from(&other.url);
@@ -46,7 +46,7 @@ impl DatabaseDemand {
 }
 
 /// A finding for each limit, with the name of the first pipeline that the limit applies to.
-pub(crate) async fn assess(demands: Vec<DatabaseDemand>) -> Vec<(String, Finding)> {
+pub(super) async fn assess(demands: Vec<DatabaseDemand>) -> Vec<(String, Finding)> {
     let demands = sum_by_url(demands);
     let mut findings = Vec::new();
     // Several users and databases share the limit of their server.

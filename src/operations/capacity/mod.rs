@@ -2,18 +2,21 @@
 //!
 //! | file | what it does |
 //! |---|---|
+//! | `count` | counts the connections that are still to be opened, for `init` and `check` |
 //! | `state` | finds the pipelines that are running, and so have their connections already |
 //! | `databases` | reads the limits on connections of PostgreSQL and MySQL |
 //! | `nats` | tries out the limit on connections of NATS |
 //! | `consumers` | finds streams whose last consumer a pipeline would take |
 
 pub(crate) mod consumers;
-pub(crate) mod databases;
+mod count;
+mod databases;
 pub(crate) mod nats;
 mod state;
 
 use std::time::Duration;
 
+pub(crate) use self::count::ConnectionCount;
 pub(crate) use self::state::PipelineState;
 
 /// How many requests, or attempts to connect, are in flight at once.

@@ -20,7 +20,7 @@ pub(crate) fn connections_of(settings: &Settings) -> usize {
 }
 
 /// Holds the `needed` connections at once, and one more that stands for all other clients.
-pub(crate) async fn probe(needed: &[ConnectionSettings]) -> Finding {
+pub(super) async fn probe(needed: &[ConnectionSettings]) -> Finding {
     let with_spare: Vec<_> = needed.iter().chain(needed.first()).collect();
     let mut open = Vec::new();
     let mut errors = Vec::new();

@@ -1,12 +1,17 @@
 //! Tells from its durable whether a pipeline is running.
 
+use std::time::Duration;
+
 use futures_util::future::join_all;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::{CONCURRENCY, REQUEST_TIMEOUT};
 use crate::config::Settings;
 use crate::nats::{ApiError, Connection, advisory_subjects, find_capturing_stream};
 use crate::pipeline::plan;
+
+/// The time between two samples, which is far longer than the gap between two pulls.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(700);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PipelineState {
@@ -19,7 +24,27 @@ pub(crate) enum PipelineState {
 
 impl PipelineState {
     /// The states of these pipelines of the connection's account, in their order.
-    pub(crate) async fn of_each(connection: &Connection, pipelines: &[&Settings]) -> Vec<Self> {
+    pub(super) async fn of_each(connection: &Connection, pipelines: &[&Settings]) -> Vec<Self> {
+        let mut states = Self::sample(connection, pipelines).await;
+        if states.contains(&Self::Stopped) {
+            sleep(SAMPLE_INTERVAL).await;
+            let later = Self::sample(connection, pipelines).await;
+            for (state, later) in states.iter_mut().zip(later) {
+                *state = state.followed_by(later);
+            }
+        }
+        states
+    }
+
+    /// Between two pulls, a running pipeline looks stopped. So only a later sample can confirm that.
+    const fn followed_by(self, later: Self) -> Self {
+        match self {
+            Self::Stopped => later,
+            Self::New | Self::Running | Self::Unknown => self,
+        }
+    }
+
+    async fn sample(connection: &Connection, pipelines: &[&Settings]) -> Vec<Self> {
         let mut states = Vec::new();
         for some in pipelines.chunks(CONCURRENCY) {
             let requests = join_all(some.iter().map(|settings| Self::of(connection, settings)));
@@ -33,7 +58,7 @@ impl PipelineState {
     }
 
     /// A pipeline that may be running does not count, because a false warning fails a script.
-    pub(crate) const fn needs_connections(self) -> bool {
+    pub(super) const fn needs_connections(self) -> bool {
         matches!(self, Self::New | Self::Stopped)
     }
 
@@ -66,5 +91,18 @@ impl PipelineState {
             Err(ApiError::ConsumerNotFound | ApiError::StreamNotFound) => Self::New,
             Err(_) => Self::Unknown,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::PipelineState::{Running, Stopped, Unknown};
+
+    #[test]
+    fn a_pipeline_is_stopped_only_if_both_samples_say_so() {
+        assert_eq!(Stopped.followed_by(Stopped), Stopped);
+        assert_eq!(Stopped.followed_by(Running), Running);
+        assert_eq!(Running.followed_by(Stopped), Running);
+        assert_eq!(Stopped.followed_by(Unknown), Unknown);
     }
 }

@@ -142,16 +142,11 @@ async fn running_pipelines_are_not_counted_again_and_take_their_password_from_a_
     warns_of(&shell, &[]).await;
 
     publish_to_subjects(&shell, 7).await;
-    // Between two pulls, a running pipeline looks stopped for a moment.
-    eventually("init counts only the new pipelines", async || {
-        let said = shell
-            .run(&init.replace(":right", ""))
-            .await
-            .assert_success()
-            .err;
-        ensure(said.contains("needs 3 more"), said)
-    })
-    .await;
+    assert_ended(
+        &shell.run(&init.replace(":right", "")).await,
+        0,
+        "needs 3 more",
+    );
     warns_of(&shell, &[]).await;
     publish_to_subjects(&shell, 8).await;
     assert_ended(&shell.run(&init).await, 0, "PgBouncer");
