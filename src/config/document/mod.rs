@@ -29,14 +29,16 @@ pub(super) fn read(input: Input<'_>) -> Result<String, ConfigError> {
 
 /// The values of a text. If it cannot be parsed, the reason goes to `findings` and the result is empty.
 pub(super) fn parse(text: &str, path: &Path, findings: &mut Findings) -> Written {
+    let language = Language::choose(path, text);
     let mut document = Document {
         path,
         text,
+        is_yaml: matches!(language, Ok(Language::Yaml)),
         lines: Lines::of(text),
         written: Written::default(),
         findings,
     };
-    let tree = match Language::choose(path, text) {
+    let tree = match language {
         Ok(Language::Toml) => document.toml(),
         Ok(Language::Yaml) => document.yaml(),
         Ok(Language::Json) => document.json(),
@@ -61,6 +63,7 @@ pub(super) fn parse(text: &str, path: &Path, findings: &mut Findings) -> Written
 struct Document<'run> {
     path: &'run Path,
     text: &'run str,
+    is_yaml: bool,
     lines: Lines,
     written: Written,
     findings: &'run mut Findings,
@@ -98,7 +101,7 @@ impl Document<'_> {
         // Editors do not show these, and the parsers do not name them.
         let remedy = if text.contains(['\u{a0}', '\u{202f}', '\u{200b}']) {
             "the line has a no-break or zero-width space: write a plain one"
-        } else if text.starts_with('\t') && what.starts_with("not valid YAML") {
+        } else if text.starts_with('\t') && self.is_yaml {
             "indent with spaces, not with tabs"
         } else {
             "correct the text"
