@@ -233,9 +233,8 @@ pub(super) fn plan_change(
     fields.extend(
         unusable(settings, &durable.facts.config)
             .iter()
-            .map(|text| {
-                let (field, why) = text.split_once(": ").unwrap_or((text, ""));
-                FieldPlan::new(field.to_owned(), Verdict::CannotChange, None, None).because(why)
+            .map(|(field, why)| {
+                FieldPlan::new((*field).to_owned(), Verdict::CannotChange, None, None).because(why)
             }),
     );
     add_remaining_fields(&mut fields, durable, &compared);
