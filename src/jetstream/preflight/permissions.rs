@@ -1,6 +1,6 @@
 //! The permissions that a configuration needs, and no more. `jetsink check` tests them, `jetsink permissions` prints them.
 
-use self::Need::{Informs, Required, TellsMore};
+use self::RowNeed::{FeedsWatcher, Informs, Required, TellsMore};
 use super::facts::{Facts, FetchResult, Outcome};
 use super::plan::Plan;
 use crate::base::closed_set::closed_set;
@@ -57,7 +57,18 @@ pub struct Permission {
 
 /// One permission: how much it is needed, its subject and its purpose. [`expand_placeholders`]
 /// fills in names such as `{durable}`, and drops a row whose placeholder does not apply.
-type Row = (Need, &'static str, &'static str);
+type Row = (RowNeed, &'static str, &'static str);
+
+/// A [`Need`] that can depend on the kind of pipeline.
+#[derive(Clone, Copy)]
+enum RowNeed {
+    Required,
+    TellsMore,
+    Informs,
+    /// A watcher requires it, since it learns of its messages from the advisories, and reads them
+    /// from the stream. To other pipelines it only tells more.
+    FeedsWatcher,
+}
 
 const DAEMON: &[Row] = &[
     (
@@ -96,7 +107,11 @@ const DAEMON: &[Row] = &[
         "{api}.STREAM.INFO.{stream}",
         "to read the stream's configuration and state",
     ),
-    (TellsMore, "{api}.STREAM.MSG.GET.{stream}", FAILED_MESSAGES),
+    (
+        FeedsWatcher,
+        "{api}.STREAM.MSG.GET.{stream}",
+        FAILED_MESSAGES,
+    ),
     (TellsMore, "{domain}.DIRECT.GET.{stream}", OVER_A_LEAF),
     (
         TellsMore,
@@ -121,20 +136,24 @@ const DAEMON: &[Row] = &[
         "to recognize a dead letter that is already stored",
     ),
     (TellsMore, "{domain}.DIRECT.GET.{dead}", OVER_A_LEAF),
-    (TellsMore, "{api}.CONSUMER.INFO.{advisories}", ADVISORIES),
+    (FeedsWatcher, "{api}.CONSUMER.INFO.{advisories}", ADVISORIES),
     (
-        TellsMore,
+        FeedsWatcher,
         "{api}.CONSUMER.MSG.NEXT.{advisories}",
         ADVISORIES,
     ),
     (
-        TellsMore,
+        FeedsWatcher,
         "{api}.CONSUMER.CREATE.{created_advisories}",
         ADVISORIES,
     ),
-    (TellsMore, "{api}.STREAM.INFO.{advisory_stream}", ADVISORIES),
-    (TellsMore, "$JS.ACK.{advisories}.>", ADVISORIES),
-    (TellsMore, "$JS.ACK.*.*.{advisories}.>", ADVISORIES),
+    (
+        FeedsWatcher,
+        "{api}.STREAM.INFO.{advisory_stream}",
+        ADVISORIES,
+    ),
+    (FeedsWatcher, "$JS.ACK.{advisories}.>", ADVISORIES),
+    (FeedsWatcher, "$JS.ACK.*.*.{advisories}.>", ADVISORIES),
 ];
 
 /// jetsink pulls and settles on the advisory stream too.
@@ -305,12 +324,11 @@ fn permissions(
     purpose: &'static str,
 ) -> Vec<Permission> {
     let rows = rows.iter().filter_map(|(need, subject, purpose)| {
-        // A watcher learns of its messages from the advisories, and reads them from the stream.
-        let is_source = *purpose == ADVISORIES || *purpose == FAILED_MESSAGES;
-        let need = if plan.watches && is_source {
-            Required
-        } else {
-            *need
+        let need = match need {
+            Required => Need::Required,
+            FeedsWatcher if plan.watches => Need::Required,
+            FeedsWatcher | TellsMore => Need::TellsMore,
+            Informs => Need::Informs,
         };
         Some((need, expand_placeholders(subject, plan)?, *purpose))
     });
@@ -318,7 +336,7 @@ fn permissions(
     for (need, subject, purpose) in rows.chain(
         subjects
             .iter()
-            .map(|subject| (Required, subject.clone(), purpose)),
+            .map(|subject| (Need::Required, subject.clone(), purpose)),
     ) {
         if !found.iter().any(|permission| permission.subject == subject) {
             found.push(Permission {
@@ -332,7 +350,7 @@ fn permissions(
     found.push(Permission {
         direction: Direction::Subscribe,
         subject: format!("{}.>", plan.inbox),
-        need: Required,
+        need: Need::Required,
         purpose: "to receive responses and deliveries",
     });
     found
@@ -410,7 +428,7 @@ pub fn block(permissions: &[Permission]) -> String {
         let width = lengths.max().unwrap_or(0);
         text.push_str(&format!("  {} {{\n    allow: [\n", direction.as_str()));
         for permission in allowed {
-            let optional = if permission.need == Required {
+            let optional = if permission.need == Need::Required {
                 ""
             } else {
                 " (optional)"
@@ -453,10 +471,16 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
         let remedy =
             format!("grant {verb} on {subject} (jetsink permissions prints the whole block)");
         findings.push(match (trial.outcome, permission.need) {
-            (_, Informs) => Finding::info(Code::PermissionMissing, format!("{seen}; {remedy}")),
-            (Outcome::Denied, Required) => Finding::refusal(Code::PermissionMissing, seen, remedy),
-            (Outcome::Denied, TellsMore) => Finding::warning(Code::PermissionMissing, seen, remedy),
-            (Outcome::NoAnswer | Outcome::Granted, Required | TellsMore) => {
+            (_, Need::Informs) => {
+                Finding::info(Code::PermissionMissing, format!("{seen}; {remedy}"))
+            }
+            (Outcome::Denied, Need::Required) => {
+                Finding::refusal(Code::PermissionMissing, seen, remedy)
+            }
+            (Outcome::Denied, Need::TellsMore) => {
+                Finding::warning(Code::PermissionMissing, seen, remedy)
+            }
+            (Outcome::NoAnswer | Outcome::Granted, Need::Required | Need::TellsMore) => {
                 Finding::warning(Code::NotSeen, seen, remedy)
             }
         });
