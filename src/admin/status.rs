@@ -13,7 +13,7 @@ use super::human;
 use super::partition_status::PartitionRole;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::diagnostics::watcher_remedy::for_watcher;
-use crate::diagnostics::{NotReady, PAST_LIMIT_TEXT, Warning};
+use crate::diagnostics::{NotReady, Warning};
 use crate::telemetry::{ActiveCondition, Health, Metrics, Role, VERSION};
 
 /// What never changes while the daemon runs.
@@ -317,7 +317,7 @@ impl Reason {
 
     /// The command ends the remedy, so that it can be copied up to the end of the line.
     fn add_redrive_advice(&mut self, health: &Health) {
-        if self.detail == PAST_LIMIT_TEXT {
+        if self.reason == NotReady::SinkDown.as_str() && health.is_past_limit() {
             self.remedy = health.with_redrive_advice("Run jetsink dlq stats to see the causes.");
         } else if [Warning::ManyRejected, Warning::ApplicationFails]
             .iter()

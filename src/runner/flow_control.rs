@@ -108,6 +108,7 @@ impl FlowControl {
 
     /// Updates readiness, and returns how much can be pulled, up to `max_pull` messages.
     pub(super) fn update(&mut self, view: &FlowInputs<'_>, max_pull: usize) -> Budget {
+        self.health.note_past_limit(view.output.is_past_limit());
         let not_ready = self.not_ready_reasons(view);
         self.health.replace(&self.not_ready, &not_ready);
         self.not_ready = not_ready;

@@ -176,6 +176,12 @@ impl Output {
         self.rounds.writer.check_speed();
     }
 
+    /// Whether the sink counts as down only because it refuses every message, and jetsink has given
+    /// up on it.
+    pub(in crate::runner) fn is_past_limit(&self) -> bool {
+        self.rounds.refusals.past_limit().is_some() && self.sink_down().is_none()
+    }
+
     /// The texts for readiness.
     pub(in crate::runner) fn problems(&self) -> OutputProblems {
         let past_limit = || self.rounds.refusals.past_limit().map(Arc::from);

@@ -67,6 +67,8 @@ struct Shared {
     is_watcher: AtomicBool,
     /// What the remedies depend on.
     setup: Mutex<Setup>,
+    /// The sink refuses every message, and `delivery.give_up_after` has passed.
+    is_past_limit: AtomicBool,
     /// How to redrive the dead letters of the pipeline, as the end of a sentence.
     redrive_advice: Mutex<Option<String>>,
     /// The command that raises the limit of the dead-letter stream.
@@ -108,6 +110,7 @@ impl Health {
                 has_ended: AtomicBool::new(false),
                 is_watcher: AtomicBool::new(false),
                 setup: Mutex::default(),
+                is_past_limit: AtomicBool::new(false),
                 redrive_advice: Mutex::default(),
                 resize_command: Mutex::default(),
                 fatal: Mutex::default(),
@@ -244,6 +247,17 @@ impl Health {
     /// What the remedies of this pipeline depend on.
     pub(crate) fn setup(&self) -> Setup {
         *self.shared.setup.lock()
+    }
+
+    pub(crate) fn note_past_limit(&self, is_past_limit: bool) {
+        self.shared
+            .is_past_limit
+            .store(is_past_limit, Ordering::Relaxed);
+    }
+
+    /// Whether [`NotReady::SinkDown`] means that refused messages become dead letters at once.
+    pub(crate) fn is_past_limit(&self) -> bool {
+        self.shared.is_past_limit.load(Ordering::Relaxed)
     }
 
     pub(crate) fn note_redrive_advice(&self, advice: String) {
