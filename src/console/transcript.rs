@@ -128,6 +128,11 @@ impl ProgressReporter for Recorder {
     fn say(&self, text: &str) {
         self.transcript.lock().push(text.into());
     }
+
+    /// A page needs no label before a warning.
+    fn warn(&self, text: &str) {
+        self.say(text);
+    }
 }
 
 impl Reporter for Recorder {

@@ -21,6 +21,11 @@ pub(crate) trait ProgressReporter: Send + Sync {
 
     /// Reports one line about the whole operation, which the receiver does not drop.
     fn say(&self, text: &str);
+
+    /// As [`say`](Self::say), for a warning.
+    fn warn(&self, text: &str) {
+        self.say(&format!("warning: {text}"));
+    }
 }
 
 /// A phase that ends when this value is dropped, also on an early return.

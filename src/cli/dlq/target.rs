@@ -200,7 +200,7 @@ impl Target {
             return Err(Failure::Configuration);
         }
         for warning in &pipelines.warnings {
-            output::to_stderr(&format!("{warning}\n"));
+            output::to_stderr(&format!("warning: {warning}\n"));
         }
         Ok(pipelines)
     }

@@ -137,7 +137,7 @@ pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): R
             .lines
             .into_iter()
             .map(|line| Line {
-                text: advice(line.text.trim_start_matches("warning: ")),
+                text: advice(&line.text),
                 ..line
             })
             .collect(),

@@ -145,7 +145,7 @@ impl DiscardRequest {
             // Leave a record in NATS too, so that `jetsink audit` can account for the messages.
             let summaries: Vec<_> = group.iter().map(|letter| &letter.summary).collect();
             if let Err(error) = recorder.record(&summaries).await {
-                session.reporter.say(&format!("warning: {error}"));
+                session.reporter.warn(&error.to_string());
             }
             let (deletions, ended) = delete(session, &mut requests, &group).await;
             // The audit already says that each dead letter was discarded. A second line corrects

@@ -104,9 +104,13 @@ impl KnownPipelines {
         for (name, checked) in &directory.pipelines {
             let file = path.join(format!("{name}.toml"));
             match checked {
-                Ok(valid) => pipelines.list.push(KnownPipeline { name: Some(name.clone()), file, loaded: valid.loaded.clone() }),
+                Ok(valid) => pipelines.list.push(KnownPipeline {
+                    name: Some(name.clone()),
+                    file,
+                    loaded: valid.loaded.clone(),
+                }),
                 Err(_) => pipelines.warnings.push(format!(
-                    "warning: {} is not valid, so its pipeline is left out; jetsink check -c {} says why",
+                    "{} is not valid, so its pipeline is left out; jetsink check -c {} says why",
                     file.display(),
                     path.display()
                 )),

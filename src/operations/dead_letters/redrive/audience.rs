@@ -195,7 +195,7 @@ impl Audience {
             {
                 let mut pipelines = session.pipelines.all().iter();
                 let pipeline = pipelines.find(|pipeline| pipeline.has_durable(stream, durable));
-                session.reporter.say(&on_one_line(&repeat_warning(
+                session.reporter.warn(&on_one_line(&repeat_warning(
                     durable, pipeline, count, is_sent,
                 )));
             }
@@ -229,7 +229,7 @@ impl Audience {
 
     /// Prints a warning. The first warning also gets the advice on how to avoid repeats.
     fn warn(&mut self, session: &DlqSession, warning: &str) {
-        let mut line = format!("warning: {}", on_one_line(warning));
+        let mut line = on_one_line(warning);
         if !self.has_recommended {
             self.has_recommended = true;
             line.push_str(&format!("; {RECOMMENDATION}"));
@@ -237,7 +237,7 @@ impl Audience {
                 line.push_str(NEEDS_FILE);
             }
         }
-        session.reporter.say(&line);
+        session.reporter.warn(&line);
         if !self.knows_of_kept_ids {
             self.knows_of_kept_ids = true;
             session.reporter.say(KEEP_ID_HINT);
@@ -294,5 +294,5 @@ fn repeat_warning(
         ""
     };
     let messages = counted(count, "message");
-    format!("warning: {who} {verb} {messages} a second time{exception}")
+    format!("{who} {verb} {messages} a second time{exception}")
 }

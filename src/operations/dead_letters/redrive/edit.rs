@@ -147,8 +147,8 @@ pub(super) async fn record(session: &DlqSession, letter: &Summary) {
     );
     let mut recorder = DiscardRecorder::new(&session.connection, session.pages.stream(), &because);
     if let Err(error) = recorder.record(&[letter]).await {
-        session.reporter.say(&format!(
-            "warning: no record says that the message was {because}: {}",
+        session.reporter.warn(&format!(
+            "no record says that the message was {because}: {}",
             error.cause()
         ));
     }

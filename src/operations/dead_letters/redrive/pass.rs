@@ -185,7 +185,7 @@ impl RedrivePass<'_> {
         if self.overwrites.classifies() && !self.is_dry_run {
             for text in self.overwrites.not_rewritten() {
                 self.outcome.raced += 1;
-                self.session.reporter.say(&format!("warning: {text}"));
+                self.session.reporter.warn(&text);
             }
         }
     }
@@ -238,7 +238,7 @@ impl RedrivePass<'_> {
                 // few notes.
                 self.session
                     .reporter
-                    .say(&format!("warning: {}: {text}", pending.letter.sequence));
+                    .warn(&format!("{}: {text}", pending.letter.sequence));
             }
         }
     }

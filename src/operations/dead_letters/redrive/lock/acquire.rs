@@ -150,8 +150,8 @@ fn after_failure(error: &ApiError, has_seen_other: bool, failing_for: Duration) 
 }
 
 fn unlocked(session: &DlqSession, stream: &StreamConfig, cause: &str) -> RedriveLock {
-    session.reporter.say(&format!(
-        "warning: this redrive has no lock, so run no other redrive of stream {} beside it: {cause}",
+    session.reporter.warn(&format!(
+        "this redrive has no lock, so run no other redrive of stream {} beside it: {cause}",
         stream.name
     ));
     RedriveLock::Unlocked {

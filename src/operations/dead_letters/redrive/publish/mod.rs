@@ -200,9 +200,9 @@ impl CopyPublisher {
     }
 
     fn warn_once(&mut self, session: &DlqSession, miss: String) {
-        let warning = format!("warning: {miss}");
-        if self.misses.len() < MAX_WARNINGS && self.misses.insert(miss) {
-            session.reporter.say(&warning);
+        if self.misses.len() < MAX_WARNINGS && !self.misses.contains(&miss) {
+            session.reporter.warn(&miss);
+            self.misses.insert(miss);
         }
     }
 
