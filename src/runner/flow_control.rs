@@ -12,10 +12,10 @@ use tracing::{debug, info};
 
 use super::dead_letters::DeadLetters;
 use super::intake::Intake;
-use super::modes::{ActiveModes, BreakerMode};
+use super::modes::{ActiveModes, RejectionBreakerMode};
 use super::monitor::Monitor;
 use super::output::Output;
-use super::retry::{Breaker, WitnessDemand};
+use super::retry::{RejectionBreaker, WitnessDemand};
 use super::settlement::Settler;
 use super::unacked::UnackedMessages;
 use crate::delivery::Budget;
@@ -46,7 +46,7 @@ pub(super) struct FlowInputs<'a> {
     pub(super) modes: &'a ActiveModes,
     pub(super) intake: &'a Intake,
     pub(super) output: &'a Output,
-    pub(super) breaker: &'a Breaker,
+    pub(super) rejection_breaker: &'a RejectionBreaker,
     pub(super) dead_letters: &'a DeadLetters,
     pub(super) settler: &'a Settler,
     pub(super) monitor: &'a Monitor,
@@ -180,7 +180,7 @@ impl FlowControl {
             dead_letters,
             ..
         } = view;
-        let waits_for_trial = modes.breaker == BreakerMode::Waiting;
+        let waits_for_trial = modes.rejection_breaker == RejectionBreakerMode::Waiting;
         let is_lane_full = output.subject_over_share(intake.permits()).is_some();
         let free = view.unacked.free();
         let is_memory_full = free.messages == 0 && !Self::uses_reserve(view, free);
@@ -204,7 +204,7 @@ impl FlowControl {
     fn not_ready_reasons(&self, view: &FlowInputs<'_>) -> Vec<(NotReady, Arc<str>)> {
         let FlowInputs {
             output,
-            breaker,
+            rejection_breaker,
             dead_letters,
             ..
         } = view;
@@ -219,7 +219,7 @@ impl FlowControl {
             (NotReady::SinkDown, problems.sink_down),
             (NotReady::MessagesWaiting, problems.waiting_messages),
             (NotReady::SinkPlaceDown, partitions_down),
-            (NotReady::TooManyRejections, breaker.detail()),
+            (NotReady::TooManyRejections, rejection_breaker.detail()),
             (NotReady::AcksUnconfirmed, unconfirmed),
             (NotReady::CatchingUp, view.intake.catch_up().detail()),
             (NotReady::NoProgress, no_progress),
@@ -242,7 +242,7 @@ impl FlowControl {
 /// of crashing the process allow only a few.
 fn room(view: &FlowInputs<'_>, free: usize) -> usize {
     let cap = view.intake.cap();
-    if view.breaker.is_open() {
+    if view.rejection_breaker.is_open() {
         // Messages that the breaker withholds hold permits too. Only those of the trial count.
         return cap;
     }

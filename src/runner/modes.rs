@@ -4,8 +4,8 @@
 //! them. The strictest mode wins, with one exception: during a catch-up, the small pulls of trials,
 //! of the breaker and of probation do not apply. `flow_control.rs` then fits the pull to the memory.
 
-/// The number of new messages that a trial of the breaker checks, and of withheld dead letters that
-/// are published at once to make room.
+/// The number of new messages that a trial of the rejection breaker checks, and of withheld dead
+/// letters that are published at once to make room.
 pub(super) const TRIAL_SIZE: usize = 16;
 
 /// The modes that restrict pulls or writes. The default value is the ordinary flow.
@@ -21,7 +21,7 @@ pub(super) struct ActiveModes {
     pub(super) key_recall: bool,
     /// After repeated crashes, pulls and writes alternate (`turns.rs`).
     pub(super) probation: bool,
-    pub(super) breaker: BreakerMode,
+    pub(super) rejection_breaker: RejectionBreakerMode,
     /// Probes pass but all writes fail, so only single messages are written. The next trial wants
     /// this many more messages to choose from.
     pub(super) trials: Option<usize>,
@@ -32,7 +32,7 @@ pub(super) struct ActiveModes {
 
 /// The state of `dead_letter.breaker`, which opens after too many rejections.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum BreakerMode {
+pub(super) enum RejectionBreakerMode {
     #[default]
     Closed,
     /// A few new messages may show whether the rejections are over.
@@ -82,7 +82,7 @@ pub(super) struct ModeLimits {
 
 impl ActiveModes {
     pub(super) fn limits(&self) -> ModeLimits {
-        let is_breaker_open = self.breaker != BreakerMode::Closed;
+        let is_breaker_open = self.rejection_breaker != RejectionBreakerMode::Closed;
         let (max_rounds, max_batch_size) = if is_breaker_open {
             (1, TRIAL_SIZE)
         } else {
@@ -91,7 +91,7 @@ impl ActiveModes {
 
         let work = if self.freeze || self.hold {
             AllowedWork::Nothing
-        } else if self.breaker == BreakerMode::Waiting {
+        } else if self.rejection_breaker == RejectionBreakerMode::Waiting {
             AllowedWork::ListedDeadLetters
         } else if self.key_recall {
             AllowedWork::Verdicts
@@ -101,7 +101,10 @@ impl ActiveModes {
             AllowedWork::Batches
         };
 
-        let pull = if self.freeze || self.waits_for_sink() || self.breaker == BreakerMode::Waiting {
+        let pull = if self.freeze
+            || self.waits_for_sink()
+            || self.rejection_breaker == RejectionBreakerMode::Waiting
+        {
             0
         } else if let Some(wanted) = self.catch_up {
             // A catch-up limits its own pulls by the delivery counts.
@@ -180,8 +183,8 @@ mod tests {
                 "handover" => modes.handover = true,
                 "recall" => modes.key_recall = true,
                 "probation" => modes.probation = true,
-                "breaker waiting" => modes.breaker = BreakerMode::Waiting,
-                "breaker trial" => modes.breaker = BreakerMode::Trial,
+                "breaker waiting" => modes.rejection_breaker = RejectionBreakerMode::Waiting,
+                "breaker trial" => modes.rejection_breaker = RejectionBreakerMode::Trial,
                 "trials choosing" => modes.trials = Some(20),
                 "trials writing" => modes.trials = Some(0),
                 "catch-up" => modes.catch_up = Some(50),

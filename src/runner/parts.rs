@@ -12,7 +12,7 @@ use super::delays::Delays;
 use super::intake::{Intake, UnreadSettler};
 use super::output::{Checker, Output, RoundExecutor};
 use super::ports::Ports;
-use super::retry::{Breaker, FailureAttribution};
+use super::retry::{FailureAttribution, RejectionBreaker};
 use super::settings::DeliverySettings;
 use super::settlement::Settler;
 use super::unacked::UnackedMessages;
@@ -27,7 +27,7 @@ pub(super) struct RunnerParts {
     /// Checks and writes messages in batches.
     pub(super) output: Output,
     /// Stops the flow while too many messages are rejected.
-    pub(super) breaker: Breaker,
+    pub(super) rejection_breaker: RejectionBreaker,
     /// Shows the state of the rejected messages.
     pub(super) dead_letters: DeadLetters,
     /// Publishes the dead letters.
@@ -83,7 +83,7 @@ impl RunnerParts {
         Self {
             intake: Intake::new(unread_settler, &context, &settler, &parking),
             output: Output::new(rounds, &context),
-            breaker: Breaker::new(&parking, &context),
+            rejection_breaker: RejectionBreaker::new(&parking, &context),
             dead_letters: DeadLetters::new(&parking),
             publish_queue: PublishQueue::new(gate, &parking, &context),
             settler,

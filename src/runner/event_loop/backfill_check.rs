@@ -43,7 +43,7 @@ impl Runner {
         // them all again.
         self.context.binding.is_ack_all()
             || self.dead_letters.is_parking_full()
-            || self.breaker.is_open()
+            || self.rejection_breaker.is_open()
             || (in_memory.is_idle && self.context.unacked.free().messages == 0)
     }
 }

@@ -16,7 +16,7 @@ impl Runner {
     fn why_messages_wait(&self) -> Option<&'static str> {
         if self.output.status().hold == Some(HoldReason::Outage) {
             Some("the sink is down")
-        } else if self.breaker.next_trial().is_some() {
+        } else if self.rejection_breaker.next_trial().is_some() {
             Some("too many messages are rejected")
         } else if self.output.nothing_succeeds() {
             Some("no write succeeds")
@@ -30,7 +30,7 @@ impl Runner {
         if self.why_messages_wait().is_none() || !self.output.handover().is_due(now) {
             return;
         }
-        let has_stopped = self.output.status().hold.is_some() || self.breaker.is_open();
+        let has_stopped = self.output.status().hold.is_some() || self.rejection_breaker.is_open();
         if !has_stopped && !self.output.has_work_to_hand_over() {
             self.output.handover().restart_timer(now);
         } else if self.intake.has_open_pulls() {

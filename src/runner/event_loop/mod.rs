@@ -35,7 +35,7 @@ use super::outcome::{Ended, RunError};
 use super::output::{Output, OutputEvent, RoundLimits};
 use super::parts::RunnerParts;
 use super::ports::Ports;
-use super::retry::{Breaker, TrialResult};
+use super::retry::{RejectionBreaker, TrialResult};
 use super::settings::DeliverySettings;
 use super::settlement::Settler;
 use super::turns::{ProbationStep, ProbationTurn, Turns};
@@ -56,7 +56,7 @@ pub struct Runner {
     /// Forms batches, writes them, and retries failed records.
     output: Output,
     /// Pauses the flow while too many messages are rejected.
-    breaker: Breaker,
+    rejection_breaker: RejectionBreaker,
     dead_letters: DeadLetters,
     settler: Arc<Settler>,
     /// Polls the state of the durable.
@@ -89,7 +89,7 @@ impl Runner {
         Self {
             intake: parts.intake,
             output: parts.output,
-            breaker: parts.breaker,
+            rejection_breaker: parts.rejection_breaker,
             dead_letters: parts.dead_letters,
             settler: parts.settler,
             monitor: Monitor::new(&parts.context),
@@ -225,7 +225,7 @@ impl Runner {
         ActiveModes {
             freeze: self.settler.freeze().is_recovering(),
             probation: self.intake.is_on_probation(),
-            breaker: self.breaker.mode(self.output.status().is_writing),
+            rejection_breaker: self.rejection_breaker.mode(self.output.status().is_writing),
             catch_up: self.intake.catch_up().wanted(now),
             backfill: self.backfill.as_ref().map(|backfill| BackfillDemand {
                 wanted: backfill.wanted(),
@@ -339,7 +339,7 @@ impl Runner {
             modes: &modes,
             intake: &self.intake,
             output: &self.output,
-            breaker: &self.breaker,
+            rejection_breaker: &self.rejection_breaker,
             dead_letters: &self.dead_letters,
             settler: &self.settler,
             monitor: &self.monitor,
@@ -373,7 +373,7 @@ impl Runner {
         let now = Instant::now();
         let output_wake = self
             .output
-            .next_wake(limits, self.breaker.next_trial(), now);
+            .next_wake(limits, self.rejection_breaker.next_trial(), now);
         let monitor_wake = self.monitor.next_wake().filter(|wake| *wake > now);
         let backfill_wake = match &self.backfill {
             Some(backfill) if self.context.binding.get().is_some() => {
@@ -420,7 +420,7 @@ impl Runner {
     fn note_round(&mut self) {
         let now = Instant::now();
         self.monitor.note_progress(now);
-        if self.breaker.end_trial(now) == Some(TrialResult::Failed) {
+        if self.rejection_breaker.end_trial(now) == Some(TrialResult::Failed) {
             self.output.handover().restart_timer(now);
         }
     }

@@ -146,7 +146,9 @@ impl Runner {
         if self.context.binding.get().is_none() {
             return;
         }
-        if self.output.is_blocked() || self.breaker.is_open() || self.has_keys_behind_dead_letters()
+        if self.output.is_blocked()
+            || self.rejection_breaker.is_open()
+            || self.has_keys_behind_dead_letters()
         {
             self.intake.give_back_pending_lookups();
             self.output.give_back_all();

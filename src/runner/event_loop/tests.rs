@@ -97,7 +97,7 @@ async fn each_cause_stops_the_pulls_and_says_so_where_an_operator_can_help() {
             Some(NotReady::DeadLetterUnavailable),
         ),
         (
-            |runner| runner.breaker.pretend_open(Some(Instant::now())),
+            |runner| runner.rejection_breaker.pretend_open(Some(Instant::now())),
             Pause::TooManyRejections,
             Some(NotReady::TooManyRejections),
         ),
@@ -141,7 +141,7 @@ async fn each_cause_stops_the_pulls_and_says_so_where_an_operator_can_help() {
 #[tokio::test]
 async fn a_trial_pulls_a_few_messages_and_the_reason_stays() {
     let mut runner = runner(10);
-    runner.breaker.pretend_open(None);
+    runner.rejection_breaker.pretend_open(None);
     assert_eq!(runner.update_flow().messages, TRIAL_SIZE);
     assert_eq!(reasons(&runner), [NotReady::TooManyRejections]);
 }

@@ -1,8 +1,9 @@
 //! The event loop's routine work: it updates health and metrics, probes the sink, and reads the
 //! state of the durable.
 //!
-//! It also drives the *breaker* (`dead_letter.breaker`), which stops the pulls and withholds dead
-//! letters after too many rejections. A *trial* of a few new messages can close it again.
+//! It also drives the *rejection breaker* (`dead_letter.breaker`), which stops the pulls and
+//! withholds dead letters after too many rejections. A *trial* of a few new messages can close it
+//! again.
 
 use tokio::time::Instant;
 
@@ -49,7 +50,7 @@ impl Runner {
         let output = self.output.status();
         let could_receive = facts.pending > 0 && !facts.paused && !self.flow_control.is_held_up();
         if could_receive && !output.has_batches && !output.has_suspects {
-            self.breaker.make_room(now);
+            self.rejection_breaker.make_room(now);
         }
     }
 
@@ -61,7 +62,7 @@ impl Runner {
         LoopState {
             in_flight: usage.batches.messages,
             waits: self.flow_control.is_held_up()
-                || self.breaker.is_open()
+                || self.rejection_breaker.is_open()
                 || waits_for_dead_letter
                 || self.has_keys_behind_dead_letters()
                 || self.probation_turn.is_held_up(Instant::now())
@@ -82,7 +83,7 @@ impl Runner {
             self.output.shrink_queues();
         }
         self.output.report();
-        self.update_breaker();
+        self.update_rejection_breaker();
         let is_probing = self.output.status().hold == Some(HoldReason::RoutineProbe);
         // Other pauses have their own reason in readiness, but a probe can hang like a write.
         if !self.flow_control.is_held_up() || is_probing {
@@ -110,21 +111,22 @@ impl Runner {
     }
 
     /// Opens the breaker if it has tripped, and begins its next trial when that is due.
-    fn update_breaker(&mut self) {
+    fn update_rejection_breaker(&mut self) {
         let output = self.output.status();
         let now = Instant::now();
-        if self.breaker.open_if_tripped(now) {
+        if self.rejection_breaker.open_if_tripped(now) {
             self.output.handover().restart_timer(now);
         }
         if !output.is_writing && output.hold.is_none() && !self.flow_control.is_stopping() {
-            self.breaker.begin_trial_if_due(now);
+            self.rejection_breaker.begin_trial_if_due(now);
         }
     }
 
     /// Starts the probes of the sink and the requests to the server that are due.
     pub(super) fn start_due_requests(&mut self) {
         let now = Instant::now();
-        self.output.start_due_probe(self.breaker.is_open(), now);
+        self.output
+            .start_due_probe(self.rejection_breaker.is_open(), now);
         self.ask_whether_others_pull(now);
         self.monitor.request_if_due(now);
         self.intake.catch_up_mut().request_if_due(&self.output, now);

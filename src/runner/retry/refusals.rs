@@ -1,6 +1,6 @@
 //! A refused message gets its dead letter. But a sink that refuses nearly everything can be broken
 //! itself: its table has a new column, or its endpoint another format. So the messages first wait
-//! for a repair, as in an outage (adr/0015). `mass_refusal.rs` decides which messages wait.
+//! for a repair, as in an outage (adr/0015). `refusal_breaker.rs` decides which messages wait.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::error;
 
-use super::mass_refusal::{MassRefusal, SuccessfulWrite};
+use super::refusal_breaker::{RefusalBreaker, SuccessfulWrite};
 use super::wait_report::{describe_no_limit, format_deadline};
 use crate::base::log_throttle::LogThrottle;
 use crate::delivery::{Admitted, Committed, Origin};
@@ -26,7 +26,7 @@ pub(in crate::runner) type FailedRecords = Vec<(Admitted, Fault)>;
 /// Rejects refused records, or lets them wait. All rounds share it.
 #[derive(Debug)]
 pub(in crate::runner) struct Refusals {
-    state: Mutex<MassRefusal>,
+    state: Mutex<RefusalBreaker>,
     /// Whether the sink has stored a message since the start, so that its settings fit some
     /// messages.
     has_stored: AtomicBool,
@@ -175,7 +175,7 @@ impl Refusals {
 
     /// Counts the refusal in `state` if a repair could help, and returns whether the record must
     /// wait.
-    fn note_refused(&self, state: &mut MassRefusal, record: &Admitted, now: Instant) -> bool {
+    fn note_refused(&self, state: &mut RefusalBreaker, record: &Admitted, now: Instant) -> bool {
         let headers = &record.envelope().headers;
         let is_redriven = headers.get(REDRIVE_COUNT_HEADER).is_some();
         self.may_wait(record) && state.note_refused(record.identity().sequence, is_redriven, now)

@@ -1,5 +1,6 @@
-//! Decides whether a refused message gets its dead letter now, or first waits for a repair of the
-//! sink (docs/internals/guarantees.md#the-breaker). Pure: the caller passes the time.
+//! The *refusal breaker* decides whether a refused message gets its dead letter now, or first waits
+//! for a repair of the sink (docs/internals/guarantees.md#the-breaker). It applies unless
+//! `dead_letter.breaker` is set. Pure: the caller passes the time.
 //!
 //! Many refusals in a row begin an *incident*, in which refused messages wait. A message is
 //! *released* once the sink has stored another message after it: its next refusal is final.
@@ -12,7 +13,7 @@ use crate::disposition::{DEFAULT_LIMIT, MAX_IN_A_ROW};
 
 /// The refusals of a sink since it last showed that it works.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct MassRefusal {
+pub(super) struct RefusalBreaker {
     /// How long an incident lets messages wait. `None`: without limit.
     pub(super) limit: Option<Duration>,
     /// The number of refusals that count against the sink.
@@ -47,7 +48,7 @@ pub(super) struct SuccessfulWrite {
     pub(super) refused_after: usize,
 }
 
-impl MassRefusal {
+impl RefusalBreaker {
     /// Notes a write that has stored messages.
     pub(super) fn note_stored(&mut self, stored: SuccessfulWrite, now: Instant) {
         self.end_incident_if_over(now);
@@ -157,15 +158,15 @@ mod tests {
 
     const LIMIT: Duration = Duration::from_secs(60);
 
-    fn with_limit() -> MassRefusal {
-        MassRefusal {
+    fn with_limit() -> RefusalBreaker {
+        RefusalBreaker {
             limit: Some(LIMIT),
-            ..MassRefusal::default()
+            ..RefusalBreaker::default()
         }
     }
 
     /// Returns how many of the messages wait.
-    fn refuse(state: &mut MassRefusal, sequences: RangeInclusive<u64>, now: Instant) -> usize {
+    fn refuse(state: &mut RefusalBreaker, sequences: RangeInclusive<u64>, now: Instant) -> usize {
         sequences
             .filter(|sequence| state.note_refused(*sequence, false, now))
             .count()
@@ -217,7 +218,7 @@ mod tests {
 
     #[test]
     fn only_the_limit_ends_the_wait_for_a_sink_that_stores_nothing() {
-        for (mut state, waiting) in [(with_limit(), 0), (MassRefusal::default(), 84)] {
+        for (mut state, waiting) in [(with_limit(), 0), (RefusalBreaker::default(), 84)] {
             let now = Instant::now();
             refuse(&mut state, 1..=30, now);
             assert_eq!(refuse(&mut state, 17..=100, now + 100 * LIMIT), waiting);

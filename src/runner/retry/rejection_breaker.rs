@@ -1,10 +1,10 @@
-//! The breaker stops the flow while too many messages are rejected, and makes sure that this pause
-//! ends (adr/0015).
+//! The *rejection breaker* stops the flow while too many messages are rejected, and makes sure that
+//! this pause ends (adr/0015).
 //!
-//! This is `dead_letter.breaker`; without that setting, `refusals.rs` applies. While the breaker is
-//! open, dead letters are withheld (`dead_letters/rejections.rs`). Their messages can leave no room
-//! for newer ones, which could show that the cause is gone. Then the oldest few get their dead
-//! letters.
+//! This is `dead_letter.breaker`; without that setting, `refusal_breaker.rs` applies. While the
+//! breaker is open, dead letters are withheld (`dead_letters/rejections.rs`). Their messages can
+//! leave no room for newer ones, which could show that the cause is gone. Then the oldest few get
+//! their dead letters.
 //!
 //! From time to time, a *trial* lets a few new messages through. If enough of them pass the checks,
 //! the breaker closes.
@@ -20,7 +20,7 @@ use crate::base::backoff::Backoff;
 use crate::runner::context::RunnerContext;
 use crate::runner::dead_letters::Parking;
 use crate::runner::delays::Delays;
-use crate::runner::modes::{BreakerMode, TRIAL_SIZE};
+use crate::runner::modes::{RejectionBreakerMode, TRIAL_SIZE};
 
 /// Delays between trials. A person needs minutes to repair a producer, and then jetsink must resume
 /// soon.
@@ -34,7 +34,7 @@ const BACKOFF: Backoff = Backoff {
 
 /// The pauses that rejected messages cause.
 #[derive(Debug)]
-pub(in crate::runner) struct Breaker {
+pub(in crate::runner) struct RejectionBreaker {
     /// The pause of `dead_letter.breaker`. Its trial checks and writes a few new messages.
     rejections: Circuit,
     /// The text for readiness while that circuit is not closed.
@@ -53,7 +53,7 @@ pub(in crate::runner) enum TrialResult {
     Failed,
 }
 
-impl Breaker {
+impl RejectionBreaker {
     pub(in crate::runner) fn new(parking: &Arc<Parking>, context: &Arc<RunnerContext>) -> Self {
         Self {
             rejections: Circuit::default(),
@@ -81,13 +81,13 @@ impl Breaker {
     }
 
     /// Returns the breaker's mode, which depends on whether the output `is_writing`.
-    pub(in crate::runner) const fn mode(&self, is_writing: bool) -> BreakerMode {
+    pub(in crate::runner) const fn mode(&self, is_writing: bool) -> RejectionBreakerMode {
         if !self.is_open() {
-            BreakerMode::Closed
+            RejectionBreakerMode::Closed
         } else if self.next_trial().is_some() || is_writing {
-            BreakerMode::Waiting
+            RejectionBreakerMode::Waiting
         } else {
-            BreakerMode::Trial
+            RejectionBreakerMode::Trial
         }
     }
 
@@ -186,7 +186,7 @@ fn backoff(delays: &Delays) -> impl FnOnce(u32) -> Duration {
 }
 
 #[cfg(test)]
-impl Breaker {
+impl RejectionBreaker {
     /// Without a `next_trial`, a trial is running.
     pub(in crate::runner) fn pretend_open(&mut self, next_trial: Option<Instant>) {
         self.detail = Some("why".into());
