@@ -25,7 +25,8 @@
 //! | [`diagnostics`] | the findings that a sink reports about its destination |
 //! | [`base`] | the types of configuration values, times, secrets and reason codes |
 //!
-//! The other public modules are hidden. Programs that use them keep compiling.
+//! The other public modules, including `pipeline`, are hidden from this documentation. They stay
+//! compatible too, so programs that use them keep compiling.
 //!
 //! # Example
 //! Load a configuration and run two messages through its stages. Neither step needs a server.
@@ -93,7 +94,6 @@ pub mod message;
 #[doc(hidden)]
 pub mod nats;
 mod operations;
-// Public only for the integration tests: no promise of compatibility covers it yet.
 #[doc(hidden)]
 pub mod pipeline;
 #[doc(hidden)]
