@@ -48,6 +48,11 @@ impl SqlFailure {
         }
     }
 
+    /// The text for logs.
+    pub(crate) fn detail(&self) -> &str {
+        self.fault.detail()
+    }
+
     pub(crate) const fn is_connection_limit(&self) -> bool {
         matches!(self.cause, SqlFailureCause::ConnectionLimit)
     }

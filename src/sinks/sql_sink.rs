@@ -44,7 +44,7 @@ impl From<OpenError> for OpenFailure {
 impl From<SqlFailure> for OpenFailure {
     fn from(failure: SqlFailure) -> Self {
         Self {
-            error: OpenError::Down(failure.fault.detail().to_owned()),
+            error: OpenError::Down(failure.detail().to_owned()),
             cause: Some(failure.cause),
         }
     }

@@ -70,11 +70,11 @@ pub(super) async fn assess(demands: Vec<DatabaseDemand>) -> Vec<(String, Finding
                 );
                 Finding::info(Code::ConnectionLimit, seen)
             }
-            Err(failure) if failure.is_connection_limit() => warning(failure.fault.detail()),
+            Err(failure) if failure.is_connection_limit() => warning(failure.detail()),
             Err(failure) => {
                 let seen = format!(
                     "the limits on connections were not read: {}",
-                    failure.fault.detail()
+                    failure.detail()
                 );
                 Finding::info(Code::NotSeen, seen)
             }

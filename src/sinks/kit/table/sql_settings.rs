@@ -335,7 +335,7 @@ impl<S: SqlSettings + Clone> SqlSink for S {
                 .iter()
                 .any(|result| result.as_ref().is_err_and(SqlFailure::is_connection_limit));
             let checks = results.into_iter().map(|result| {
-                result.unwrap_or_else(|failure| DestinationCheck::down(failure.fault.detail()))
+                result.unwrap_or_else(|failure| DestinationCheck::down(failure.detail()))
             });
             SinkCheck {
                 destination: join_checks(checks),
