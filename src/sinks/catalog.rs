@@ -67,6 +67,7 @@ pub(crate) struct ExistingTable {
     pub(crate) primary_key: Vec<String>,
     /// The columns of each unique index.
     pub(crate) unique_indexes: Vec<Vec<String>>,
+    /// Only a [`TableCatalog`] fills this in.
     pub(crate) sql: TableSql,
 }
 
@@ -76,6 +77,8 @@ pub(crate) struct TableSql {
     pub(crate) quoted_name: String,
     /// Whether a `SELECT` with a condition and without a table needs `FROM DUAL`.
     pub(crate) needs_dual: bool,
+    /// Whether the numbers of rows come from sequences, which a supplied value does not advance.
+    pub(crate) has_sequences: bool,
 }
 
 /// What a statement for the setting `sql` must know about a column.
@@ -88,8 +91,8 @@ pub(crate) struct ColumnSql {
     pub(crate) default: Option<String>,
     /// Whether it is `GENERATED ALWAYS AS IDENTITY`, so that only an insert can override its value.
     pub(crate) is_identity: bool,
-    /// Whether it has a sequence that a supplied value does not advance.
-    pub(crate) has_sequence: bool,
+    /// Whether the database numbers the rows in it.
+    pub(crate) is_auto_increment: bool,
 }
 
 impl ExistingTable {

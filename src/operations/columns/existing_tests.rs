@@ -40,7 +40,7 @@ pub(super) fn table(definitions: &str) -> ExistingTable {
                     column.sql.default = Some("'new'".to_owned());
                 }
                 "identity" => column.sql.is_identity = true,
-                "serial" => column.sql.has_sequence = true,
+                "serial" => column.sql.is_auto_increment = true,
                 "computed" => column.fallback = ColumnFallback::Computed,
                 _ => panic!("{word}"),
             }

@@ -153,9 +153,10 @@ impl StatementTarget {
         parameters: &[Parameter<'_>],
     ) -> Option<String> {
         let names = join(parameters, ", ", |Parameter { column, .. }| {
-            column.sql.has_sequence.then(|| column.name.clone())
+            column.sql.is_auto_increment.then(|| column.name.clone())
         });
-        (write != PartialWrite::Update && !names.is_empty()).then(|| {
+        let is_bypassed = self.table.sql.has_sequences && write != PartialWrite::Update;
+        (is_bypassed && !names.is_empty()).then(|| {
             format!(
                 "the messages supply {names}, which does not advance its sequence, so your application's \
                  inserts can get numbers that are taken; restart the sequence above all numbers of the \

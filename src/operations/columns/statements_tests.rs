@@ -17,6 +17,7 @@ fn statements(
     let mirror = FitScenario::default().propose(definitions, &bodies);
     let mut table = table(definitions);
     table.sql.quoted_name = "[t]".to_owned();
+    table.sql.has_sequences = true;
     let target = StatementTarget {
         table,
         outline,

@@ -45,7 +45,10 @@ impl TableCatalog for SqlCatalog {
             };
             let described = async { Ok::<_, Fault>(self.0.describe(&settings).await) };
             let table = in_time(self.0.shown_table(), described).await??;
-            Ok(table.map(|table| summarize(name, table, &self.0.dialect())))
+            Ok(table.map(|table| ExistingTable {
+                sql: table_sql(name, &self.0.dialect()),
+                ..summarize(name, table)
+            }))
         })
     }
 
@@ -104,8 +107,7 @@ pub(in crate::sinks) fn unfit_table(
     SqlFailure::new(SqlFailureCause::TableShape(table), detail)
 }
 
-fn summarize(name: &str, table: TableSchema, dialect: &Dialect<'_>) -> ExistingTable {
-    let grammar = dialect.ledger.map(|ledger| ledger.grammar);
+fn summarize(name: &str, table: TableSchema) -> ExistingTable {
     let columns = table.columns.iter().map(|column| ExistingColumn {
         name: column.name.clone(),
         type_name: column.type_name.clone(),
@@ -117,8 +119,7 @@ fn summarize(name: &str, table: TableSchema, dialect: &Dialect<'_>) -> ExistingT
             parameter_type: parameter_type(&column.column_type, &column.type_name),
             default: table.default_in_sql(column).map(str::to_owned),
             is_identity: table.identity_columns.contains(&column.name),
-            has_sequence: grammar == Some(Grammar::Postgres)
-                && table.auto_increment_columns.contains(&column.name),
+            is_auto_increment: table.auto_increment_columns.contains(&column.name),
         },
     });
     let unlisted = table
@@ -138,10 +139,16 @@ fn summarize(name: &str, table: TableSchema, dialect: &Dialect<'_>) -> ExistingT
         columns: columns.chain(unlisted).collect(),
         primary_key: table.primary_key,
         unique_indexes: table.unique,
-        sql: TableSql {
-            quoted_name: (dialect.syntax.table_name)(name),
-            needs_dual: grammar == Some(Grammar::Mysql),
-        },
+        sql: TableSql::default(),
+    }
+}
+
+fn table_sql(name: &str, dialect: &Dialect<'_>) -> TableSql {
+    let grammar = dialect.ledger.map(|ledger| ledger.grammar);
+    TableSql {
+        quoted_name: (dialect.syntax.table_name)(name),
+        needs_dual: grammar == Some(Grammar::Mysql),
+        has_sequences: grammar == Some(Grammar::Postgres),
     }
 }
 
