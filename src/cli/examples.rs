@@ -1,5 +1,7 @@
 //! The examples at the end of `--help`.
 
+use crate::sinks::setting_flags::{DAILY_FILES_EXAMPLE, JSON_ARRAYS_EXAMPLE};
+
 /// What an example does, and its command line.
 pub(super) type Example = (&'static str, &'static str);
 
@@ -20,8 +22,8 @@ const EXAMPLES: &[(&str, &[Example])] = &[
         ("Without a file", "jetsink run --stream ORDERS --to postgres://jetsink@db.example/shop"),
         ("Parquet files, for DuckDB", "jetsink run --stream ORDERS --to lake --format parquet"),
         ("Store the last day, then exit", "jetsink run --stream ORDERS --to sqlite:orders.db --since 1d --until-end"),
-        ("A directory of files for each day", "jetsink run --stream ORDERS --to archive --set sink.file.partition=day"),
-        ("A webhook that gets JSON arrays of up to 100 messages", "jetsink run --stream ORDERS --to https://hooks.example/orders --set sink.http.batch=json_array --set delivery.batch_size=100"),
+        ("A directory of files for each day", DAILY_FILES_EXAMPLE),
+        ("A webhook that gets JSON arrays of up to 100 messages", JSON_ARRAYS_EXAMPLE),
         ("At most ten requests a second", "jetsink run --stream ORDERS --to https://hooks.example/orders --set delivery.rate_limit=10"),
     ]),
     ("jetsink init", &[

@@ -13,6 +13,12 @@ pub(crate) const FORMATS: [&str; 7] = [
     "text.zst",
 ];
 
+/// Command lines for the help of `run` that set a key of a sink.
+pub(crate) const DAILY_FILES_EXAMPLE: &str =
+    "jetsink run --stream ORDERS --to archive --set sink.file.partition=day";
+pub(crate) const JSON_ARRAYS_EXAMPLE: &str = "jetsink run --stream ORDERS --to https://hooks.example/orders \
+    --set sink.http.batch=json_array --set delivery.batch_size=100";
+
 /// The keys of sinks that say where messages go.
 const DESTINATION_KEYS: [&str; 23] = [
     "brokers",
