@@ -32,9 +32,11 @@ struct Model {
 impl Model {
     fn apply(&mut self, event: &Value) {
         let id = event["id"].as_u64().unwrap();
-        let values = FIELDS.map(|field| match &event[field] {
-            Value::Null => String::new(),
-            value => value.to_string().replace('"', ""),
+        let values = FIELDS.map(|field| {
+            event[field]
+                .to_string()
+                .replace('"', "")
+                .replace("null", "")
         });
         let [customer, mut status, total] = values.clone();
         if status.is_empty() {
