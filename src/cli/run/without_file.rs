@@ -7,6 +7,7 @@ use crate::cli::flags::{Draft, Survey, shell_word};
 use crate::cli::output;
 use crate::cli::standard_output::stop_with_reader;
 use crate::config::{Loaded, Settings};
+use crate::operations::dead_letters::provision::usual_stream_name;
 
 /// Checks the flags at the server, describes the pipeline on standard error, and loads it.
 /// Also returns the command that lists its dead letters, if they have a stream.
@@ -43,7 +44,7 @@ pub(super) fn prepare(
         ),
     }
     // Until it exists, the stream can only be expected under the name that `--dlq-init` gives it.
-    let usual = || format!("{}_DLQ", loaded.settings.consumer.stream);
+    let usual = || usual_stream_name(&loaded.settings);
     let stream = survey.dead_letter_stream.clone().unwrap_or_else(usual);
     let console = draft.dlq_command("ui", &[("--stream", stream)]);
     loaded.settings.location.console_of_flags = Some(console.trim().to_owned());

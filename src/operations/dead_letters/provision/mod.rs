@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use self::creation::create;
 use self::request::AdvisoryPlan;
-pub(crate) use self::request::ProvisionRequest;
+pub(crate) use self::request::{ProvisionRequest, usual_stream_name};
 use self::streams::{DEAD_LETTERS_NEED, StreamPlan, is_shared};
 use super::DlqError;
 use crate::base::error::chain;

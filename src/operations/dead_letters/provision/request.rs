@@ -237,7 +237,7 @@ impl ProvisionRequest {
         existing: Option<String>,
         replicas: u32,
     ) -> Result<StreamPlan, DlqError> {
-        let usual = || settings.map(|settings| format!("{}_DLQ", settings.consumer.stream));
+        let usual = || settings.map(usual_stream_name);
         let name = self
             .name(settings)
             .or(existing)
@@ -297,6 +297,11 @@ impl ProvisionRequest {
             no_room_advice: "make room for it, or name an existing stream with --stream",
         })
     }
+}
+
+/// The name of a pipeline's new dead-letter stream, unless the user chooses one.
+pub(crate) fn usual_stream_name(settings: &Settings) -> String {
+    format!("{}_DLQ", settings.consumer.stream)
 }
 
 fn advisory_stream_name(settings: &Settings) -> Option<&String> {
