@@ -54,7 +54,8 @@ impl fmt::Display for ValueHint {
             Self::NestedFields(paths) => write!(formatter, "did you mean {}?", paths.join(" or ")),
             Self::Metadata(path) => write!(
                 formatter,
-                "the NATS message's own {path} would replace your application's values"
+                "the NATS message's own {path} would replace your application's values; to store it \
+                 anyway, name {path} as the expression"
             ),
         }
     }
