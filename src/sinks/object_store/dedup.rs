@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::error::{fault, is_archived};
+use super::listing::list_after;
 use super::name::{Name, StreamTag};
 use super::text_index;
 use crate::base::clock::Timestamp;
@@ -124,8 +125,9 @@ impl DedupIndex {
         let mut listed = if scope.is_recursive {
             scope.store.list(Some(scope.directory))
         } else {
-            scope.store.list_with_offset(
-                Some(scope.directory),
+            list_after(
+                &*scope.store,
+                scope.directory,
                 &scope.directory.clone().join(Name::before(first)),
             )
         };
@@ -161,8 +163,7 @@ impl DedupIndex {
     ) -> Result<u64, Fault> {
         let (first, last) = range.sequences.clone().into_inner();
         let (started_at, mut listed, mut found) = (Instant::now(), 0, RoaringTreemap::new());
-        let mut objects =
-            stream::iter(offsets).flat_map(|offset| store.list_with_offset(Some(root), offset));
+        let mut objects = stream::iter(offsets).flat_map(|offset| list_after(store, root, offset));
         while let Some(object) = objects.next().await {
             let object = object.map_err(|error| fault(&error))?.location;
             let name = object.filename().and_then(Name::parse);

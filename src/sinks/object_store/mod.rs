@@ -10,6 +10,7 @@ mod dedup;
 mod download;
 mod error;
 mod format;
+mod listing;
 mod local;
 mod name;
 mod parquet;

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use object_store::path::Path;
-use object_store::{ObjectMeta, ObjectStore as _, ObjectStoreExt as _};
+use object_store::{ObjectMeta, ObjectStoreExt as _};
 use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
 
+use super::listing::list_after;
 use super::name::Name;
 use super::parquet::ObjectEncoder;
 use super::store::Store;
@@ -119,7 +120,7 @@ async fn sample(store: &Store) -> Vec<ObjectMeta> {
     offsets.push(store.root.clone());
     let mut sample = Vec::new();
     for offset in offsets {
-        let listing = store.client().list_with_offset(Some(&store.root), &offset);
+        let listing = list_after(&*store.client(), &store.root, &offset);
         let mut listing = listing.take(MAX_LISTED_OBJECTS);
         let mut objects = Vec::new();
         while let Some(Ok(object)) = listing.next().await {
