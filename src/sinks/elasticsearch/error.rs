@@ -70,6 +70,29 @@ const REASONS_OF_INDEX: [(&str, &str); 6] = [
     ),
 ];
 
+/// The start of Elasticsearch's reason for a status 403, and the remedy.
+const FORBIDDEN_ACTIONS: [(&str, &str); 4] = [
+    (
+        "action [indices:data/write/index:op_type/index]",
+        "does not let these credentials replace documents; grant the privilege index",
+    ),
+    (
+        "action [indices:data/write/delete]",
+        "does not let these credentials delete documents; grant the privilege delete",
+    ),
+    ("action [indices:admin/auto_create]", CREATION_FORBIDDEN),
+    (
+        "action [indices:admin/mapping/auto_put]",
+        "does not let these credentials add fields to its mapping; grant the privilege auto_configure",
+    ),
+];
+pub(super) const CREATION_FORBIDDEN: &str =
+    "does not exist; create it, or grant the privilege create_index";
+/// The remedy if the reason names no single action.
+const FORBIDDEN: &str = "may not be written with these credentials; grant the privilege create_doc, \
+    or index if sink.elasticsearch.id is set; also grant delete for deletes = \"remove\", and \
+    create_index for a new index";
+
 /// The `error` of a response or of an item.
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -137,10 +160,7 @@ impl ServerError {
             ("invalid_index_name_exception", _) => {
                 Blame::Index("has a name that the cluster does not allow")
             }
-            (_, 403) => Blame::Index(
-                "may not be written with these credentials; grant create_doc, or the privilege \
-                 index if sink.elasticsearch.id is set",
-            ),
+            (_, 403) => Blame::Index(self.explanation(&FORBIDDEN_ACTIONS).unwrap_or(FORBIDDEN)),
             (_, 429 | 503) => Blame::Load,
             _ => Blame::Unclear,
         }
@@ -319,6 +339,12 @@ impl RequestError {
             | Self::OtherServer
             | Self::Index(_) => {
                 return Fault::sink_down(detail);
+            }
+            // Elasticsearch refuses the whole request of a user who may write to no index.
+            Self::Status {
+                status: 403, error, ..
+            } if error.is("security_exception") => {
+                return Fault::sink_down(format!("{detail}: the index {FORBIDDEN}"));
             }
             Self::Status {
                 status,

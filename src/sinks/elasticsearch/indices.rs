@@ -13,7 +13,7 @@ use tracing::warn;
 
 use super::additions::{self, Role};
 use super::cluster::Cluster;
-use super::error::RequestError;
+use super::error::{CREATION_FORBIDDEN, RequestError};
 use super::mapping::Mapping;
 use super::members::{self, Member};
 use super::settings::Search;
@@ -306,9 +306,7 @@ async fn create(
     }
     match created {
         Err(error) if error.is("resource_already_exists_exception") => Ok(()),
-        Err(error) if error.is_forbidden() => Err(RequestError::Index(
-            "does not exist; create it, or grant the privilege create_index".into(),
-        )),
+        Err(error) if error.is_forbidden() => Err(RequestError::Index(CREATION_FORBIDDEN.into())),
         created => created,
     }
 }

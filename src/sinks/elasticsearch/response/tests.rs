@@ -68,6 +68,22 @@ fn each_error_of_an_item_has_its_fault_and_passes_on_no_value() {
 }
 
 #[test]
+fn a_forbidden_item_names_the_missing_privilege() {
+    for (action, advice) in [
+        ("data/write/index:op_type/index", "privilege index"),
+        ("data/write/delete", "privilege delete"),
+        ("admin/auto_create", "privilege create_index"),
+        ("admin/mapping/auto_put", "privilege auto_configure"),
+        ("data/write/bulk[s]", "privilege create_doc"),
+    ] {
+        let reason = format!("action [indices:{action}] is unauthorized for user");
+        let item = failed(403, "security_exception", &reason);
+        let fault = fault_of("orders-1", &item, &json!({})).unwrap();
+        assert!(fault.detail().contains(advice), "{fault:?}");
+    }
+}
+
+#[test]
 fn a_refusal_names_the_field() {
     let reason = "failed to parse field [payload.total] of type [long]";
     let item = failed(400, "mapper_parsing_exception", reason);
