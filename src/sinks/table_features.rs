@@ -1,5 +1,5 @@
 //! What a table does besides storing rows, and whether the setting `replica` can write to it
-//! (docs/reference/ledger.md#replicas).
+//! (docs/guides/replica.md#triggers-and-foreign-keys).
 
 #![cfg_attr(
     not(any(feature = "postgres", feature = "mysql", feature = "sqlite")),
