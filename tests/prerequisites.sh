@@ -60,7 +60,7 @@ check() {
             program script bsdutils
             ;;
         strace | chromium) program "$1" ;;
-        kafka | opensearch | iceberg-catalog | spark)
+        kafka | opensearch | elasticsearch | iceberg-catalog | spark)
             need "a JDK 17 or newer" default-jdk-headless at_least 17 javac -version
             [ -e "$tools/$1" ] || program mvn maven
             ;;
@@ -76,10 +76,10 @@ check() {
         nats | versitygw | nfpm)
             [ -e "$tools/$1" ] || have "$1" || need "Go 1.26 or newer" "" at_least 1.26 go version
             ;;
-        helm | kubectl | mysqld | cargo-deny | actionlint)
+        helm | kubectl | mysqld | cargo-deny | actionlint | weed)
             [ -e "$tools/$1" ] || have "$1" || need "micromamba, or $1 on PATH" "" have micromamba
             ;;
-        mosquitto | nginx | postgresql | pgbouncer | mariadb | faketime | promtool)
+        mosquitto | nginx | postgresql | pgbouncer | mariadb | faketime | promtool | prometheus | alertmanager)
             [ -e "$tools/$1" ] || have "$1" || need "Debian or Ubuntu, for apt-get" "" have apt-get
             ;;
     esac

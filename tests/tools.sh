@@ -8,6 +8,7 @@
 #                                  cargo-deny systemd-nspawn nfpm cargo-cyclonedx rpm runc kubectl helm kubernetes-validate
 #                                  shellcheck ruff mypy actionlint buildah docker-registry gh
 #                                  mariadb mysqld kafka kafka-build iceberg-catalog iceberg-readers spark debezium
+#                                  elasticsearch weed prometheus alertmanager
 #
 # A program on PATH is used if its version suits the tests (see `from_path`). Any other comes from
 # its makers, Debian or conda-forge. conda-forge needs micromamba, which this script does not install.
@@ -29,6 +30,9 @@
 #                   versions; target/tools/iceberg-readers runs a Python program that uses them
 # spark             4.1.4 from its Python package, with Iceberg's runtime (550 MB); only tests/soak.sh uses it
 # debezium          its embedded engine 3.0.8, from Maven Central; only the stage `nightly` uses it
+# elasticsearch     8.19.4, its makers' distribution for tests, from Maven Central (97 MB); only the stage `nightly` uses it
+# weed              SeaweedFS 4.18, from conda-forge; only the stage `nightly` uses it
+# prometheus, alertmanager   Debian's, unpacked and not installed; only the stage `nightly` uses them
 # versitygw         an S3 server on a folder, built with go
 # moto              another S3 server, from Python packages of fixed versions
 # azurite           Microsoft's server for tests with Azure, from npm
@@ -332,6 +336,28 @@ RUN
     say "opensearch: $version"
 }
 
+# Elasticsearch does not run as root either. The script runs one of the programs in its bin/.
+bring_elasticsearch() {
+    local version=8.19.4
+    (cd "$work" && mvn --quiet --batch-mode --strict-checksums org.apache.maven.plugins:maven-dependency-plugin:2.8:copy \
+        -Dartifact="org.elasticsearch.distribution.integ-test-zip:elasticsearch:$version:zip" -DoutputDirectory="$work") \
+        >"$work/elasticsearch.log" 2>&1 || { cat "$work/elasticsearch.log" >&2; fail "elasticsearch could not be fetched"; }
+    python3 -m zipfile -e "$work/elasticsearch-$version.zip" "$work"
+    chmod 755 "$work/elasticsearch-$version"/bin/*
+    rm -rf "$tools/elasticsearch-files"
+    mv "$work/elasticsearch-$version" "$tools/elasticsearch-files"
+    cat >"$work/run-elasticsearch" <<'RUN'
+#!/bin/sh
+export PATH="$(dirname "$(readlink -f "$0")")/elasticsearch-files/bin:$PATH"
+export ES_JAVA_HOME="$(java -XshowSettings:properties -version 2>&1 | sed -n 's/^ *java.home = //p')"
+[ "$(id -u)" = 0 ] && exec unshare --user --map-user=65534 --map-group=65534 "$@"
+exec "$@"
+RUN
+    chmod 755 "$work/run-elasticsearch"
+    mv "$work/run-elasticsearch" "$tools/elasticsearch"
+    say "elasticsearch: $version"
+}
+
 bring_versitygw() {
     bring_from_go versitygw github.com/versity/versitygw/cmd/versitygw@v1.8.0
 }
@@ -512,6 +538,20 @@ bring_promtool() {
     place "$work/prometheus/usr/bin/promtool" promtool
 }
 
+# Debian's Alertmanager reads its templates only from /usr/share, so the script mounts them there,
+# in a namespace of its own.
+bring_alertmanager() {
+    unpack_debian prometheus-alertmanager || fail "Debian's prometheus-alertmanager could not be fetched (apt-get download)"
+    rm -rf "$tools/alertmanager-files"
+    mv "$work/prometheus-alertmanager/usr" "$tools/alertmanager-files"
+    cat >"$work/run-alertmanager" <<'RUN'
+#!/bin/sh
+exec unshare --map-root-user --mount sh -c 'mount --bind "$0/share" /usr/share && exec "$0/bin/prometheus-alertmanager" "$@"' \
+    "$(dirname "$(readlink -f "$0")")/alertmanager-files" "$@"
+RUN
+    place "$work/run-alertmanager" alertmanager
+}
+
 bring_systemd_nspawn() {
     unpack_debian systemd-container || fail "Debian's systemd-container could not be fetched (apt-get download)"
     place "$work/systemd-container/usr/bin/systemd-nspawn" systemd-nspawn
@@ -653,9 +693,11 @@ from_path() {
         nginx) link "$1" "$1" 1.22 1 -v ;;
         postgresql) path=$(suitable postgres 15 any) && wrap_unprivileged "$1" "$path" ;;
         pgbouncer) path=$(suitable "$1" 1.18 1) && wrap_unprivileged "$1" "$path" "$1" ;;
+        weed) path=$(type -P weed) && [[ $("$path" version 2>&1) == *" 4.18 "* ]] && ln -sfn "$path" "$tools/$1" ;;
         versitygw) link "$1" "$1" 1.8.0 1.8 ;;
         duckdb) link "$1" "$1" 2.0.1 2 ;;
-        promtool) link "$1" "$1" 2.42 any ;;
+        promtool | prometheus) link "$1" "$1" 2.42 any ;;
+        alertmanager) link "$1" "$1" 0.25 any ;;
         systemd-nspawn) link "$1" "$1" 252 any ;;
         runc) link "$1" "$1" 1.1 1 ;;
         buildah) link "$1" "$1" 1.28 1 ;;
@@ -687,6 +729,9 @@ bring() {
         iceberg-catalog) [ -x "$tools/$1" ] || bring_iceberg_catalog ;;
         iceberg-readers) [ -x "$tools/$1" ] || bring_iceberg_readers ;;
         debezium) [ -x "$tools/$1" ] || bring_debezium ;;
+        elasticsearch) [ -x "$tools/$1" ] || bring_elasticsearch ;;
+        weed) [ -x "$tools/$1" ] || bring_from_conda weed seaweedfs 4.18 ;;
+        alertmanager) [ -x "$tools/$1" ] || bring_alertmanager ;;
         spark) [ -x "$tools/$1" ] || bring_spark ;;
         pgbouncer) [ -x "$tools/$1" ] || bring_pgbouncer ;;
         postgresql) [ -x "$tools/$1" ] || bring_postgresql ;;
@@ -702,7 +747,7 @@ bring() {
         systemd-nspawn) [ -x "$tools/$1" ] || bring_systemd_nspawn ;;
         runc) [ -x "$tools/$1" ] || bring_runc ;;
         buildah) [ -x "$tools/$1" ] || bring_buildah ;;
-        docker-registry | gh) [ -x "$tools/$1" ] || bring_from_debian "$1" ;;
+        docker-registry | gh | prometheus) [ -x "$tools/$1" ] || bring_from_debian "$1" ;;
         kubectl) [ -x "$tools/$1" ] || bring_from_conda kubectl kubernetes-client 1.34.3 ;;
         helm) [ -x "$tools/$1" ] || bring_from_conda helm kubernetes-helm 4.2.0 ;;
         kubernetes-validate) [ -x "$tools/$1" ] || bring_kubernetes_validate ;;
