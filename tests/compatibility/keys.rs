@@ -6,7 +6,7 @@ use std::path::Path;
 use serde_json::json;
 
 use crate::program::{Program, empty_server};
-use crate::servers::OpenSearch;
+use crate::servers::SearchServer;
 use crate::support::{DEADLINE, Settings, request};
 
 const BODY: &str = r#"{"id":7,"price":119.90,"tags":{"room":"a","host":"b"},"at":"2026-06-01T01:00:00+02:00","mail":"Ada@example.com","uuid":"A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11"}"#;
@@ -110,7 +110,7 @@ async fn hashes_stay() {
 
 #[tokio::test]
 async fn document_ids_stay() {
-    let server = OpenSearch::start().await;
+    let server = SearchServer::opensearch().await;
     for (index, id, expected) in [
         ("number", "payload.price", "119.90"),
         ("passed", "coalesce(payload.price, 0)", "119.90"),

@@ -102,10 +102,10 @@ async fn a_bucket_is_continued() {
     for release in releases_with("objects") {
         for format in OBJECT_FORMATS {
             let bucket = Bucket::start().await;
-            copy_folder(
-                &release.path("stored/objects").join(format),
-                &bucket.folder().join("archive"),
-            );
+            let objects = release.path("stored/objects").join(format);
+            bucket
+                .edit(|files| copy_folder(&objects, &files.join("archive")))
+                .await;
             deliver_again(
                 &release,
                 &Program::today(),

@@ -44,7 +44,15 @@ impl Daemon {
 
     /// Starts `jetsink run` with a folder of pipelines, an admin listener and these variables.
     pub(crate) fn start_folder(folder: &Path, environment: &[(&str, &str)]) -> Self {
-        let admin_port = free_port();
+        Self::start_folder_on(free_port(), folder, environment)
+    }
+
+    /// The same with a given admin port, which a restarted daemon can use again.
+    pub(crate) fn start_folder_on(
+        admin_port: u16,
+        folder: &Path,
+        environment: &[(&str, &str)],
+    ) -> Self {
         let listen = format!("127.0.0.1:{admin_port}");
         let environment = [environment, &[("JETSINK_ADMIN__LISTEN", &listen)]].concat();
         let directory = tempfile::tempdir().unwrap();

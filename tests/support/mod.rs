@@ -56,7 +56,7 @@ pub(crate) use settings::Settings;
 pub(crate) use subscriber::Subscriber;
 #[cfg(target_os = "linux")]
 pub(crate) use terminal::Terminal;
-pub(crate) use tools::{output_of, tool};
+pub(crate) use tools::{curl, output_of, tool};
 pub(crate) use trace::Trace;
 pub(crate) use wait::{
     DEADLINE, ensure, eventually, eventually_promptly, holds_until, pace, stays, within,

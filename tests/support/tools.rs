@@ -5,7 +5,7 @@ use std::process::{Command, Output};
 
 use tokio::time::timeout;
 
-use super::DEADLINE;
+use super::{DEADLINE, clean_command};
 
 pub(super) const TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/tools");
 
@@ -36,4 +36,20 @@ pub(crate) async fn output_of(command: Command) -> String {
         String::from_utf8_lossy(&stderr)
     );
     String::from_utf8(stdout).unwrap()
+}
+
+/// Sends a request that needs more than [`super::request`] offers, such as credentials. Returns the
+/// body of a successful response.
+pub(crate) async fn curl(arguments: &[&str]) -> Result<Vec<u8>, String> {
+    let mut command = tokio::process::Command::from(clean_command("curl"));
+    command
+        .args(["--silent", "--show-error", "--fail-with-body", "--globoff"])
+        .args(arguments)
+        .kill_on_drop(true);
+    let output = timeout(DEADLINE, command.output()).await.unwrap().unwrap();
+    if output.status.success() {
+        Ok(output.stdout)
+    } else {
+        Err(String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned())
+    }
 }

@@ -6,12 +6,12 @@ use futures_util::{StreamExt as _, stream};
 use jetsink::message::envelope::Envelope;
 use tokio::time::Instant;
 
-use crate::servers::OpenSearch;
+use crate::servers::SearchServer;
 use crate::shared::{peak_rss_kib, per_second};
 use crate::{IN_FLIGHT, Options, Rates, http, message_of, open, write};
 
 pub(crate) async fn compare(options: &Options) {
-    let server = OpenSearch::start().await;
+    let server = SearchServer::opensearch().await;
     let (client, url) = (http::client(), server.url());
     let settings = |index: &str| {
         format!(

@@ -1,7 +1,7 @@
 //! `kill -9` with encryption: each message is stored once and opens, and an audit needs no key.
 
 use std::fs;
-use std::path::Path;
+use std::path::PathBuf;
 
 use serde_json::json;
 
@@ -14,7 +14,11 @@ use crate::support::{
 const MESSAGES_PER_KILL: u64 = 200;
 
 /// `JETSINK_KILLS` sets how often the daemon is killed.
-async fn survives_kills(rig: &Rig, settings: &Settings, folder: &Path) {
+async fn survives_kills(
+    rig: &Rig,
+    settings: &Settings,
+    files: impl Future<Output = PathBuf> + Send,
+) {
     let kills: u64 = number_from_env("JETSINK_KILLS", 3);
     let keys = Keys::new().await;
     let settings = keys.encrypting(settings, &["a"]);
@@ -36,6 +40,7 @@ async fn survives_kills(rig: &Rig, settings: &Settings, folder: &Path) {
     rig.drained().await;
     daemon.stop().await;
 
+    let folder = &files.await;
     for path in files_below(folder) {
         assert_hidden(&path.display().to_string(), fs::read(&path).unwrap());
     }
@@ -83,7 +88,10 @@ async fn survives_kills(rig: &Rig, settings: &Settings, folder: &Path) {
 #[tokio::test]
 async fn into_files() {
     let rig = RigPlan::redelivering().start().await;
-    survives_kills(&rig, &rig.settings_with_usual_limits(), &rig.sink()).await;
+    survives_kills(&rig, &rig.settings_with_usual_limits(), async {
+        rig.sink()
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -94,5 +102,6 @@ async fn into_a_bucket() {
     settings
         .set("sink.object_store.format", "ndjson")
         .set("delivery.batch_size", 40);
-    survives_kills(&rig, &settings, &bucket.folder().join("archive")).await;
+    let files = async { bucket.files().await.join("archive") };
+    survives_kills(&rig, &settings, files).await;
 }

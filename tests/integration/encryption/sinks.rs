@@ -248,7 +248,7 @@ async fn parquet_has_only_envelopes() {
     let mut settings = sandbox.settings("parquet", "sink.object_store.format = 'parquet'");
     bucket.choose(&mut settings);
     sandbox.store(&[], "parquet", &settings).await;
-    let objects = bucket.folder().join("archive/**/*.parquet");
+    let objects = bucket.files().await.join("archive/**/*.parquet");
     let rows = sandbox.keys.path("rows.json");
     let export = format!(
         "COPY (FROM '{}') TO '{rows}' (FORMAT json)",

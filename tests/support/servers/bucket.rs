@@ -1,19 +1,29 @@
-//! A real S3 server, versitygw, with one bucket. It keeps each object as a file, and DuckDB reads them.
+//! A real S3 server with one bucket: versitygw, or with `JETSINK_S3=seaweedfs` SeaweedFS. DuckDB
+//! reads the objects as files.
 
 use std::fs::{self, File};
-use std::path::PathBuf;
-use std::process::{Child, Stdio};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
 
 use rustix::fs::{XattrFlags, setxattr};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::net::TcpStream;
 
+use super::seaweedfs::SeaweedFs;
 use crate::support::{Proxy, Settings, clean_command, eventually, free_port, output_of, tool};
+
+#[derive(Debug)]
+enum S3Server {
+    /// Keeps each object as a file.
+    Versitygw,
+    SeaweedFs(SeaweedFs),
+}
 
 /// The server, on a loopback port that it keeps over restarts, behind a proxy.
 #[derive(Debug)]
 pub(crate) struct Bucket {
+    server: S3Server,
     directory: TempDir,
     port: u16,
     secret: String,
@@ -27,34 +37,36 @@ impl Bucket {
     pub(crate) async fn start() -> Self {
         let (directory, secret) = (tempfile::tempdir().unwrap(), "secret-of-jetsink".to_owned());
         let port = free_port();
+        let server = match std::env::var("JETSINK_S3").as_deref() {
+            Err(_) | Ok("versitygw") => S3Server::Versitygw,
+            Ok("seaweedfs") => S3Server::SeaweedFs(SeaweedFs::new(port)),
+            Ok(other) => panic!("JETSINK_S3 is {other}, and must be versitygw or seaweedfs"),
+        };
         let mut bucket = Self {
+            server,
             directory,
             port,
             secret,
             child: None,
             proxy: Proxy::start(port).await,
         };
-        fs::create_dir_all(bucket.folder()).unwrap();
+        fs::create_dir_all(bucket.object_directory()).unwrap();
         fs::write(bucket.key(), &bucket.secret).unwrap();
-        let guest = json!({ "access": "guest", "secret": bucket.secret, "role": "user" });
-        let users = json!({ "accessAccounts": { "guest": guest } });
-        fs::write(
-            bucket.directory.path().join("users.json"),
-            users.to_string(),
-        )
-        .unwrap();
         bucket.restart().await;
         bucket
     }
 
     /// Sets the bucket policy: the access key `guest` may do only these actions.
-    pub(crate) fn allow_guest(&self, actions: &[&str]) {
+    pub(crate) async fn allow_guest(&self, actions: &[&str]) {
         let policy = json!({ "Statement": [{ "Effect": "Allow", "Principal": "guest", "Action": actions,
                                              "Resource": ["arn:aws:s3:::events", "arn:aws:s3:::events/*"] }] });
-        self.set_policy(&policy);
+        self.set_policy(&policy).await;
     }
 
-    pub(crate) fn set_policy(&self, policy: &serde_json::Value) {
+    pub(crate) async fn set_policy(&self, policy: &serde_json::Value) {
+        if let S3Server::SeaweedFs(server) = &self.server {
+            return server.set_policy(policy, &self.secret).await;
+        }
         setxattr(
             self.folder(),
             "user.policy",
@@ -74,13 +86,10 @@ impl Bucket {
     pub(crate) async fn restart(&mut self) {
         self.kill();
         let log = File::create(self.directory.path().join("log")).unwrap();
-        let mut command = clean_command(tool("versitygw"));
-        command.arg("--iam-dir").arg(self.directory.path());
-        command.args(["--access", "jetsink", "--secret", &self.secret, "--port"]);
-        command
-            .arg(format!("127.0.0.1:{}", self.port))
-            .arg("posix")
-            .arg(self.directory.path().join("buckets"));
+        let mut command = match &self.server {
+            S3Server::Versitygw => self.versitygw_command(),
+            S3Server::SeaweedFs(server) => server.command(self.directory.path(), &self.secret),
+        };
         command
             .stdin(Stdio::null())
             .stdout(log.try_clone().unwrap())
@@ -93,6 +102,25 @@ impl Bucket {
                 .map_err(|error| error.to_string())
         })
         .await;
+        if let S3Server::SeaweedFs(server) = &self.server {
+            server.takes_uploads(&self.secret).await;
+        }
+    }
+
+    /// Writes the users, and returns the command that starts versitygw.
+    fn versitygw_command(&self) -> Command {
+        let directory = self.directory.path();
+        let guest = json!({ "access": "guest", "secret": self.secret, "role": "user" });
+        let users = json!({ "accessAccounts": { "guest": guest } });
+        fs::write(directory.join("users.json"), users.to_string()).unwrap();
+        let mut command = clean_command(tool("versitygw"));
+        command.arg("--iam-dir").arg(directory);
+        command.args(["--access", "jetsink", "--secret", &self.secret, "--port"]);
+        command
+            .arg(format!("127.0.0.1:{}", self.port))
+            .arg("posix")
+            .arg(directory.join("buckets"));
+        command
     }
 
     /// Kills the server (SIGKILL), if it runs.
@@ -103,8 +131,31 @@ impl Bucket {
         }
     }
 
-    /// The objects as files.
+    /// Returns a directory that has the present objects as files.
+    pub(crate) async fn files(&self) -> PathBuf {
+        let directory = self.object_directory();
+        if let S3Server::SeaweedFs(server) = &self.server {
+            server.download(&directory).await;
+        }
+        directory
+    }
+
+    /// Adds, changes or removes objects, as the files of a directory.
+    pub(crate) async fn edit(&self, change: impl FnOnce(&Path) + Send) {
+        let directory = self.files().await;
+        change(&directory);
+        if let S3Server::SeaweedFs(server) = &self.server {
+            server.upload(&directory).await;
+        }
+    }
+
+    /// The directory in which the server itself keeps the objects. Only versitygw has one.
     pub(crate) fn folder(&self) -> PathBuf {
+        assert!(matches!(self.server, S3Server::Versitygw));
+        self.object_directory()
+    }
+
+    fn object_directory(&self) -> PathBuf {
         self.directory.path().join("buckets/events")
     }
 
@@ -127,7 +178,7 @@ impl Bucket {
         } else {
             "read_json"
         };
-        let files = format!("{}/archive/**/*.{format}", self.folder().display());
+        let files = format!("{}/archive/**/*.{format}", self.files().await.display());
         let sql = format!("SELECT {columns} FROM {reader}('{files}') ORDER BY ALL");
         let mut duckdb = clean_command(tool("duckdb"));
         duckdb.args(["-csv", "-noheader", "-c", &sql]);

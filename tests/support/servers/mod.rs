@@ -3,13 +3,15 @@
 mod bucket;
 mod clickhouse;
 mod collector;
+mod elasticsearch;
 pub(crate) mod iceberg;
 #[cfg(feature = "kafka")]
 mod kafka;
 mod mosquitto;
 mod mysql;
-mod opensearch;
 pub(crate) mod postgres;
+mod search;
+mod seaweedfs;
 mod template;
 
 pub(crate) use bucket::Bucket;
@@ -20,5 +22,5 @@ pub(crate) use iceberg::{IcebergCatalog, IcebergReader};
 pub(crate) use kafka::{Isolation, Kafka, KafkaClient, PLAIN_PASSWORD, stream_sequence_of};
 pub(crate) use mosquitto::Mosquitto;
 pub(crate) use mysql::Mysql;
-pub(crate) use opensearch::OpenSearch;
 pub(crate) use postgres::{Pooler, Postgres};
+pub(crate) use search::{SearchEngine, SearchServer};

@@ -94,7 +94,9 @@ async fn deleted_and_doubled_records_of_a_bucket_are_named_and_repaired() {
     bucket.choose(settings.unset("sink"));
     settings.set("sink.object_store.format", "ndjson");
     let total = store_with_kills(&rig, &mut settings).await;
-    edit_records(&bucket.folder(), &REMOVED, &DOUBLED);
+    bucket
+        .edit(|files| edit_records(files, &REMOVED, &DOUBLED))
+        .await;
     let after = finds_and_repairs(&settings, &MISSING).await;
     assert_eq!(after["doubled"], json!(["2", "500", "1000"]));
     assert_eq!(bucket.counts("ndjson").await, (total + 3, total));
@@ -115,21 +117,25 @@ async fn every_format_of_a_bucket_is_read_with_a_key_that_may_not_write() {
     }
     let mut reader = settings.clone();
     reader.set("sink.object_store.access_key_id", "guest");
-    bucket.allow_guest(&["s3:GetObject", "s3:ListBucket"]);
+    bucket.allow_guest(&["s3:GetObject", "s3:ListBucket"]).await;
     assert_eq!(counts(&audit(&reader, &[]).await), json!({ "stored": 3 }));
 
-    let objects = files_below(&bucket.folder());
-    fs::copy(&objects[0], objects[0].with_file_name("copy.ndjson.zst")).unwrap();
-    fs::write(&objects[2], "not Parquet").unwrap();
+    let objects = files_below(&bucket.files().await);
+    bucket
+        .edit(|_| {
+            fs::copy(&objects[0], objects[0].with_file_name("copy.ndjson.zst")).unwrap();
+            fs::write(&objects[2], "not Parquet").unwrap();
+        })
+        .await;
     let report = audit(&reader, &[]).await;
     assert_eq!(report["doubled"], json!(["1"]));
     let warning = report["warnings"][0].as_str().unwrap();
     assert!(warning.contains(".parquet cannot be read"), "{warning}");
-    fs::remove_file(&objects[2]).unwrap();
+    bucket.edit(|_| fs::remove_file(&objects[2]).unwrap()).await;
     finds_and_repairs(&settings, &["3"]).await;
     assert_eq!(bucket.counts("parquet").await, (1, 1));
 
-    bucket.allow_guest(&["s3:ListBucket"]);
+    bucket.allow_guest(&["s3:ListBucket"]).await;
     let denied = crate::support::jetsink(&reader, &["audit"]).await;
     assert_eq!(denied.code, Some(69), "{}", denied.text());
 }

@@ -224,7 +224,7 @@ async fn parquet_objects_return_what_was_sent() {
             .set("sink.object_store.partition", "none");
         let columns = generate(&DECLARED, seed);
         deliver(&rig, &mut settings, "object_store", &columns).await;
-        let files = bucket.folder().join("archive/*.parquet");
+        let files = bucket.files().await.join("archive/*.parquet");
         let wrong = differences(&columns, ["read_parquet", "file"], &files).await;
         assert!(wrong.is_empty(), "seed {seed}:\n{}", wrong.join("\n"));
     }

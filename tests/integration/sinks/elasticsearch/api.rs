@@ -4,14 +4,20 @@ use bytes::Bytes;
 use reqwest::Client;
 use serde_json::{Value, json};
 
+use crate::servers::{SearchEngine, SearchServer};
+
 #[derive(Clone)]
 pub(crate) struct Api {
     client: Client,
+    engine: SearchEngine,
+    /// The URL for the requests of the tests themselves.
+    admin_url: String,
+    /// The URL for jetsink, with its credentials if the server needs any.
     pub(crate) url: String,
 }
 
 impl Api {
-    pub(super) fn new(url: String) -> Self {
+    pub(super) fn new(server: &SearchServer, url: String) -> Self {
         let provider = rustls::crypto::aws_lc_rs::default_provider();
         let tls = rustls::ClientConfig::builder_with_provider(provider.into())
             .with_safe_default_protocol_versions()
@@ -21,15 +27,25 @@ impl Api {
         // An idle connection would be dead after a restart of the server.
         let client = Client::builder().no_proxy().pool_max_idle_per_host(0);
         let client = client.tls_backend_preconfigured(tls).build().unwrap();
-        Self { client, url }
+        Self {
+            client,
+            engine: server.engine,
+            admin_url: server.url(),
+            url,
+        }
+    }
+
+    /// Sends a request with the privileges of jetsink.
+    pub(super) async fn forward(&self, line: &str, body: Bytes) -> reqwest::Result<(u16, Bytes)> {
+        self.request(&self.url, line, body).await
     }
 
     /// `line` is like `GET /orders/_mapping`.
-    pub(super) async fn raw(&self, line: &str, body: Bytes) -> reqwest::Result<(u16, Bytes)> {
+    async fn request(&self, url: &str, line: &str, body: Bytes) -> reqwest::Result<(u16, Bytes)> {
         let (method, target) = line.split_once(' ').unwrap();
         let request = self
             .client
-            .request(method.parse().unwrap(), format!("{}{target}", self.url));
+            .request(method.parse().unwrap(), format!("{url}{target}"));
         let request = request.header("Content-Type", "application/json");
         let response = request.body(body).send().await?;
         Ok((response.status().as_u16(), response.bytes().await?))
@@ -38,7 +54,7 @@ impl Api {
     pub(super) async fn try_send(&self, line: &str, body: Value) -> Result<Value, String> {
         let body = Some(body).filter(|body| !body.is_null());
         let body = body.map(|body| body.to_string()).unwrap_or_default();
-        match self.raw(line, body.into()).await {
+        match self.request(&self.admin_url, line, body.into()).await {
             Ok((200..300, body)) => Ok(serde_json::from_slice(&body).unwrap()),
             other => Err(format!("{line}: {other:?}")),
         }
@@ -47,6 +63,40 @@ impl Api {
     /// Sends a request that must succeed. `Value::Null` stands for no body.
     pub(super) async fn send(&self, line: &str, body: Value) -> Value {
         self.try_send(line, body).await.unwrap()
+    }
+
+    /// Creates an empty data stream from its index template.
+    pub(super) async fn create_data_stream(&self, name: &str) {
+        if self.has_data_stream_api() {
+            self.send(&format!("PUT /_data_stream/{name}"), Value::Null)
+                .await;
+        } else {
+            // The server creates the data stream first, and then refuses a document without a time.
+            let refused = self
+                .try_send(&format!("POST /{name}/_doc"), json!({}))
+                .await;
+            assert!(refused.unwrap_err().contains("@timestamp"));
+        }
+    }
+
+    /// Creates a data stream at a server where jetsink cannot.
+    pub(super) async fn prepare_data_stream(&self, name: &str) {
+        if !self.has_data_stream_api() {
+            self.create_data_stream(name).await;
+        }
+    }
+
+    /// Fewer indices make the restarts faster.
+    pub(super) async fn delete_indices(&self) {
+        if self.has_data_stream_api() {
+            self.send("DELETE /_data_stream/*", Value::Null).await;
+        }
+        self.send("DELETE /*", Value::Null).await;
+    }
+
+    /// Elasticsearch's distribution for tests lacks the module with `/_data_stream`.
+    pub(super) fn has_data_stream_api(&self) -> bool {
+        self.engine == SearchEngine::OpenSearch
     }
 
     async fn refresh(&self, index: &str) {

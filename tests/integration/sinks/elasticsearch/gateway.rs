@@ -1,5 +1,5 @@
-//! A reverse proxy before the server, below the path `/search`. It adds what the server of the tests
-//! lacks: authentication, privileges, TLS, and items that fail on demand.
+//! A reverse proxy before the server, below the path `/search`. It adds what the OpenSearch of the
+//! tests lacks: authentication, privileges, TLS, and items that fail on demand.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -162,7 +162,7 @@ async fn forward(
 }
 
 async fn send(api: &Api, line: &str, body: Bytes) -> Result<(u16, Bytes), StatusCode> {
-    let response = api.raw(line, body).await;
+    let response = api.forward(line, body).await;
     response.map_err(|_| StatusCode::BAD_GATEWAY)
 }
 

@@ -107,6 +107,7 @@ pub(super) async fn a_data_stream_rolls_over(api: &Api) {
         "template": { "settings": { "refresh_interval": -1 } },
     });
     api.send("PUT /_index_template/events", template).await;
+    api.prepare_data_stream("events").await;
     stores_once_across_rollovers(api, "events", "").await;
     for (keys, kind, cause) in [
         ("record = 'payload'", "Refused", "@timestamp"),
@@ -117,7 +118,6 @@ pub(super) async fn a_data_stream_rolls_over(api: &Api) {
         let failed = write_now(&*sink, messages([31])).await;
         assert_faults(&failed, &[(31, kind, cause)]);
     }
-    api.send("DELETE /_data_stream/events", Value::Null).await;
 }
 
 pub(super) async fn an_alias_rolls_over(api: &Api) {

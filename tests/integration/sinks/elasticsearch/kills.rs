@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::api::Api;
 use super::daemon_settings;
-use crate::servers::OpenSearch;
+use crate::servers::SearchServer;
 use crate::support::audit::{audit, counts};
 use crate::support::{Daemon, RigPlan, ensure, eventually_promptly, number_from_env, small};
 
@@ -12,7 +12,7 @@ const MESSAGES_PER_KILL: u64 = 100;
 
 /// `JETSINK_KILLS` sets how often the daemon is killed, and `JETSINK_DESTINATION_KILLS` in how many
 /// of these rounds the server is killed first.
-pub(super) async fn store_each_message_once(server: &mut OpenSearch, api: &Api) {
+pub(super) async fn store_each_message_once(server: &mut SearchServer, api: &Api) {
     let kills = number_from_env("JETSINK_KILLS", 3_u64);
     let server_kills = number_from_env("JETSINK_DESTINATION_KILLS", 1_u64).min(kills);
     let rig = RigPlan::redelivering().start().await;

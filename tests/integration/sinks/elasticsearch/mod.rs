@@ -1,5 +1,5 @@
-//! The elasticsearch sink at a real OpenSearch. The server starts once, and each part has indices of
-//! its own.
+//! The elasticsearch sink at a real OpenSearch, and in `nightly` at Elasticsearch. The server starts
+//! once, and each part has indices of its own.
 
 pub(crate) mod api;
 mod conformance;
@@ -10,6 +10,7 @@ mod keys;
 mod kills;
 mod mappings;
 mod network;
+mod nightly;
 mod settings;
 mod types;
 
@@ -28,7 +29,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use self::api::Api;
-use crate::servers::OpenSearch;
+use crate::servers::SearchServer;
 use crate::support::{Rig, Settings};
 
 /// A value that no log, error or dead letter's cause may show.
@@ -111,8 +112,16 @@ async fn run(parts: Vec<Part<'_>>) -> Vec<&'static str> {
     reason = "the parts share the thread of their test"
 )]
 pub(crate) async fn at_opensearch() {
-    let mut server = OpenSearch::start().await;
-    let api = &Api::new(server.url());
+    let server = SearchServer::opensearch().await;
+    let api = Api::new(&server, server.url());
+    run_all_parts(server, &api).await;
+}
+
+#[allow(
+    clippy::future_not_send,
+    reason = "the parts share the thread of their test"
+)]
+async fn run_all_parts(mut server: SearchServer, api: &Api) {
     // These block the thread while they read the index, so they run without the others.
     let mut failed = run(parts![conformance::conforms(api)]).await;
     failed.extend(run(parts![conformance::follows_the_rule_of_blame(api)]).await);
@@ -132,7 +141,7 @@ pub(crate) async fn at_opensearch() {
         network::credentials_and_tls(api),
         network::limits_of_a_proxy(api),
         crate::encryption::sinks::elasticsearch_has_only_envelopes(api),
-        super::reused_sequences::reach_elasticsearch(server.url(), api),
+        super::reused_sequences::reach_elasticsearch(api.url.clone(), api),
     ];
     failed.extend(run(side_by_side).await);
     let side_by_side = parts![
@@ -148,8 +157,7 @@ pub(crate) async fn at_opensearch() {
     ];
     failed.extend(run(side_by_side).await);
     failed.extend(run(parts![daemon::bad_messages_throttling_and_the_audit(api)]).await);
-    // Fewer indices make the restarts faster.
-    api.send("DELETE /*", Value::Null).await;
+    api.delete_indices().await;
     let networked = super::networked::elasticsearch::survives_its_network(&mut server, api);
     failed.extend(run(parts![networked]).await);
     failed.extend(run(parts![kills::store_each_message_once(&mut server, api)]).await);

@@ -6,6 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use jetsink::testing::conformance::{large_message, message, messages, write_now};
 use serde_json::Value;
+use url::Url;
 
 use super::api::Api;
 use super::gateway::Gateway;
@@ -113,11 +114,16 @@ pub(super) async fn hosted_services(api: &Api) {
 pub(super) async fn another_node_takes_compressed_requests(api: &Api) {
     // The first node takes connections and never responds, and the second takes none.
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let first = format!("http://{}", silent.local_addr().unwrap());
+    let mut first = Url::parse(&api.url).unwrap();
+    // Only the first URL has the credentials.
+    let third = first.origin().ascii_serialization();
+    first
+        .set_port(Some(silent.local_addr().unwrap().port()))
+        .unwrap();
     let second = format!("http://127.0.0.1:{}", free_port());
-    let nodes = [&second, &api.url];
+    let nodes = [second, third];
     let keys = format!("index = 'nodes'\ncompression = 'gzip'\nnodes = {nodes:?}");
-    let sink = open(&first, &keys).await;
+    let sink = open(first.as_str(), &keys).await;
     drop(silent);
     for sequence in 1..=3 {
         assert_eq!(write_now(&*sink, messages([sequence])).await, []);

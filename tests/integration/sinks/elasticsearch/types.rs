@@ -33,6 +33,7 @@ pub(super) async fn hold_under_a_template_of_the_user(api: &Api) {
     let before = findings(&api.url, conflict).await;
     assert!(before.contains("code is long instead of ip"), "{before}");
 
+    api.prepare_data_stream("logs").await;
     let keys = format!("index = 'logs'\n{TOTAL}");
     let sink = open(&api.url, &keys).await;
     for first in [1, 3] {
@@ -43,7 +44,9 @@ pub(super) async fn hold_under_a_template_of_the_user(api: &Api) {
     let query = "order.total:>10.5 AND payload.item:teapot";
     assert_eq!(api.count("logs", query).await, 3);
     let advice = findings(&api.url, &keys).await;
-    assert!(advice.contains("template lacks order.total"), "{advice}");
+    // Only `/_data_stream` names the template of a data stream.
+    let names_the_field = advice.contains("template lacks order.total");
+    assert_eq!(names_the_field, api.has_data_stream_api(), "{advice}");
 
     let later = "fields.later = { from = 'payload.total', type = 'double' }";
     let sink = open(&api.url, &format!("{conflict}\n{later}")).await;
@@ -58,7 +61,6 @@ pub(super) async fn hold_under_a_template_of_the_user(api: &Api) {
     roll_over(api, "logs").await;
     write_orders(&*open(&gateway.url(), &keys).await, 9).await;
     assert_eq!(api.sequences("logs").await, Vec::from_iter(1..=10));
-    api.send("DELETE /_data_stream/logs", Value::Null).await;
 }
 
 pub(super) async fn reach_the_write_index_of_an_alias(api: &Api) {
@@ -93,14 +95,13 @@ pub(super) async fn come_from_the_component_template(api: &Api) {
     let template =
         json!({ "index_patterns": ["composed"], "data_stream": {}, "composed_of": ["composed"] });
     api.send("PUT /_index_template/composed", template).await;
-    api.send("PUT /_data_stream/composed", Value::Null).await;
+    api.create_data_stream("composed").await;
     let gateway = Gateway::start(api).await;
     gateway.rules().forbids_put = true;
     write_orders(&*open(&gateway.url(), &keys).await, 1).await;
     let query = "order.total:>10.5 AND teapot";
     assert_eq!(api.count("composed", query).await, 1);
     assert_eq!(findings(&api.url, &keys).await, "");
-    api.send("DELETE /_data_stream/composed", Value::Null).await;
 }
 
 pub(super) async fn times_and_dotted_names(api: &Api) {

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use jetsink::delivery::Sink;
 
 use super::{Destination, run};
-use crate::servers::OpenSearch;
+use crate::servers::SearchServer;
 use crate::sinks::elasticsearch::api::Api;
 use crate::sinks::elasticsearch::gateway::Gateway;
 use crate::sinks::elasticsearch::open;
 use crate::support::Proxy;
 
 struct Networked<'a> {
-    server: &'a mut OpenSearch,
+    server: &'a mut SearchServer,
     api: &'a Api,
     gateway: Gateway,
     proxy: Proxy,
@@ -41,7 +41,7 @@ impl Destination for Networked<'_> {
     }
 }
 
-pub(crate) async fn survives_its_network(server: &mut OpenSearch, api: &Api) {
+pub(crate) async fn survives_its_network(server: &mut SearchServer, api: &Api) {
     let gateway = Gateway::start(api).await;
     let proxy = Proxy::start(gateway.port).await;
     let url = format!("http://sink:right@127.0.0.1:{}/search", proxy.port());

@@ -1,5 +1,6 @@
 //! The object_store sink with a real S3 server. DuckDB reads the objects as a table.
 
+mod listings;
 mod local;
 mod mock;
 mod providers;
@@ -13,6 +14,7 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use crate::servers::Bucket;
+use crate::support::audit::files_below;
 use crate::support::shell::{Shell, assert_ended};
 use crate::support::{
     Daemon, Rig, RigPlan, ServerKind, Settings, ensure, eventually, eventually_promptly, free_port,
@@ -180,28 +182,41 @@ async fn an_outage_of_the_store_costs_no_message() {
     ];
     let mut daemon = Daemon::start(&settings(&rig, &bucket, "parquet"), &its_clock);
     daemon.ready().await;
-    let (folder, key) = (bucket.folder(), bucket.key());
-    let aside = folder.with_extension("aside");
-    for outage in 0..4 {
+    for outage in 0..3 {
         match outage {
             0 => bucket.kill(),
-            1 => fs::rename(&folder, &aside).unwrap(),
-            2 => fs::write(&clock, "+1h").unwrap(),
+            1 => fs::write(&clock, "+1h").unwrap(),
             _ => bucket.change_secret("another-secret").await,
         }
         rig.client.publish_many("src.a", small(50)).await;
         daemon.not_ready_because("sink_down").await;
         match outage {
             0 => bucket.restart().await,
-            1 => fs::rename(&aside, &folder).unwrap(),
-            2 => fs::write(&clock, "+0").unwrap(),
-            _ => fs::write(&key, "another-secret").unwrap(),
+            1 => fs::write(&clock, "+0").unwrap(),
+            _ => fs::write(bucket.key(), "another-secret").unwrap(),
         }
         rig.drained().await;
         daemon.ready().await;
     }
     daemon.stop().await;
-    assert_eq!(bucket.counts("parquet").await, (200, 200));
+    assert_eq!(bucket.counts("parquet").await, (150, 150));
+    assert_eq!(rig.dead_letters().await, [0_u64; 0]);
+}
+
+#[tokio::test]
+async fn a_missing_bucket_costs_no_message() {
+    let rig = RigPlan::redelivering().start().await;
+    let bucket = Bucket::start().await;
+    let mut daemon = Daemon::start(&settings(&rig, &bucket, "parquet"), &[]);
+    daemon.ready().await;
+    let aside = bucket.folder().with_extension("aside");
+    fs::rename(bucket.folder(), &aside).unwrap();
+    rig.client.publish_many("src.a", small(50)).await;
+    daemon.not_ready_because("sink_down").await;
+    fs::rename(&aside, bucket.folder()).unwrap();
+    rig.drained().await;
+    daemon.ready().await;
+    assert_eq!(bucket.counts("parquet").await, (50, 50));
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
 }
 
@@ -213,13 +228,15 @@ async fn the_guarantee_follows_from_the_key_and_never_drops_while_jetsink_runs()
     );
     let mut settings = settings(&rig, &bucket, "parquet");
     settings.set("sink.object_store.access_key_id", "guest");
-    bucket.allow_guest(&["s3:PutObject", "s3:GetObject"]);
+    bucket.allow_guest(&["s3:PutObject", "s3:GetObject"]).await;
     let mut daemon = Daemon::start(&settings, &[]);
     daemon
         .not_ready_because("check that the credentials may list the bucket")
         .await;
 
-    bucket.allow_guest(&["s3:PutObject", "s3:GetObject", "s3:ListBucket"]);
+    bucket
+        .allow_guest(&["s3:PutObject", "s3:GetObject", "s3:ListBucket"])
+        .await;
     daemon.ready().await;
     assert!(
         daemon.log().contains("so it stores each message once"),
@@ -227,7 +244,7 @@ async fn the_guarantee_follows_from_the_key_and_never_drops_while_jetsink_runs()
         daemon.log()
     );
 
-    bucket.allow_guest(&["s3:PutObject"]);
+    bucket.allow_guest(&["s3:PutObject"]).await;
     rig.client.publish_many("src.a", small(50)).await;
     daemon
         .not_ready_because("to continue without deduplication")
@@ -385,11 +402,9 @@ async fn a_repair_of_a_bucket_from_flags_needs_the_typed_columns() {
         shell.publish("orders.new", 1).await;
         run("run", typed).await.assert_success();
     }
-    let lose = format!(
-        "rm $(find {} -name '*.parquet' | sort | head -1)",
-        bucket.folder().display()
-    );
-    shell.run(&lose).await.assert_success();
+    bucket
+        .edit(|files| fs::remove_file(&files_below(files)[0]).unwrap())
+        .await;
 
     for format in ["", "--format parquet"] {
         let refused = run("audit", &format!("{format} --repair 1 --yes")).await;

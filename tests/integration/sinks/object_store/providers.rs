@@ -48,6 +48,10 @@ async fn conforms_at(
         }
     })
     .await;
+    run_in_child_process(test, bucket, variables).await;
+}
+
+async fn run_in_child_process(test: &str, bucket: &str, variables: &[(&str, &str)]) {
     let mut suite = Command::from(clean_command(env::current_exe().unwrap()));
     suite
         .args(["--exact", test])
@@ -151,4 +155,29 @@ async fn the_sink_conforms_at_azure() {
         &variables,
     )
     .await;
+}
+
+mod nightly {
+    use std::{env, fs};
+
+    use super::{BUCKET, conforms, run_in_child_process};
+    use crate::servers::Bucket;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_sink_conforms_at_the_chosen_s3_server() {
+        if let Ok(bucket) = env::var(BUCKET) {
+            return conforms(&bucket).await;
+        }
+        let bucket = Bucket::start().await;
+        let secret = fs::read_to_string(bucket.key()).unwrap();
+        let variables = [
+            ("AWS_ENDPOINT", &*bucket.endpoint()),
+            ("AWS_ALLOW_HTTP", "true"),
+            ("AWS_ACCESS_KEY_ID", "jetsink"),
+            ("AWS_SECRET_ACCESS_KEY", &secret),
+        ];
+        let test =
+            "sinks::object_store::providers::nightly::the_sink_conforms_at_the_chosen_s3_server";
+        run_in_child_process(test, "s3://events", &variables).await;
+    }
 }

@@ -42,10 +42,10 @@ async fn no_message_is_in_the_bucket_twice() {
             server_with_changed_creation_time().await,
             Bucket::start().await,
         );
-        copy_folder(
-            &written("bucket").join(folder),
-            &bucket.folder().join("archive"),
-        );
+        let objects = written("bucket").join(folder);
+        bucket
+            .edit(|files| copy_folder(&objects, &files.join("archive")))
+            .await;
         let mut settings = settings(&rig, &bucket, format);
         if let Some(partition) = partition {
             settings.set("sink.object_store.partition", partition);

@@ -1,0 +1,58 @@
+//! The searches of a whole archive. S3 servers differ in what they list after an offset.
+
+use jetsink::message::envelope::SourceNames;
+use jetsink::sinks::SinkSettings as _;
+use jetsink::sinks::object_store::ObjectStoreSettings;
+use jetsink::testing::conformance::{EPOCH, message, messages, write_now};
+
+use crate::servers::Bucket;
+
+fn settings(
+    bucket: &Bucket,
+    prefix: &str,
+    partition: &str,
+    column_type: &str,
+) -> ObjectStoreSettings {
+    let endpoint = bucket.endpoint();
+    let key = bucket.key();
+    let text = format!(
+        "url = 's3://events/{prefix}'
+         endpoint = '{endpoint}'
+         access_key_id = 'jetsink'
+         secret_access_key_file = {key:?}
+         format = 'parquet'
+         partition = '{partition}'
+         columns.number = {{ from = 'stream_sequence', type = '{column_type}' }}"
+    );
+    toml::from_str(&text).unwrap()
+}
+
+#[tokio::test]
+async fn a_search_finds_the_objects_of_its_own_prefix_and_no_others() {
+    let bucket = Bucket::start().await;
+    let source = SourceNames::shared("ORDERS", "sink");
+    let times = message(1).stored_at..=message(9).stored_at;
+    // Each archive has fewer messages than the neighbours that sort after it.
+    for (prefix, partition, count) in [
+        ("state", "key={tokens[1]}", 6),
+        ("all/d", "none", 5),
+        ("all/c", "subject", 4),
+        ("all/b", "{timestamp:%Y/%m/%d}", 3),
+        ("all/a", "{tokens[1]}/{timestamp:%Y}", 2),
+    ] {
+        let sink = settings(&bucket, prefix, partition, "integer")
+            .open(&source)
+            .await
+            .unwrap();
+        sink.note_stream(EPOCH - 1).await;
+        assert_eq!(write_now(&*sink, messages(1..=count)).await, []);
+        let found = sink.count_remembered(1..=9, times.clone()).await;
+        assert_eq!(found, Some(count), "{prefix}");
+
+        let changed = settings(&bucket, prefix, partition, "text");
+        let findings = changed.check_destination(&source).await.findings;
+        let warning = format!("integer in the stored object {prefix}/");
+        let has_warning = findings.iter().any(|found| found.text().contains(&warning));
+        assert!(has_warning, "{prefix}: {findings:?}");
+    }
+}
