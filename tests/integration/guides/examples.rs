@@ -3,12 +3,15 @@
 
 use std::fs;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::blocks;
 use crate::servers::{Bucket, Clickhouse, Isolation, KafkaClient, Mosquitto, Mysql, Postgres};
 use crate::support::shell::Shell;
-use crate::support::{Endpoint, ServerKind, Subscriber, ensure, eventually, free_port, tool};
+use crate::support::{
+    Endpoint, RigPlan, ServerKind, Settings, Subscriber, ensure, eventually, free_port, jetsink,
+    tool,
+};
 
 const PROJECT: &str = env!("CARGO_MANIFEST_DIR");
 const ORDER: &str = r#"{"order":17}"#;
@@ -263,16 +266,75 @@ async fn object_store_with_the_least_policy() {
     let policy = example
         .block("json")
         .replace(r#""Effect""#, r#""Principal": "guest", "Effect""#);
-    bucket.set_policy(&serde_json::from_str(&policy).unwrap());
+    bucket
+        .set_policy(&serde_json::from_str(&policy).unwrap())
+        .await;
     example.try_it().await;
     let check = example.block("sh").lines().last().unwrap();
     example.assert_output(check).await;
     let query = format!(
         "'{}' -csv -noheader -c \"SELECT count(*) FROM '{}/orders/**/*.parquet'\"",
         tool("duckdb").display(),
-        bucket.folder().display()
+        bucket.files().await.display()
     );
     assert_eq!(example.run(&query).await.trim(), "2");
+}
+
+#[tokio::test]
+async fn a_table_is_rebuilt_from_the_stream() {
+    let example = Example::new("tables#Rebuilding a table").await;
+    example
+        .run("jetsink run --stream ORDERS --to sqlite:orders.db --until-end")
+        .await;
+    example.run_commands().await;
+    let rows = example
+        .run("sqlite3 orders.db 'SELECT id FROM orders_v2'")
+        .await;
+    assert_eq!(rows, "17\n");
+}
+
+#[tokio::test]
+async fn a_row_that_debezium_deletes_keeps_its_values() {
+    let events = [
+        json!({ "op": "c", "source": {}, "after": { "id": 1, "name": "kept" } }),
+        json!({ "op": "c", "source": {}, "after": { "id": 2, "name": "old" } }),
+        json!({ "op": "u", "source": {}, "after": { "id": 2, "name": "new" } }),
+        json!({ "op": "d", "source": {}, "before": { "id": 1, "name": null } }),
+    ];
+    let rows = customers_after("Keeping the rows that Debezium deletes", &events).await;
+    assert_eq!(rows, ["1|kept|t", "2|new|f"]);
+}
+
+#[tokio::test]
+async fn a_flattened_debezium_event_deletes_its_row() {
+    let events = [
+        json!({ "id": 1, "name": "gone", "__deleted": "false" }),
+        json!({ "id": 2, "name": "kept", "__deleted": "false" }),
+        json!({ "id": 1, "name": null, "__deleted": "true" }),
+    ];
+    let rows = customers_after("Flattened Debezium events", &events).await;
+    assert_eq!(rows, ["2|kept"]);
+}
+
+/// Runs a recipe with these events and a tombstone. Returns the rows of its table.
+async fn customers_after(heading: &str, events: &[Value]) -> Vec<String> {
+    let rig = RigPlan::unlimited_deliveries().start().await;
+    let server = Postgres::start().await;
+    let recipe = guide(&format!("table-recipes#{heading}"));
+    server.sql(blocks(&recipe, "sql")[0]).await;
+    for event in events {
+        rig.client.publish("src.customers", event.to_string()).await;
+    }
+    rig.client.publish("src.customers", "").await;
+    let mut settings = rig.settings();
+    settings
+        .merge(&Settings::parse(blocks(&recipe, "toml")[0]))
+        .set("sink.postgres.url", server.url());
+    jetsink(&settings, &["run", "--until-end"])
+        .await
+        .assert_success();
+    assert_eq!(rig.dead_letters().await, [0_u64; 0]);
+    server.sql("SELECT * FROM customers ORDER BY id").await
 }
 
 #[tokio::test]
