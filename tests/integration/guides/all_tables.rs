@@ -203,7 +203,12 @@ async fn plain_events_fill_an_empty_database_with_a_table_for_each_subject() {
             .publish(subject, json!({ "origin": subject }).to_string())
             .await;
     }
-    replica.run_without_replica().await.assert_success();
+    let section = guide("all-at-once#A table for each subject").replace("EVENTS", "CDC");
+    let shown = "postgres://jetsink@127.0.0.1/reports";
+    let script = replica
+        .database
+        .backfill_script(blocks(&section, "sh")[0], shown);
+    replica.shell.run(&script).await.assert_success();
     for (subject, table) in tables {
         assert_eq!(
             replica

@@ -32,10 +32,14 @@ async fn files_pipes_exports_and_batches_get_the_same_lines() {
         );
     }
     let endpoint = Endpoint::start();
-    let line = format!(
-        "{RUN} --to {} --format text --set sink.http.batch=lines --set sink.http.concurrency=1",
-        endpoint.url()
-    );
+    let page = include_str!("../../../../docs/guides/http-sink.md");
+    let recipe = page
+        .lines()
+        .find(|line| line.contains("ntfy.example"))
+        .unwrap();
+    let line = format!("{recipe} --until-end")
+        .replace("ALERTS", "ORDERS")
+        .replace("https://ntfy.example/alerts", &endpoint.url());
     shell.run(&line).await.assert_success();
     let requests = endpoint.accepted();
     let bodies: Vec<_> = requests.iter().map(|request| &*request.body).collect();

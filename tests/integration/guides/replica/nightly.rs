@@ -155,6 +155,9 @@ async fn a_copy_from_real_debezium_equals_its_source() {
     let url = format!("postgres://jetsink@127.0.0.1:{}/postgres", server.port());
     let mut replica = Replica::new(Database::Postgres(server)).await;
     replica.shell.variables.push(("PGPASSWORD", "right"));
+    let setup = replica.section("Set up Debezium");
+    let new_stream = format!("nats stream rm --force CDC && {}", blocks(&setup, "sh")[0]);
+    replica.shell.run(&new_stream).await.assert_success();
     let recipe = replica
         .section("Make the copy")
         .replace(SHOWN_DATABASE, &url);
