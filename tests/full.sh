@@ -138,10 +138,10 @@ cargo_test() {
 
 test_sink() {
     tests/tools.sh "${install[@]}" kafka-build nats-server nats-server-2.9 "${servers[@]}" &&
-        cargo_test --lib --test end_to_end --test integration -- --skip timing:: "${filters[@]}"
+        cargo_test --lib --test end_to_end --test integration -- --skip timing:: --skip nightly:: "${filters[@]}"
 }
 
-# The filters of the next four stages put each test into exactly one of them.
+# The filters put each test into one of the stages timing, jvm, ordinary and servers.
 test_timing() {
     run_programs '*' --test-threads "$(nproc)" timing::
 }
@@ -158,8 +158,7 @@ test_ordinary() {
     return "$status"
 }
 
-# Repeats scenarios of the ordinary stage with more seeds, more messages or for longer, and runs
-# the modules named `nightly`.
+# Repeats scenarios of the ordinary stage with more seeds, more messages or for longer.
 test_nightly() {
     local status=0
     JETSINK_NIGHTLY=1 run_programs simulation seeds::seeded_runs url_order::the_order poison_anywhere flaps_for_hours || status=1
@@ -167,7 +166,22 @@ test_nightly() {
     JETSINK_LEDGER_MESSAGES=20000 JETSINK_KILLS=4 run_programs integration ledger::backlog || status=1
     JETSINK_TRIGGER_SEEDS=200 run_programs integration triggers::seeded || status=1
     JETSINK_REDRIVE_SEEDS=10000 run_programs jetsink redrive::model_test || status=1
-    tests/tools.sh "${install[@]}" debezium && run_programs integration nightly:: || status=1
+    return "$status"
+}
+
+# Runs the modules named `nightly`, which need further servers, and the tests of buckets at
+# SeaweedFS. docs/reference/tested.md gives the reason for each test that is left out.
+test_servers() {
+    local status=0
+    tests/tools.sh "${install[@]}" debezium elasticsearch weed prometheus alertmanager || return
+    run_programs integration nightly:: --skip observability:: || status=1
+    # The load of other tests would delay the scrapes.
+    run_programs integration observability::nightly:: || status=1
+    JETSINK_S3=seaweedfs run_programs integration --test-threads 4 \
+        object_store _a_bucket parquet_objects parquet_has_only_envelopes restore::guide \
+        --skip object_store::local --skip object_store::requests \
+        --skip a_missing_bucket --skip a_folder_that_the_store_refuses || status=1
+    JETSINK_S3=seaweedfs run_programs compatibility a_bucket_is_continued || status=1
     return "$status"
 }
 
@@ -197,8 +211,8 @@ for word in "$@"; do
         --built) is_built=yes ;;
         full) stages+=(tools manifests release build doctests timing jvm ordinary) ;;
         tests) stages+=(build doctests timing jvm ordinary) ;;
-        tools | manifests | release | build | doctests | timing | jvm | ordinary | features) stages+=("$word") ;;
-        nightly) stages+=(nightly features) ;;
+        tools | manifests | release | build | doctests | timing | jvm | ordinary | servers | features) stages+=("$word") ;;
+        nightly) stages+=(nightly servers features) ;;
         *)
             choose_sink "$word" || { printf 'no such stage or sink: %s\n' "$word" >&2; exit 2; }
             stages+=("$word")
@@ -218,6 +232,7 @@ for name in "${stages[@]}"; do
         jvm) ensure_built && stage jvm test_jvm ;;
         ordinary) ensure_built && stage ordinary test_ordinary ;;
         features) stage features check_features ;;
+        servers) ensure_built && stage servers test_servers ;;
         nightly) ensure_built && stage nightly test_nightly ;;
         *) choose_sink "$name" && stage "$name" test_sink ;;
     esac

@@ -21,7 +21,7 @@ concurrency:
 jobs:
   checks:
     runs-on: ubuntu-24.04
-    timeout-minutes: ${{ github.event_name == 'schedule' && 120 || 90 }}
+    timeout-minutes: ${{ github.event_name == 'schedule' && 150 || 90 }}
     container:
       # Debian 12 has nats-server 2.9, the oldest server that the tests cover.
       image: rust:1.95-bookworm
@@ -61,6 +61,11 @@ jobs:
           key: ci-${{ hashFiles('Cargo.*', '.github/workflows/ci.yml', 'tests/tools.sh', 'tests/nats_server.py', 'tests/support/servers/*.java') }}
           restore-keys: ci-
       - run: .ci/run
+      # SeaweedFS comes from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2
+        if: github.event_name == 'schedule'
+        with:
+          init-shell: none
       - run: tests/run.sh --built --install nightly
         if: github.event_name == 'schedule'
       # A new advisory can appear at any time, so it must not fail an unrelated change.
