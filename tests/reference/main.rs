@@ -26,6 +26,8 @@ mod example_file;
 #[cfg(test)]
 mod findings;
 #[cfg(test)]
+mod help;
+#[cfg(test)]
 mod json_fields;
 #[cfg(test)]
 mod keys;
