@@ -1,22 +1,62 @@
-//! A watcher makes dead letters, and a redrive sends their originals again. The baseline is
-//! `nats bench js pub async` with messages of about the size of a dead letter.
+//! A watcher makes dead letters, and a redrive sends their originals again. The baselines are bare
+//! loops that make the same requests at a second server.
 
 use futures_util::StreamExt as _;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::time::{Instant, timeout};
 
 use crate::shared::per_second;
-use crate::support::{DEADLINE, Daemon, Rig, Settings, clean_command, jetsink, output_of, tool};
-use crate::{Figure, backlog};
+use crate::support::{DEADLINE, Daemon, Rig, Settings, jetsink};
+use crate::{Figure, backlog, bare};
 
 pub(crate) async fn measure(messages: u64) -> [Figure; 2] {
-    let rig = backlog(messages).await;
-    let baseline = publish_rate(&rig, messages).await;
-    let figure = |name: &str, began: Instant| Figure {
-        name: name.to_owned(),
-        rate: per_second(messages, began.elapsed()),
-        baseline,
+    let (rig, settings) = with_advisories(messages).await;
+    let (bare_rig, _) = with_advisories(messages).await;
+    let bare_client = || bare_rig.client.core().clone();
+
+    let daemon = Daemon::start(&settings, &[]);
+    let watcher_rate = rate(messages, rig.client.has_stored("DLQ", messages)).await;
+    daemon.stop().await;
+    let letter = rig.client.message("DLQ", messages).await.unwrap();
+    let watcher = Figure {
+        name: "a watcher's dead letters".to_owned(),
+        rate: watcher_rate,
+        baseline: rate(
+            messages,
+            bare::watch(bare_client(), messages, letter.into()),
+        )
+        .await,
     };
+    bare_rig.client.has_stored("DLQ", messages).await;
+
+    let command = async {
+        let output = jetsink(&settings, &["dlq", "redrive", "--all", "--yes"]).await;
+        output.assert_success();
+    };
+    let redrive_rate = rate(messages, command).await;
+    let copy = rig.client.message("SRC", 2 * messages).await.unwrap();
+    let redrive = Figure {
+        name: "dlq redrive".to_owned(),
+        rate: redrive_rate,
+        baseline: rate(
+            messages,
+            bare::redrive(bare_client(), messages, copy.into()),
+        )
+        .await,
+    };
+    bare_rig.client.has_stored("SRC", 2 * messages).await;
+    [watcher, redrive]
+}
+
+async fn rate(messages: u64, work: impl Future<Output = ()>) -> f64 {
+    let began = Instant::now();
+    timeout(DEADLINE, work).await.unwrap();
+    per_second(messages, began.elapsed())
+}
+
+/// A server that has an advisory for each message, and the settings of a watcher for that server.
+async fn with_advisories(messages: u64) -> (Rig, Settings) {
+    let rig = backlog(messages).await;
     let mut settings = Settings::parse(
         "consumer = { stream = 'SRC', durable = 'w', mode = 'watch' }\ndead_letter.subject = 'dlq.w'",
     );
@@ -26,20 +66,7 @@ pub(crate) async fn measure(messages: u64) -> [Figure; 2] {
         .await
         .assert_success();
     terminate(&rig, messages).await;
-
-    let began = Instant::now();
-    let daemon = Daemon::start(&settings, &[]);
-    rig.client.has_stored("DLQ", messages).await;
-    let watcher = figure("a watcher's dead letters", began);
-    daemon.stop().await;
-
-    let began = Instant::now();
-    jetsink(&settings, &["dlq", "redrive", "--all", "--yes"])
-        .await
-        .assert_success();
-    let redrive = figure("dlq redrive", began);
-    rig.client.has_stored("SRC", 2 * messages).await;
-    [watcher, redrive]
+    (rig, settings)
 }
 
 /// An application gives up on each message.
@@ -57,24 +84,4 @@ async fn terminate(rig: &Rig, messages: u64) {
             .unwrap();
     }
     rig.drained().await;
-}
-
-async fn publish_rate(rig: &Rig, messages: u64) -> f64 {
-    rig.client
-        .create_stream(&json!({ "name": "BARE", "subjects": ["bare"] }))
-        .await;
-    let mut command = clean_command(tool("nats"));
-    command
-        .args(["--no-context", "--server", &rig.server.url()])
-        .args(["bench", "js", "pub", "async", "bare", "--stream", "BARE"])
-        .args([
-            "--no-progress",
-            "--size",
-            "1700",
-            "--msgs",
-            &messages.to_string(),
-        ]);
-    let began = Instant::now();
-    output_of(command).await;
-    per_second(messages, began.elapsed())
 }

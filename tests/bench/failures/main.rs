@@ -19,6 +19,7 @@
     reason = "responses of the server are read by field name"
 )]
 
+mod bare;
 mod letters;
 mod refusals;
 #[path = "../../support/servers/mod.rs"]
