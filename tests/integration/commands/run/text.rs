@@ -32,14 +32,10 @@ async fn files_pipes_exports_and_batches_get_the_same_lines() {
         );
     }
     let endpoint = Endpoint::start();
-    let page = include_str!("../../../../docs/guides/http-sink.md");
-    let recipe = page
-        .lines()
-        .find(|line| line.contains("ntfy.example"))
-        .unwrap();
-    let line = format!("{recipe} --until-end")
-        .replace("ALERTS", "ORDERS")
-        .replace("https://ntfy.example/alerts", &endpoint.url());
+    let line = format!(
+        "{RUN} --to {} --format text --set sink.http.batch=lines --set sink.http.concurrency=1",
+        endpoint.url()
+    );
     shell.run(&line).await.assert_success();
     let requests = endpoint.accepted();
     let bodies: Vec<_> = requests.iter().map(|request| &*request.body).collect();
@@ -63,10 +59,14 @@ async fn a_webhook_gets_its_body_as_text_and_its_headers_from_the_whole_payload(
     let alert = r#"{"title":"Disk","text":"\"data\" is full"}"#;
     shell.client.publish("orders.alert", alert).await;
     let endpoint = Endpoint::start();
-    let line = format!(
-        "{RUN} --to {} --format text --set sink.http.body=payload.text -H 'Title: {{payload.title}}'",
-        endpoint.url()
-    );
+    let page = include_str!("../../../../docs/guides/http-sink.md");
+    let recipe = page
+        .lines()
+        .find(|line| line.contains("ntfy.example"))
+        .unwrap();
+    let line = format!("{recipe} --until-end")
+        .replace("ALERTS", "ORDERS")
+        .replace("https://ntfy.example/alerts", &endpoint.url());
     shell.run(&line).await.assert_success();
     let request = &endpoint.accepted()[0];
     assert_eq!(&*request.body, b"\"data\" is full");
