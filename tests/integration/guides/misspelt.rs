@@ -123,6 +123,7 @@ impl Site {
             "tags": ["t"], "before": { "id": 1 }, "after": { "id": 1, "name": "n" },
             "celsius": 21.5, "amount": 1, "email": "e", "name": "n", "day": "2026-01-01", "cents": 1, "ref": "r", "skus": ["s"],
             "consent": true, "coupon": "c", "cart": "c", "articles": [{ "sku": "s", "pieces": 1 }],
+            "__deleted": "false",
         });
         let change = json!({ "op": "c", "after": {
             "id": 1, "name": "n", "credit": 1.5, "born": "1990-05-17", "settings": {}, "photo": "aGk=", "tenant": "a",
