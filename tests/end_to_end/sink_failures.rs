@@ -1,13 +1,11 @@
 //! The sink refuses single messages, or is down.
 
 use std::fs;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
 
-use crate::support::{Daemon, Endpoint, Rig, RigPlan, ensure, eventually, sequences, small};
+use crate::support::{Daemon, Endpoint, Rig, RigPlan, sequences, small};
 
 #[tokio::test]
 async fn one_message_that_the_sink_never_takes_costs_none_of_a_thousand_good_ones() {
@@ -47,50 +45,45 @@ async fn an_idle_daemon_without_its_directory_is_not_ready() {
     assert_eq!(sequences(&rig.sink()), written);
 }
 
+/// Starts a daemon for 200 messages, and waits until it retries an endpoint that responds to all of
+/// them with this status.
+async fn retry_against(status: StatusCode) -> (Rig, Endpoint, Daemon) {
+    let endpoint = Endpoint::start();
+    endpoint.answer(move |_| status.into_response());
+    let rig = RigPlan::unlimited_deliveries().start().await;
+    let mut settings = rig.settings();
+    settings
+        .unset("sink")
+        .set("sink.type", "http")
+        .set("sink.http.url", endpoint.url());
+    let mut daemon = Daemon::start(&settings, &[]);
+    rig.client.publish_many("src.a", small(200)).await;
+    daemon.not_ready_because("sink_down").await;
+    daemon.counts_again("jetsink_retries_total", &[], 1).await;
+    (rig, endpoint, daemon)
+}
+
 #[tokio::test]
-async fn an_endpoint_that_refuses_everything_gets_few_dead_letters_and_one_that_fails_gets_none() {
-    for (status, most) in [
-        (StatusCode::BAD_REQUEST, 19),
-        (StatusCode::INTERNAL_SERVER_ERROR, 0),
-    ] {
-        let endpoint = Endpoint::start();
-        let requests = Arc::new(AtomicUsize::new(0));
-        let counter = Arc::clone(&requests);
-        endpoint.answer(move |_| {
-            counter.fetch_add(1, Ordering::SeqCst);
-            status.into_response()
-        });
-        let rig = RigPlan::unlimited_deliveries().start().await;
-        let mut settings = rig.settings();
-        settings
-            .unset("sink")
-            .set("sink.type", "http")
-            .set("sink.http.url", endpoint.url());
-        let mut daemon = Daemon::start(&settings, &[]);
-        rig.client.publish_many("src.a", small(200)).await;
-        daemon.not_ready_because("sink_down").await;
-        // A refusal that arrives after the repair would count against its message.
-        eventually("the first batches have ended", async || {
-            let metrics = daemon.metrics().await?;
-            let begun = metrics.sum("jetsink_batch_records_count", &[]);
-            let ended = metrics.sum("jetsink_write_seconds_count", &[]);
-            ensure(begun == ended, format!("{ended} of {begun}"))
-        })
-        .await;
-        let before = requests.load(Ordering::SeqCst);
-        eventually("the daemon tries again", async || {
-            let now = requests.load(Ordering::SeqCst);
-            ensure(now > before, now.to_string())
-        })
-        .await;
-        endpoint.answer(|_| StatusCode::OK.into_response());
-        rig.drained().await;
-        daemon.stop().await;
-        let letters = rig.dead_letters().await.len();
-        assert!(letters <= most, "{letters} dead letters after the repair");
-        assert!(
-            endpoint.accepted().len() + letters >= 200,
-            "not all messages arrived"
-        );
-    }
+async fn an_endpoint_that_refuses_everything_causes_only_sixteen_dead_letters() {
+    let (rig, mut endpoint, mut daemon) = retry_against(StatusCode::BAD_REQUEST).await;
+    // The endpoint is down for its repair. A write with responses from before and after the repair
+    // would show a working sink, and so make its refusals final.
+    endpoint.kill();
+    daemon.not_ready_because("Connection refused").await;
+    endpoint.answer(|_| StatusCode::OK.into_response());
+    endpoint.restart();
+    rig.drained().await;
+    daemon.stop().await;
+    assert_eq!(rig.dead_letters().await.len(), 16);
+    assert_eq!(endpoint.accepted().len(), 200 - 16);
+}
+
+#[tokio::test]
+async fn an_endpoint_that_fails_everything_causes_no_dead_letter() {
+    let (rig, endpoint, daemon) = retry_against(StatusCode::INTERNAL_SERVER_ERROR).await;
+    endpoint.answer(|_| StatusCode::OK.into_response());
+    rig.drained().await;
+    daemon.stop().await;
+    assert_eq!(rig.dead_letters().await, [0_u64; 0]);
+    assert_eq!(endpoint.accepted().len(), 200);
 }
