@@ -45,13 +45,13 @@ async fn unsettled(rig: &Rig) -> u64 {
 }
 
 /// The sequences that are in the bucket more than once.
-async fn repeated(bucket: &Bucket, format: &str) -> Vec<String> {
+async fn repeated(bucket: &Bucket, format: &str) -> Vec<u64> {
     let sequences = bucket.select("stream_sequence", format).await;
     let sequences: Vec<_> = sequences.lines().collect();
     sequences
         .windows(2)
         .filter(|pair| pair[0] == pair[1])
-        .map(|pair| pair[0].to_owned())
+        .map(|pair| pair[0].parse().unwrap())
         .collect()
 }
 
@@ -76,6 +76,9 @@ async fn survives_twelve_kills(format: &str) {
         Daemon::start(&settings, if number % 3 == 2 { &[] } else { &ends_at })
     };
     let mut daemons = [start(0), start(1), start(2)];
+    // The messages whose deliveries the server may have forgotten. Two daemons can then hold such a
+    // message (docs/guides/object-storage.md#each-message-once).
+    let mut forgotten = Vec::new();
     for kill in 1..=12 {
         rig.client.publish_many("src.a", small(200)).await;
         if kill == 6 {
@@ -91,10 +94,10 @@ async fn survives_twelve_kills(format: &str) {
         }
         // Somewhere between the first and the last message of the round.
         let wanted = (kill - 1) * 200 + kill * 37 % 190;
-        eventually_promptly("some messages of this round are settled", async || {
+        let floor = eventually_promptly("some messages of this round are settled", async || {
             let info = rig.client.consumer_info("SRC", "w").await;
             let floor = info["ack_floor"]["stream_seq"].as_u64().unwrap();
-            ensure(floor >= wanted, format!("{floor} of {wanted}: {info}"))
+            ensure(floor >= wanted, format!("{floor} of {wanted}: {info}")).map(|()| floor)
         })
         .await;
         let number = usize::try_from(kill).unwrap();
@@ -115,16 +118,44 @@ async fn survives_twelve_kills(format: &str) {
             _ => {}
         }
         daemons[number % 3] = start(number);
+        if matches!(kill, 7 | 9) {
+            forgotten.extend(floor + 1..=kill * 200);
+            rig.drained().await;
+        }
     }
     rig.drained().await;
     daemons.iter_mut().for_each(Daemon::kill);
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
-    assert_eq!(
-        bucket.counts(format).await,
-        (2400, 2400),
-        "twice: {:?}",
-        repeated(&bucket, format).await
-    );
+    let (_, distinct) = bucket.counts(format).await;
+    assert_eq!(distinct, 2400);
+    let mut duplicates = repeated(&bucket, format).await;
+    duplicates.retain(|sequence| !forgotten.contains(sequence));
+    assert_eq!(duplicates, [0_u64; 0]);
+}
+
+#[tokio::test]
+async fn a_single_daemon_writes_each_message_once_although_the_server_forgets_deliveries() {
+    let mut rig = RigPlan::redelivering().start().await;
+    let bucket = Bucket::start().await;
+    let format = "ndjson.zst";
+    let mut daemon = Daemon::start(&settings(&rig, &bucket, format), &[]);
+    // The redeliveries arrive while the first deliveries are being uploaded.
+    bucket.proxy.slow_down(Duration::from_millis(100));
+    let rounds = number_from_env("JETSINK_SERVER_FAULTS", 2);
+    for round in 0..rounds {
+        daemon.ready().await;
+        let sequences = rig.client.publish_many("src.a", small(200)).await;
+        if round % 2 == 0 {
+            rig.server.kill();
+            rig.server.restart().await;
+        } else {
+            let start = json!({ "seq": sequences[0] });
+            rig.client.api("CONSUMER.RESET.SRC.w", &start).await;
+        }
+        rig.drained().await;
+    }
+    daemon.stop().await;
+    assert_eq!(bucket.counts(format).await, (rounds * 200, rounds * 200));
 }
 
 #[tokio::test]
