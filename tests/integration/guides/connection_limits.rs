@@ -5,7 +5,9 @@ use std::fs;
 use async_nats::ConnectOptions;
 use serde_json::{Value, json};
 
+use super::examples::guide;
 use super::generated_files::findings;
+use super::inline_code;
 use crate::servers::{Mysql, Pooler, Postgres};
 use crate::support::shell::{Shell, assert_ended};
 use crate::support::{Client, Server, ServerKind, ServerPlan, ensure, eventually, free_port};
@@ -159,6 +161,31 @@ async fn running_pipelines_are_not_counted_again_and_take_their_password_from_a_
         .sql("ALTER DATABASE postgres CONNECTION LIMIT 8")
         .await;
     warns_of(&shell, &["role sink", "database postgres", "NATS"]).await;
+}
+
+#[tokio::test]
+async fn a_pipeline_beyond_the_limit_of_its_postgres_role_waits_for_a_connection() {
+    let postgres = Postgres::start().await;
+    let role = "CREATE ROLE jetsink LOGIN PASSWORD 'right'; GRANT ALL ON SCHEMA public TO jetsink";
+    postgres.sql(role).await;
+    let mut shell = Shell::new(ServerKind::New).await;
+    shell.variables.push(("PGPASSWORD", "right"));
+    publish_to_subjects(&shell, 3).await;
+    let init = format!(
+        "{INIT} --to postgres://jetsink@127.0.0.1:{}/postgres",
+        postgres.port()
+    );
+    shell.run(&init).await.assert_success();
+    let limit = inline_code(&guide("pipelines#Connections"), "ALTER ROLE");
+    postgres.sql(&limit.replace("20", "2")).await;
+
+    let daemon = shell.start("exec jetsink run -c pipelines --dlq-init");
+    daemon.logs("too many connections").await;
+    are_running(&shell, 2).await;
+    postgres.sql(&limit).await;
+    are_running(&shell, 3).await;
+    let counts = "SELECT count(*) FROM t0, t1, t2";
+    assert_eq!(postgres.sql(counts).await, ["1"]);
 }
 
 #[tokio::test]

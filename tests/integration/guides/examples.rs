@@ -13,7 +13,7 @@ use crate::support::{
     tool,
 };
 
-const PROJECT: &str = env!("CARGO_MANIFEST_DIR");
+pub(super) const PROJECT: &str = env!("CARGO_MANIFEST_DIR");
 const ORDER: &str = r#"{"order":17}"#;
 const WEBHOOK: &str = "https://example.com/hook";
 const SUBJECTS: &str = "SELECT subject FROM orders";

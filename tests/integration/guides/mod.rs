@@ -2,6 +2,7 @@
 
 mod all_streams;
 mod all_tables;
+mod changelog;
 mod cloudevents;
 mod connection_limits;
 mod deployment;
@@ -26,4 +27,11 @@ pub(crate) fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
         .skip(1)
         .map(|rest| rest.split("\n```").next().unwrap())
         .collect()
+}
+
+/// The first inline code span that has this beginning.
+fn inline_code(page: &str, beginning: &str) -> String {
+    let (_, rest) = page.split_once(&format!("`{beginning}")).unwrap();
+    let (rest, _) = rest.split_once('`').unwrap();
+    format!("{beginning}{rest}")
 }
