@@ -173,7 +173,7 @@ test_nightly() {
 # SeaweedFS. docs/reference/tested.md gives the reason for each test that is left out.
 test_servers() {
     local status=0
-    tests/tools.sh "${install[@]}" debezium elasticsearch weed prometheus alertmanager || return
+    tests/tools.sh "${install[@]}" debezium-server elasticsearch weed prometheus alertmanager || return
     run_programs integration nightly:: --skip observability:: || status=1
     # The load of other tests would delay the scrapes.
     run_programs integration observability::nightly:: || status=1

@@ -64,8 +64,7 @@ check() {
             need "a JDK 17 or newer" default-jdk-headless at_least 17 javac -version
             [ -e "$tools/$1" ] || program mvn maven
             ;;
-        debezium)
-            need "a JDK 17 or newer" default-jdk-headless at_least 17 javac -version
+        debezium-server)
             [ -e "$tools/$1" ] || program mvn maven
             program pg_dump postgresql-client
             ;;

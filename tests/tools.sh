@@ -7,8 +7,8 @@
 #                                  pgbouncer clickhouse opensearch versitygw moto azurite duckdb faketime rotel promtool strace chromium
 #                                  cargo-deny systemd-nspawn nfpm cargo-cyclonedx rpm runc kubectl helm kubernetes-validate
 #                                  shellcheck ruff mypy actionlint buildah docker-registry gh
-#                                  mariadb mysqld kafka kafka-build iceberg-catalog iceberg-readers spark debezium
-#                                  elasticsearch weed prometheus alertmanager
+#                                  mariadb mysqld kafka kafka-build iceberg-catalog iceberg-readers spark
+#                                  debezium-server elasticsearch weed prometheus alertmanager
 #
 # A program on PATH is used if its version suits the tests (see `from_path`). Any other comes from
 # its makers, Debian or conda-forge. conda-forge needs micromamba, which this script does not install.
@@ -29,7 +29,8 @@
 # iceberg-readers   DuckDB 1.5.5 with its extension for Iceberg, and pyiceberg 0.12.0 (450 MB), from Python packages of fixed
 #                   versions; target/tools/iceberg-readers runs a Python program that uses them
 # spark             4.1.4 from its Python package, with Iceberg's runtime (550 MB); only tests/soak.sh uses it
-# debezium          its embedded engine 3.0.8, from Maven Central; only the stage `nightly` uses it
+# debezium-server   3.6.1, from Maven Central (780 MB), pinned by hash, with Java 21 from conda-forge; only the stage
+#                   `nightly` uses it
 # elasticsearch     8.19.4, its makers' distribution for tests, from Maven Central (97 MB); only the stage `nightly` uses it
 # weed              SeaweedFS 4.18, from conda-forge; only the stage `nightly` uses it
 # prometheus, alertmanager   Debian's, unpacked and not installed; only the stage `nightly` uses them
@@ -132,19 +133,29 @@ bring_from_go() {
 }
 
 # Installs a package of conda-forge into target/tools/$1-files. Arguments: the tool, the package,
-# its version. The link comes last, so an interrupted installation is repeated.
+# its version, and its program if that has another name than the tool. The link comes last, so an
+# interrupted installation is repeated.
 bring_from_conda() {
-    local name=$1 package=$2 version=$3
+    local name=$1 package=$2 version=$3 program=${4:-$1}
     have micromamba ||
-        fail "$name is missing: put $name $version on PATH, or install micromamba to get it from conda-forge"
+        fail "$name is missing: put $program $version on PATH, or install micromamba to get it from conda-forge"
     rm -rf "$tools/$name-files"
     micromamba create --yes --quiet --prefix "$tools/$name-files" --override-channels \
         --channel conda-forge "$package==$version" >"$work/conda.log" 2>&1 || {
         cat "$work/conda.log" >&2
-        fail "conda-forge's $package could not be installed: put $name $version on PATH"
+        fail "conda-forge's $package could not be installed: put $program $version on PATH"
     }
-    ln -sfn "$name-files/bin/$name" "$tools/$name"
+    ln -sfn "$name-files/bin/$program" "$tools/$name"
     say "$name: $version"
+}
+
+# Copies an artifact of Maven Central into $work. Arguments: the tool, the artifact, flags for Maven.
+fetch_from_maven() {
+    (cd "$work" && mvn --quiet --batch-mode "${@:3}" org.apache.maven.plugins:maven-dependency-plugin:2.8:copy \
+        -Dartifact="$2" -DoutputDirectory="$work") >"$work/$1.log" 2>&1 || {
+        cat "$work/$1.log" >&2
+        fail "$1 could not be fetched"
+    }
 }
 
 # Arguments: the tool, and its name in tests/nats_server.py.
@@ -339,9 +350,7 @@ RUN
 # Elasticsearch does not run as root either. The script runs one of the programs in its bin/.
 bring_elasticsearch() {
     local version=8.19.4
-    (cd "$work" && mvn --quiet --batch-mode --strict-checksums org.apache.maven.plugins:maven-dependency-plugin:2.8:copy \
-        -Dartifact="org.elasticsearch.distribution.integ-test-zip:elasticsearch:$version:zip" -DoutputDirectory="$work") \
-        >"$work/elasticsearch.log" 2>&1 || { cat "$work/elasticsearch.log" >&2; fail "elasticsearch could not be fetched"; }
+    fetch_from_maven elasticsearch "org.elasticsearch.distribution.integ-test-zip:elasticsearch:$version:zip" --strict-checksums
     python3 -m zipfile -e "$work/elasticsearch-$version.zip" "$work"
     chmod 755 "$work/elasticsearch-$version"/bin/*
     rm -rf "$tools/elasticsearch-files"
@@ -374,30 +383,25 @@ build_java() {
     mv "$files" "$tools/"
 }
 
-bring_debezium() {
-    local version=3.0.8.Final
-    mkdir "$work/debezium-files"
-    cat >"$work/debezium-files/pom.xml" <<POM
-<project>
-  <modelVersion>4.0.0</modelVersion>
-  <groupId>jetsink</groupId><artifactId>debezium</artifactId><version>1</version>
-  <dependencies>
-    <dependency><groupId>io.debezium</groupId><artifactId>debezium-embedded</artifactId><version>$version</version></dependency>
-    <dependency><groupId>io.debezium</groupId><artifactId>debezium-connector-postgres</artifactId><version>$version</version></dependency>
-    <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>1.7.36</version></dependency>
-  </dependencies>
-</project>
-POM
-    build_java debezium DebeziumEvents
+bring_debezium_server() {
+    local version=3.6.1.Final hash=f95567c7107e5ae0a778dce850c36e86487b2c49e131dfc9bbb72c7ac2feb944
+    local archive=$work/debezium-server-dist-$version.tar.gz
+    bring java-21
+    fetch_from_maven debezium-server "io.debezium:debezium-server-dist:$version:tar.gz"
+    sha256sum --check --quiet <<<"$hash  $archive" || fail "debezium-server has another hash"
+    tar --extract --file "$archive" --directory "$work" --exclude debezium-server/connectors
+    rm -rf "$tools/debezium-server-files"
+    mv "$work/debezium-server" "$tools/debezium-server-files"
+    # The distribution's run.sh works only in its own directory, which the tests cannot share.
     cat >"$work/run-debezium" <<'RUN'
 #!/bin/sh
-files=$(dirname "$(readlink -f "$0")")/debezium-files
-exec java -Xmx400m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -Dorg.slf4j.simpleLogger.defaultLogLevel=error \
-    -cp "$files:$files/lib/*" DebeziumEvents "$@"
+tools=$(dirname "$(readlink -f "$0")")
+exec "$tools/java-21" -Xmx600m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData \
+    -cp "$tools/debezium-server-files/*:$tools/debezium-server-files/lib/*" io.debezium.server.Main
 RUN
     chmod 755 "$work/run-debezium"
-    mv "$work/run-debezium" "$tools/debezium"
-    say "debezium: $version"
+    mv "$work/run-debezium" "$tools/debezium-server"
+    say "debezium-server: $version"
 }
 
 bring_iceberg_catalog() {
@@ -694,6 +698,7 @@ from_path() {
         postgresql) path=$(suitable postgres 15 any) && wrap_unprivileged "$1" "$path" ;;
         pgbouncer) path=$(suitable "$1" 1.18 1) && wrap_unprivileged "$1" "$path" "$1" ;;
         weed) path=$(type -P weed) && [[ $("$path" version 2>&1) == *" 4.18 "* ]] && ln -sfn "$path" "$tools/$1" ;;
+        java-21) link "$1" java 21 any ;;
         versitygw) link "$1" "$1" 1.8.0 1.8 ;;
         duckdb) link "$1" "$1" 2.0.1 2 ;;
         promtool | prometheus) link "$1" "$1" 2.42 any ;;
@@ -728,7 +733,8 @@ bring() {
         opensearch) [ -x "$tools/$1" ] || bring_opensearch ;;
         iceberg-catalog) [ -x "$tools/$1" ] || bring_iceberg_catalog ;;
         iceberg-readers) [ -x "$tools/$1" ] || bring_iceberg_readers ;;
-        debezium) [ -x "$tools/$1" ] || bring_debezium ;;
+        debezium-server) [ -x "$tools/$1" ] || bring_debezium_server ;;
+        java-21) [ -x "$tools/$1" ] || bring_from_conda java-21 openjdk 21.0.9 java ;;
         elasticsearch) [ -x "$tools/$1" ] || bring_elasticsearch ;;
         weed) [ -x "$tools/$1" ] || bring_from_conda weed seaweedfs 4.18 ;;
         alertmanager) [ -x "$tools/$1" ] || bring_alertmanager ;;

@@ -299,10 +299,17 @@ impl Client {
 
     /// One stored message; `None` if it is not there.
     pub(crate) async fn message(&self, stream: &str, sequence: u64) -> Option<Stored> {
-        let (subject, request) = (
-            format!("STREAM.MSG.GET.{stream}"),
-            json!({ "seq": sequence }),
-        );
+        self.get_message(stream, json!({ "seq": sequence })).await
+    }
+
+    /// The newest stored message of a subject.
+    pub(crate) async fn last_message(&self, stream: &str, subject: &str) -> Option<Stored> {
+        self.get_message(stream, json!({ "last_by_subj": subject }))
+            .await
+    }
+
+    async fn get_message(&self, stream: &str, request: Value) -> Option<Stored> {
+        let subject = format!("STREAM.MSG.GET.{stream}");
         // A request that times out says nothing about the message.
         let answer = eventually(&subject, async || {
             match self.try_api(&subject, &request).await {
@@ -315,7 +322,7 @@ impl Client {
         let message = &answer["message"];
         let decode = |field: &Value| STANDARD.decode(field.as_str().unwrap_or_default()).unwrap();
         Some(Stored {
-            sequence,
+            sequence: message["seq"].as_u64().unwrap(),
             subject: message["subject"].as_str().unwrap().to_owned(),
             headers: String::from_utf8_lossy(&decode(&message["hdrs"])).into_owned(),
             payload: decode(&message["data"]),

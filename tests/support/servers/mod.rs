@@ -3,6 +3,7 @@
 mod bucket;
 mod clickhouse;
 mod collector;
+mod debezium;
 mod elasticsearch;
 pub(crate) mod iceberg;
 #[cfg(feature = "kafka")]
@@ -17,6 +18,7 @@ mod template;
 pub(crate) use bucket::Bucket;
 pub(crate) use clickhouse::Clickhouse;
 pub(crate) use collector::Collector;
+pub(crate) use debezium::Debezium;
 pub(crate) use iceberg::{IcebergCatalog, IcebergReader};
 #[cfg(feature = "kafka")]
 pub(crate) use kafka::{Isolation, Kafka, KafkaClient, PLAIN_PASSWORD, stream_sequence_of};

@@ -1,23 +1,17 @@
-//! The source is PostgreSQL with real Debezium. Only `tests/run.sh nightly` runs this module.
-
-use std::process::Stdio;
+//! The source and the copy are PostgreSQL.
 
 use jetsink::disposition::Rng;
-use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
-use tokio::process::{Child, ChildStdout, Command};
-use tokio::time::timeout;
 use tokio_postgres::SimpleQueryMessage;
 
-use super::articles::{self, Articles};
-use super::{Replica, random_change};
+use super::{Replica, SOURCE_PASSWORD, setup_guide};
 use crate::guides::all_tables::SHOWN_DATABASE;
 use crate::guides::blocks;
-use crate::guides::examples::guide;
+use crate::guides::replica::articles::{self, Articles};
+use crate::guides::replica::random_change;
 use crate::guides::table_recipes::database::Database;
 use crate::servers::Postgres;
 use crate::servers::postgres::connect;
 use crate::support::shell::assert_ended;
-use crate::support::{DEADLINE, clean_command, tool};
 
 /// The number of statements that change rows.
 const CHANGES: usize = 20_000;
@@ -36,32 +30,10 @@ const TABLES: [&str; 10] = [
 ];
 const PLACEHOLDER: &str = "__debezium_unavailable_value";
 
-/// The guide's settings that do not describe the connection, as the embedded engine names them.
-fn settings_of_guide() -> Vec<String> {
-    let section = guide("replica#Set up Debezium");
-    let (_, settings) = blocks(&section, "properties")[0]
-        .split_once("offsets.dat")
-        .unwrap();
-    let lines = settings
-        .lines()
-        .filter(|line| line.starts_with("debezium."));
-    lines
-        .map(|line| {
-            line.replace("debezium.source.", "")
-                .replace("debezium.format.value.", "converter.")
-        })
-        .collect()
-}
-
 struct Source {
-    /// Comes first, so that Debezium ends before its server.
-    _debezium: Child,
     server: Postgres,
     random: Rng,
     articles: Articles,
-    placeholders: usize,
-    /// Two lines for each event: its topic, and the event.
-    output: Lines<BufReader<ChildStdout>>,
 }
 
 impl Source {
@@ -72,45 +44,52 @@ impl Source {
         server.restart().await;
         server.sql(&articles::SCHEMA.join(";")).await;
         server.sql(include_str!("shop.sql")).await;
-        // The guide's last statement would keep the placeholders away.
-        let section = guide("replica#Set up Debezium");
-        let (preparation, _) = blocks(&section, "sql")[0].rsplit_once('\n').unwrap();
+        // The guide's last statement would keep the placeholders away, so it runs later.
+        let guide = setup_guide();
+        let (preparation, _) = blocks(&guide, "sql")[0].rsplit_once('\n').unwrap();
         server.sql(preparation).await;
-        let mut debezium = Command::from(clean_command(tool("debezium")))
-            .args([&server.port().to_string(), Postgres::PASSWORD])
-            .args(settings_of_guide())
-            .stdout(Stdio::piped())
-            .kill_on_drop(true)
-            .spawn()
-            .unwrap();
+        let user = format!(
+            "CREATE ROLE debezium LOGIN REPLICATION PASSWORD '{SOURCE_PASSWORD}';
+             GRANT USAGE ON SCHEMA audit TO debezium;
+             GRANT SELECT ON ALL TABLES IN SCHEMA public, audit TO debezium;
+             GRANT INSERT ON debezium_signal TO debezium"
+        );
+        server.sql(&user).await;
         Self {
             server,
             random: Rng::seeded(1),
             articles: Articles::default(),
-            placeholders: 0,
-            output: BufReader::new(debezium.stdout.take().unwrap()).lines(),
-            _debezium: debezium,
         }
     }
 
-    async fn next_line(&mut self) -> String {
-        let line = timeout(DEADLINE, self.output.next_line()).await;
-        line.expect("Debezium is silent")
-            .unwrap()
-            .expect("Debezium has ended")
+    fn debezium_properties(&self) -> String {
+        blocks(&setup_guide(), "properties")[0]
+            .replace("port=5432", &format!("port={}", self.server.port()))
+            .replace("dbname=shop", "dbname=postgres")
     }
 
-    /// Publishes Debezium's events, up to the first event that contains this text.
-    async fn publish_until(&mut self, replica: &Replica, text: &str) {
-        loop {
-            let topic = self.next_line().await;
-            let event = self.next_line().await;
-            replica.shell.client.publish(&topic, event.as_str()).await;
-            self.placeholders += usize::from(event.contains(PLACEHOLDER));
-            if event.contains(text) {
-                return;
-            }
-        }
+    /// Changes an article but not its long value, and returns the event.
+    async fn change_headline(&self, replica: &Replica, headline: &str) -> String {
+        let update = format!("UPDATE articles SET headline = '{headline}' WHERE id = 0");
+        self.server.sql(&update).await;
+        replica
+            .newest_event_has("shop.public.articles", headline)
+            .await
+    }
+
+    /// Shows that the guide's `REPLICA IDENTITY FULL` replaces the placeholders by the long values.
+    async fn end_placeholders(&self, replica: &Replica) {
+        let event = self.change_headline(replica, "default identity").await;
+        assert!(event.contains(PLACEHOLDER), "{event}");
+        let guide = setup_guide();
+        let full_identity = blocks(&guide, "sql")[0].lines().last().unwrap();
+        self.server.sql(full_identity).await;
+        let event = self.change_headline(replica, "full identity").await;
+        assert!(!event.contains(PLACEHOLDER), "{event}");
+        // With a placeholder, this change would become a dead letter.
+        self.server
+            .sql("UPDATE articles SET id = -1 WHERE id = 0")
+            .await;
     }
 
     async fn publish_changes(&mut self, replica: &Replica, mut count: usize) {
@@ -140,8 +119,12 @@ impl Source {
                 Err(error) => assert!(error.code().unwrap().code().starts_with("23"), "{error:?}"),
             }
         }
-        self.server.sql("INSERT INTO marks DEFAULT VALUES").await;
-        self.publish_until(replica, r#""table":"marks""#).await;
+        let mark = self
+            .server
+            .sql("INSERT INTO marks DEFAULT VALUES RETURNING id")
+            .await;
+        let row = format!(r#""after":{{"id":{}}}"#, mark[0]);
+        replica.newest_event_has("shop.public.marks", &row).await;
     }
 }
 
@@ -155,15 +138,12 @@ async fn a_copy_from_real_debezium_equals_its_source() {
     let url = format!("postgres://jetsink@127.0.0.1:{}/postgres", server.port());
     let mut replica = Replica::new(Database::Postgres(server)).await;
     replica.shell.variables.push(("PGPASSWORD", "right"));
-    let setup = replica.section("Set up Debezium");
-    let new_stream = format!("nats stream rm --force CDC && {}", blocks(&setup, "sh")[0]);
-    replica.shell.run(&new_stream).await.assert_success();
+    let _debezium = replica.start_debezium(&source.debezium_properties()).await;
     let recipe = replica
         .section("Make the copy")
         .replace(SHOWN_DATABASE, &url);
     let commands = blocks(&recipe, "sh");
 
-    source.publish_until(&replica, r#""snapshot":"last""#).await;
     let load_schema = format!("SOURCE='{}'\n{}", source.server.url(), commands[0]);
     replica.shell.run(&load_schema).await.assert_success();
     replica.sql(blocks(&recipe, "sql")[0]).await;
@@ -173,7 +153,7 @@ async fn a_copy_from_real_debezium_equals_its_source() {
     let count = CHANGES.div_ceil(2 * KILLS + 1);
     let publish = async || source.publish_changes(&replica, count).await;
     Box::pin(replica.run_with_faults(&format!("exec {run}"), KILLS, publish)).await;
-    assert!(source.placeholders > 0);
+    source.end_placeholders(&replica).await;
 
     // The source has deleted this row while Debezium missed its changes.
     replica.sql("INSERT INTO slots VALUES (100, 100)").await;
@@ -186,8 +166,8 @@ async fn a_copy_from_real_debezium_equals_its_source() {
         .await
         .assert_success();
     source.server.sql(blocks(&reload, "sql")[0]).await;
-    source
-        .publish_until(&replica, r#""after":{"id":9,"position""#)
+    replica
+        .newest_event_has("shop.public.slots", r#""after":{"id":9,"position""#)
         .await;
     let ran = replica
         .shell

@@ -1,4 +1,4 @@
--- The source database of nightly.rs, with the rows of its snapshot.
+-- The source database of postgres.rs, with the rows of its snapshot.
 
 CREATE TABLE teams (id int PRIMARY KEY, owner_id int);
 CREATE TABLE users (
