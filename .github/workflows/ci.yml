@@ -61,7 +61,7 @@ jobs:
           key: ci-${{ hashFiles('Cargo.*', '.github/workflows/ci.yml', 'tests/tools.sh', 'tests/nats_server.py', 'tests/support/servers/*.java') }}
           restore-keys: ci-
       - run: .ci/run
-      # SeaweedFS comes from conda-forge.
+      # SeaweedFS and Java 21 come from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
         if: github.event_name == 'schedule'
         with:
