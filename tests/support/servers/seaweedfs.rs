@@ -65,10 +65,15 @@ impl SeaweedFs {
 
     /// Waits until the server stores an object. The first upload also creates the bucket.
     pub(super) async fn takes_uploads(&self, secret: &str) {
-        eventually("SeaweedFS stores an object", async || {
-            self.put_with_s3("/probe", "probe", secret).await
-        })
-        .await;
+        // A master that has volumes warms up for about 15 s after its start, and uploads stall or
+        // fail meanwhile. A new master has no volume before the first upload, so only the second
+        // upload waits for the end of the warm-up.
+        for _ in 0..2 {
+            eventually("SeaweedFS stores an object", async || {
+                self.put_with_s3("/probe", "probe", secret).await
+            })
+            .await;
+        }
         self.delete(Path::new("probe")).await;
     }
 

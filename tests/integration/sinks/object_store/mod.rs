@@ -103,7 +103,13 @@ async fn survives_twelve_kills(format: &str) {
         let number = usize::try_from(kill).unwrap();
         daemons[number % 3].kill();
         match kill {
-            3 => bucket.restart().await,
+            3 => {
+                // While SeaweedFS warms up, it stalls uploads for longer than the ack wait.
+                bucket.kill();
+                bucket.proxy.refuse();
+                bucket.restart().await;
+                bucket.proxy.open();
+            }
             5 => bucket.proxy.slow_down(LATE),
             7 => {
                 rig.server.kill();
