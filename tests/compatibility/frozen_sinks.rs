@@ -27,3 +27,6 @@ mod of_42ee9b5;
 #[rustfmt::skip]
 #[path = "releases/391b39a/library/example_sink.rs"]
 mod of_391b39a;
+#[rustfmt::skip]
+#[path = "releases/959c61c/library/example_sink.rs"]
+mod of_959c61c;
