@@ -25,7 +25,8 @@ const ERRORS_OF_ROWS: &str = "^(22|23|44|54|P0)";
 const CONFLICTS: &str = "lock_not_available OR transaction_rollback";
 
 const FIRST_PART_SIZE: usize = 16;
-/// If bad messages are further apart than this, it is cheaper to repeat a `COPY` around each.
+/// If bad messages are further apart than this, it is cheaper to repeat a `COPY` around each than to
+/// insert in parts.
 const MAX_BAD_MESSAGE_DISTANCE: usize = 400;
 
 /// The SQL for one table.

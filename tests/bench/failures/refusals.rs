@@ -15,7 +15,7 @@ pub(crate) async fn measure(messages: u64) -> Vec<Figure> {
     let mut figures = Vec::new();
     for (kind, rule) in [("a CHECK", CHECK), ("a trigger", TRIGGER)] {
         let baseline = drain(&server, messages, rule, messages + 1).await;
-        for distance in [100, 10, 2] {
+        for distance in [1000, 100, 10, 2] {
             figures.push(Figure {
                 name: format!("PostgreSQL, {kind} refuses 1 in {distance}"),
                 rate: drain(&server, messages, rule, distance).await,

@@ -99,8 +99,8 @@ pub(super) struct Session {
     /// then split around its bad messages.
     parts: Option<Parts>,
     failure_rate: FailureRate,
-    /// The search method for the next batch. It is set after a batch with several bad messages,
-    /// since the next batch probably has some too.
+    /// The search method for the next batch. It is set after a batch with bad messages, since the
+    /// next batch probably has some too. The slow `InParts` needs several.
     search_method: Option<InsertMethod>,
     /// The SQL that locks the table against changes, and asks for its version.
     version_sql: String,
@@ -194,7 +194,8 @@ impl Session {
         let abort = match self.transaction(rows, &mut lines, method, progress).await {
             Ok(conflicting_versions) => {
                 self.failure_rate.note(messages, progress.failed);
-                if progress.failed > 1 {
+                if progress.failed > 1 || (progress.failed > 0 && method == InsertMethod::Screened)
+                {
                     self.search_method = Some(method);
                 }
                 progress.leave_out_unsent(&mut lines);
@@ -210,7 +211,8 @@ impl Session {
             ),
             Abort::Classified(failure) => (failure, None),
         };
-        // Ask for a search if the server names no row, or if bad rows are frequent.
+        // Ask for a search if the server names no row, or if bad rows are frequent. A screen pays off
+        // for a single row, because each failed `COPY` sends the whole rest of the batch in vain.
         if let (Failure::Row(_, fault) | Failure::Fault(fault), Some(search_method)) =
             (&failure, search_method)
             && messages > 1
@@ -219,7 +221,8 @@ impl Session {
             self.failure_rate.note(1, 1);
             let is_worth_search = messages >= MIN_MESSAGES_TO_SEARCH;
             let names_row = matches!(failure, Failure::Row(..));
-            if !names_row || (is_worth_search && self.failure_rate.is_high()) {
+            let is_cheaper = search_method == InsertMethod::Screened || self.failure_rate.is_high();
+            if !names_row || (is_worth_search && is_cheaper) {
                 return Err(Failure::RetryWith(search_method));
             }
         }

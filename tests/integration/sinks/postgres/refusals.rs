@@ -107,6 +107,21 @@ async fn broken_constraints_are_found_with_the_least_privileges_and_follow_the_t
 }
 
 #[tokio::test]
+async fn rare_broken_constraints_fail_only_one_statement() {
+    let server = server_with_table().await;
+    let sink = open(&server.url(), COLUMNS).await.unwrap();
+    for sequences in [1..=1500, 1501..=2500, 2501..=3500] {
+        write(&sink, sequences, |sequence| match sequence % 700 {
+            0 => (json!({ "n": -1 }), Some("23514")),
+            _ => (json!({ "n": 1 }), None),
+        })
+        .await;
+    }
+    assert_eq!(server.sql("SELECT count(*) FROM t").await, ["3495"]);
+    assert_eq!(server.log().matches("ERROR:").count(), 1);
+}
+
+#[tokio::test]
 async fn other_refusals_are_found_behind_a_pooler_with_few_subtransactions_at_a_time() {
     let server = server_with_table().await;
     server.sql(TRIGGER).await;
