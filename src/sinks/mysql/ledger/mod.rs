@@ -8,7 +8,7 @@ use mysql_async::Error;
 use self::request::Request;
 use super::connect::Connection;
 use super::dialect::Flavor;
-use super::error::{Classifier, Failure, NO_SUCH_TABLE, Verdict, code_of};
+use super::error::{Classifier, Failure, NO_SUCH_TABLE, Verdict, code_of, is_denied};
 use super::schema::{Schema, definition};
 use super::session::{STATEMENT_BYTES, set_lock_timeout};
 use super::{MysqlSettings, time_zone};
@@ -211,6 +211,10 @@ impl LedgerConnection for MysqlLedger {
             ..TableDescription::default()
         };
         let schema = Schema::read(&mut self.connection, &qualified(name)).await;
+        if schema.as_ref().is_err_and(is_denied) {
+            description.is_hidden = true;
+            return Ok(description);
+        }
         let Some(schema) = schema.map_err(|error| own_fault(&error))? else {
             return Ok(description);
         };

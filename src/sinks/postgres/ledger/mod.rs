@@ -258,6 +258,7 @@ impl LedgerConnection for PostgresLedger {
             table: schema.table,
             warnings,
             grant_to_create: Some(schema.grant_to_create).filter(|grant| !grant.is_empty()),
+            is_hidden: false,
         })
     }
 

@@ -39,6 +39,8 @@ pub(in crate::sinks) struct TableDescription {
     /// The `GRANT` that the database user needs in order to create the table, if it is known to be
     /// missing.
     pub(in crate::sinks) grant_to_create: Option<String>,
+    /// The user has no privilege for this name, so MySQL does not say whether the table exists.
+    pub(in crate::sinks) is_hidden: bool,
 }
 
 /// One statement with the values of one message.

@@ -214,9 +214,20 @@ impl LedgerSession {
                  setting key was added or removed",
                 definition.columns.join(", ")
             ))),
-            (None, Some(grant)) => Err(Fault::sink_down(format!(
-                "table {name} of the ledger does not exist, and the user may not create it; run: {grant}"
-            ))),
+            (None, Some(grant)) => {
+                let sql = self.sql_for_owner(tables).await;
+                Err(Fault::sink_down(format!(
+                    "table {name} of the ledger does not exist, and the user may not create it; let another \
+                     user create the ledger with {sql} or run: {grant}"
+                )))
+            }
+            (None, None) if description.is_hidden => {
+                let sql = self.sql_for_owner(tables).await;
+                Err(Fault::sink_down(format!(
+                    "the user has no privilege for table {name} of the ledger; let another user run this SQL, \
+                     without the statements for tables that exist: {sql}"
+                )))
+            }
             (None, None) => Ok(false),
         }
     }
@@ -253,12 +264,24 @@ impl LedgerSession {
         if self.exists(definition, tables).await? {
             return Ok(false);
         }
-        let syntax = self.connection.dialect().syntax;
-        let sql = syntax.for_operator_in_utc(&definition.create);
+        let sql = self.sql_for_owner(tables).await;
         Err(Fault::sink_down(format!(
-            "{}; jetsink has tried: {sql}",
+            "{}; to create the ledger as another user, run: {sql}",
             fault.detail()
         )))
+    }
+
+    /// Returns the statements with which another user creates both tables for this user.
+    async fn sql_for_owner(&mut self, tables: &LedgerTables) -> String {
+        let dialect = self.connection.dialect();
+        let definitions = tables.definitions(&dialect).into_iter();
+        let mut statements: Vec<_> = definitions.map(|definition| definition.create).collect();
+        // SQLite has no users, so the query fails there.
+        let users = self.select("SELECT current_user").await.unwrap_or_default();
+        if let Some(user) = users.into_iter().flatten().flatten().next() {
+            statements.extend(tables.grants(&user));
+        }
+        dialect.syntax.for_operator_in_utc(&statements.join(" "))
     }
 }
 

@@ -135,6 +135,19 @@ impl LedgerTables {
         ]
     }
 
+    /// Returns the statements that let a user work with the tables. `user` is the result of
+    /// `current_user`, which in MySQL ends with a host.
+    pub(super) fn grants(&self, user: &str) -> [String; 2] {
+        let grantee = match user.rsplit_once('@') {
+            Some((name, host)) if self.grammar == Grammar::Mysql => {
+                format!("{}@{}", quoted(name), quoted(host))
+            }
+            Some(_) | None => quoted(user),
+        };
+        [&self.entries, &self.state]
+            .map(|table| format!("GRANT SELECT, INSERT, UPDATE, DELETE ON {table} TO {grantee};"))
+    }
+
     /// Returns statements that together need every privilege which jetsink uses on the ledger. They
     /// are only prepared, never run.
     pub(super) fn privilege_tests(&self) -> Vec<Statement> {
