@@ -73,6 +73,8 @@ struct TableToFill {
     with_column: ColumnSubset,
     /// Only the columns that identify a row.
     identity: ColumnSubset,
+    /// Whether the column to fill reads a field of the payload.
+    reads_field: bool,
     /// The filter for a table with `key` and without a timestamp. Only `stream_created` tells two
     /// messages with the same sequence apart there.
     epoch_filter: Option<EpochFilter>,
@@ -187,7 +189,7 @@ impl TableToFill {
         let layout = TableLayout::new(settings).for_table(Some(&table));
         if let Some(absent) = layout.names().find(|name| table.column(name).is_none()) {
             return Err(ReadBackError::Unavailable(format!(
-                "table {name} has no column {absent}; start the daemon with this configuration first"
+                "table {name} has no column {absent}; run jetsink columns --add, or start the daemon with this configuration first"
             )));
         }
         let mut epoch_filter = None;
@@ -216,6 +218,10 @@ impl TableToFill {
             connection,
             with_column: subset(&[identity.as_slice(), &[column]].concat()),
             identity: subset(&identity),
+            reads_field: settings
+                .values()
+                .get(column)
+                .is_some_and(|value| value.reads(|path| path.payload_steps().is_some())),
             settings: settings.clone(),
             epoch_filter,
             earlier_streams_condition,
@@ -245,6 +251,8 @@ impl TableToFill {
         let rows = match self.with_column.rows(record, mode) {
             // A message without a valid key has no row, so no value is missing because of it.
             Err(_) if self.identity.rows(record, mode).is_err() => Vec::new(),
+            // A payload that is not JSON has no field, so its row lacks nothing.
+            Err(_) if self.reads_field && !record.json_body().is_json() => Vec::new(),
             rows => rows?,
         };
         let mut updates = Vec::new();
