@@ -128,6 +128,15 @@ impl super::SinkTable {
         )
     }
 
+    /// If the sink writes to a search index without `fields`, says how to get them.
+    pub(crate) fn search_advice(&self) -> Option<&'static str> {
+        #[cfg(feature = "elasticsearch")]
+        if self.kind == super::SinkType::elasticsearch && !self.is_absent {
+            return self.elasticsearch.search_advice();
+        }
+        None
+    }
+
     /// What to do about a key of the database sinks that another sink with a table lacks.
     pub(crate) fn remedy_if_unsupported(path: &str) -> Option<&'static str> {
         let key = path.strip_prefix("sink.iceberg.")?;

@@ -6,10 +6,18 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use percent_encoding::percent_decode_str;
+
 use super::SinkTable;
 use super::kit::disk::holds_objects;
+use super::setting_flags::has_directories;
 use crate::base::input::expand_home;
-use crate::base::value::InvalidValue;
+use crate::base::secret::Secret;
+use crate::base::value::{InvalidValue, PostgresUrl};
+
+const NATS_REMEDY: &str = "name the stream that gets the copies, as in --to 'stream:ARCHIVE/archive.{subject}'. If \
+    that stream is on another server, add --set sink.nats.servers=URL, and its login, such as \
+    --set sink.nats.credentials_file=FILE";
 
 /// How `--to` names a sink.
 #[derive(Clone, Copy, Debug)]
@@ -127,6 +135,17 @@ impl Destination {
         self.keys.clone()
     }
 
+    /// The variable that [`keys_without_secrets`](Self::keys_without_secrets) names, and the value
+    /// that the address has for it.
+    pub(crate) fn secret_variable(&self) -> Option<(&'static str, Secret)> {
+        let (_, url) = self.keys.iter().find(|(key, _)| *key == "url")?;
+        let (variable, value) = match self.secret.as_ref()? {
+            UrlSecret::Whole { variable } => (variable, url.clone()),
+            UrlSecret::Password { variable, .. } => (variable, password_of(url)?),
+        };
+        Some((variable, Secret::new(value)))
+    }
+
     /// The keys for a file: they name a variable in place of a secret.
     pub(crate) fn keys_without_secrets(&self) -> Vec<(&'static str, String)> {
         let mut keys = match &self.secret {
@@ -145,6 +164,24 @@ impl Destination {
     }
 }
 
+/// The password of a URL, without its escapes. PostgreSQL also takes a password among the options.
+fn password_of(url: &str) -> Option<String> {
+    let escaped = match PostgresUrl::split(url) {
+        Some(url) => {
+            let mut options = url.query.rsplit('&');
+            let option = options.find_map(|option| option.strip_prefix("password="));
+            let of_user = || Some(url.user_info?.split_once(':')?.1);
+            option.or_else(of_user)?.to_owned()
+        }
+        None => url::Url::parse(url).ok()?.password()?.to_owned(),
+    };
+    Some(
+        percent_decode_str(&escaped)
+            .decode_utf8_lossy()
+            .into_owned(),
+    )
+}
+
 impl<'a> Address<'a> {
     pub(crate) const fn new(text: &'a str, table: &'a str) -> Self {
         Self { text, table }
@@ -161,6 +198,9 @@ impl<'a> Address<'a> {
             .iter()
             .find(|(_, shorthand)| shorthand.schemes.contains(&scheme));
         let Some((name, shorthand)) = chosen else {
+            if ["nats", "tls"].contains(&scheme) {
+                return Err(InvalidValue::new("names a NATS server", NATS_REMEDY));
+            }
             let forms: Vec<_> = shorthands.iter().map(|(_, sink)| sink.form).collect();
             // The scheme for TLS ends with an s.
             let names = [scheme, scheme.strip_suffix('s').unwrap_or(scheme)];
@@ -182,14 +222,33 @@ impl<'a> Address<'a> {
         &self,
         format: Option<&str>,
     ) -> Result<(&'static str, Destination), InvalidValue> {
-        match (format, self.as_path()) {
+        let (sink, destination) = match (format, self.as_path()) {
             #[cfg(feature = "object_store")]
-            (Some("parquet"), Some(path)) => Ok((
+            (Some("parquet"), Some(path)) => (
                 "object_store",
                 super::object_store::shorthand::of_directory(path),
-            )),
-            _ => self.resolve(),
+            ),
+            _ => self.resolve()?,
+        };
+        if !(has_directories(sink) && self.has_template()) {
+            return Ok((sink, destination));
         }
+        let remedy = format!(
+            "for a directory for each value, end --to before the braces, and add the rest as in \
+             --set 'sink.{sink}.partition={{payload.service}}'"
+        );
+        if self.as_path().is_some() {
+            return Err(InvalidValue::new("is not a template", remedy));
+        }
+        // The name of an object can have braces.
+        let warning = format!("--to is not a template; {remedy}");
+        Ok((sink, destination.with_warning(Some(warning))))
+    }
+
+    /// Whether the address has braces other than those of the daemon or its partition.
+    fn has_template(&self) -> bool {
+        let text = self.text.replace("{instance}", "");
+        text.replace("{partition}", "").contains('{')
     }
 
     /// Whether the address is a local directory that the object_store sink has written.
@@ -258,5 +317,38 @@ impl fmt::Debug for Destination {
         formatter
             .debug_struct("Destination")
             .finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_password_of_an_address_loses_its_escapes() {
+        for (url, password) in [
+            ("postgres://ada:a%2Fb@one:1,two:2/shop", Some("a/b")),
+            (
+                "postgres://ada@db/shop?sslmode=require&password=a%26b",
+                Some("a&b"),
+            ),
+            ("mysql://ada:a%40b@db/shop", Some("a@b")),
+            ("postgres://ada@db/shop", None),
+        ] {
+            assert_eq!(password_of(url).as_deref(), password, "{url}");
+        }
+    }
+
+    #[test]
+    fn a_guessed_address_gets_the_flags_that_it_means() {
+        for (text, flag) in [
+            ("nats://hub:4222", "stream:"),
+            ("logs/{payload.service}", "sink.file.partition"),
+        ] {
+            let refusal = Address::new(text, "").resolve_for(None).unwrap_err();
+            assert!(refusal.remedy.contains(flag), "{}", refusal.remedy);
+        }
+        let own = Address::new("logs/{instance}/{partition}", "");
+        assert!(own.resolve_for(None).is_ok());
     }
 }

@@ -212,6 +212,15 @@ impl Default for ElasticsearchSettings {
 }
 
 impl ElasticsearchSettings {
+    /// See [`SinkTable::search_advice`](crate::sinks::SinkTable::search_advice).
+    pub(in crate::sinks) fn search_advice(&self) -> Option<&'static str> {
+        (self.fields.is_empty() && self.record == RecordContent::Full).then_some(
+            "A query such as level:error needs that field in the index, and @timestamp is the time at which NATS \
+             stored the message. To take both from the payloads of new messages, add a flag like this:\n  \
+             --set 'sink.elasticsearch.fields={ level = { from = \"payload.level\" }, \"@timestamp\" = { from = \"payload.time\" } }'",
+        )
+    }
+
     /// The URL that `url`, one of its secret forms or `cloud_id` gives now.
     pub(super) fn cluster_url(&self) -> Result<Url, Fault> {
         match self.url_of_cloud_id() {
