@@ -6,6 +6,7 @@
 )]
 
 use std::fmt;
+use std::path::Path;
 
 use super::ReadBackError;
 use super::table_features::TableFeatures;
@@ -23,6 +24,9 @@ pub(crate) trait TableCatalog: Send + Sync {
         &'a self,
         name: &'a str,
     ) -> BoxFuture<'a, Result<Option<ExistingTable>, ReadBackError>>;
+
+    /// The directory of a database file, if that directory does not exist.
+    fn missing_directory(&self) -> Option<&Path>;
 
     /// The triggers, constraints and related tables of this table.
     fn features<'a>(&'a self, name: &'a str)

@@ -27,6 +27,12 @@ pub struct TableOutline {
     pub(crate) has_delete_condition: bool,
     /// The setting `add_columns`.
     pub(crate) adds_columns: bool,
+    /// Whether `sql` is set.
+    pub(crate) has_statements: bool,
+    /// Whether `tables` is set.
+    pub(crate) has_several_tables: bool,
+    /// Whether the database can update single rows, as `jetsink audit --fill` does.
+    pub(crate) supports_fill: bool,
     /// `None` unless the sink names a table of an SQL database.
     pub(crate) catalog: Option<Arc<dyn TableCatalog>>,
     /// `None` unless the database limits its connections.
@@ -74,6 +80,19 @@ impl TableOutline {
     /// Whether the sink fills a column of this name itself.
     pub(crate) fn has_builtin(&self, column: &str) -> bool {
         self.reserved.iter().any(|name| name == column)
+    }
+
+    /// The options of a configured column.
+    pub(crate) fn options_of(&self, column: &str) -> ColumnOptions {
+        self.options.get(column).cloned().unwrap_or_default()
+    }
+
+    /// The name of a column that stores the whole payload.
+    pub(crate) fn payload_column(&self) -> Option<&str> {
+        let mut values = self.values.iter();
+        let configured = values.find(|(_, value)| value.is_whole_payload());
+        let configured = configured.map(|(name, _)| name.as_str());
+        configured.or_else(|| self.has_builtin("payload").then_some("payload"))
     }
 
     /// Whether no column has the subject or a part of it.

@@ -17,6 +17,13 @@ pub(crate) trait SqlSink: Send + Sync + fmt::Debug {
     ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenFailure>>;
 
     fn check_with_cause<'a>(&'a self, source: &'a SourceNames) -> BoxFuture<'a, SinkCheck>;
+
+    /// Gives the table each configured column that it lacks, as a start with `add_columns` does.
+    fn add_columns<'a>(&'a self, source: &'a SourceNames) -> BoxFuture<'a, Result<(), SqlFailure>>;
+
+    /// The statement with which an operator sets the NULLs of `column` from the stored payloads.
+    /// `None` if no column has the payload, or if SQL cannot convert the field as jetsink does.
+    fn update_from_payload(&self, column: &str) -> Option<String>;
 }
 
 /// Why a sink has not opened.

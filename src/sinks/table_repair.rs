@@ -6,6 +6,8 @@ use super::catalog::{ColumnFallback, ExistingTable};
 
 /// The columns that jetsink creates if `columns` is not set, besides its bookkeeping columns.
 pub(crate) const BUILTIN_COLUMNS: [&str; 4] = ["subject", "message_id", "headers", "payload"];
+/// The columns by which jetsink recognizes a message in a table without a key.
+pub(crate) const IDENTITY_COLUMNS: [&str; 3] = ["stream", "stream_sequence", "timestamp"];
 /// The columns that jetsink can add for itself. The settings decide which of them a table has.
 pub(crate) const BOOKKEEPING_COLUMNS: [&str; 7] = [
     "stream",
@@ -36,6 +38,13 @@ impl TableOutline {
     /// For a table that the sink has refused. `None` if the table itself must change.
     pub(crate) fn repair_for(&self, table: &ExistingTable) -> Option<TableRepair> {
         let absent = self.absent_columns(table);
+        let needs_sql = self.values.iter().any(|(name, value)| {
+            absent.contains(name) && IDENTITY_COLUMNS.contains(&value.to_string().as_str())
+        });
+        // `add_columns` adds no column that identifies messages, and the name is no mistake.
+        if needs_sql {
+            return None;
+        }
         let maps_sequence = self
             .values
             .iter()
@@ -44,8 +53,11 @@ impl TableOutline {
             if !absent.is_empty() && !self.adds_columns {
                 return Some(TableRepair::CorrectNames(absent));
             }
-            let can_have_ledger = self.supports_ledger && self.rows.is_none() && !self.adds_columns;
-            return can_have_ledger.then_some(TableRepair::Propose);
+            let can_have_ledger = self.supports_ledger && self.rows.is_none();
+            let lacks_proposal =
+                self.values.is_empty() || IDENTITY_COLUMNS.iter().any(|name| self.configures(name));
+            let helps = (can_have_ledger || lacks_proposal) && !self.adds_columns;
+            return helps.then_some(TableRepair::Propose);
         }
         let is_default_table = BUILTIN_COLUMNS.iter().all(|name| has_column(table, name));
         if self.values.is_empty() {
@@ -135,6 +147,16 @@ mod tests {
             repair("id total", "id totl"),
             Some(TableRepair::CorrectNames(vec!["totl".to_owned()]))
         );
+    }
+
+    #[test]
+    fn a_table_without_a_ledger_gets_a_proposal_and_then_needs_sql() {
+        let table = ExistingTable::default();
+        let mut outline = TableOutline::default();
+        assert_eq!(outline.repair_for(&table), Some(TableRepair::Propose));
+        let value = RowExpression::parse("timestamp").unwrap();
+        outline.values.push(("nats_timestamp".to_owned(), value));
+        assert_eq!(outline.repair_for(&table), None);
     }
 
     #[test]

@@ -62,6 +62,12 @@ impl RowExpression {
         }
     }
 
+    /// Whether it is the path `payload` and nothing else.
+    pub(crate) fn is_whole_payload(&self) -> bool {
+        self.as_path()
+            .is_some_and(|path| path.reads_body() && !path.is_within_payload())
+    }
+
     /// The path into the item, if the expression is nothing else.
     pub(crate) const fn as_item_path(&self) -> Option<&ItemPath> {
         match &self.form {

@@ -2,7 +2,8 @@
 
 use super::types::{TimeSupport, column_type, inner_type, sql_type};
 use crate::sinks::kit::table::{
-    Dialect, Repertoire, Replacement, Syntax, TextRules, TimePrecision,
+    Dialect, PayloadSyntax, Repertoire, Replacement, Syntax, TextRules, TimePrecision, literal,
+    number_pattern,
 };
 
 pub(super) const DIALECT: Dialect<'_> = Dialect {
@@ -34,6 +35,19 @@ pub(super) const DIALECT: Dialect<'_> = Dialect {
     syntax: Syntax {
         time_literal: |text| format!("parseDateTime64BestEffort('{text}', 6, 'UTC')"),
         only_newest: " FINAL",
+        joins_additions: true,
         ..Syntax::STANDARD
+    },
+    payload: PayloadSyntax {
+        field_text: |column, keys| {
+            let keys: Vec<_> = keys.iter().copied().map(literal).collect();
+            format!(
+                "JSONExtract({column}, {}, 'Nullable(String)')",
+                keys.join(", ")
+            )
+        },
+        is_number: |text, is_whole| format!("match({text}, {})", number_pattern(is_whole)),
+        as_number: str::to_owned,
+        begin_update: |table| format!("ALTER TABLE {table} UPDATE"),
     },
 };

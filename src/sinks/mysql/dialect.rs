@@ -6,8 +6,8 @@ use super::catalog::{select_cascade_removals, select_cascades, select_features};
 use super::types::{TypeName, column_type, sql_type};
 use crate::sinks::kit::table::ledger::Grammar;
 use crate::sinks::kit::table::{
-    Dialect, KeySyntax, LedgerDialect, Repertoire, Replacement, Syntax, TextRules, TimePrecision,
-    literal,
+    Dialect, KeySyntax, LedgerDialect, PayloadSyntax, Repertoire, Replacement, Syntax, TextRules,
+    TimePrecision, json_path, literal, number_pattern,
 };
 
 /// An index has at most 3,072 bytes, and a character takes four. The rest is for short columns.
@@ -98,6 +98,15 @@ impl Flavor {
                 // A `timestamp` column is compared in the time zone of the session.
                 use_utc: "SET time_zone = '+00:00'; ",
                 ..Syntax::STANDARD
+            },
+            payload: PayloadSyntax {
+                field_text: |column, keys| {
+                    let field = format!("JSON_EXTRACT({column}, {})", json_path(keys));
+                    format!("IF(JSON_TYPE({field}) = 'NULL', NULL, JSON_UNQUOTE({field}))")
+                },
+                is_number: |text, is_whole| format!("{text} REGEXP {}", number_pattern(is_whole)),
+                as_number: str::to_owned,
+                begin_update: |table| format!("UPDATE {table} SET"),
             },
         }
     }

@@ -127,6 +127,9 @@ impl Schema {
         }
         if is_generated {
             self.table.generated_columns.push(name.to_owned());
+        } else if !is_auto_increment {
+            let known = &mut self.table.column_attributes;
+            known.insert(name.to_owned(), attributes.clone());
         }
         // MariaDB's `json` is a text with this constraint.
         let is_json = attributes.contains(&format!("CHECK (json_valid({}))", quoted(name)));

@@ -7,8 +7,8 @@ use super::ledger::replica::select_features;
 use super::types::{column_type, sql_type};
 use crate::sinks::kit::table::ledger::Grammar;
 use crate::sinks::kit::table::{
-    Dialect, KeySyntax, LedgerDialect, PADDED_NUMBER, Repertoire, Replacement, Syntax, TextRules,
-    TimePrecision, qualified,
+    Dialect, KeySyntax, LedgerDialect, PADDED_NUMBER, PayloadSyntax, Repertoire, Replacement,
+    Syntax, TextRules, TimePrecision, literal, number_pattern, qualified,
 };
 
 pub(super) const DIALECT: Dialect<'_> = Dialect {
@@ -49,6 +49,18 @@ pub(super) const DIALECT: Dialect<'_> = Dialect {
             ..KeySyntax::STANDARD
         },
         ..Syntax::STANDARD
+    },
+    payload: PayloadSyntax {
+        field_text: |column, keys| {
+            let keys: Vec<_> = keys.iter().copied().map(literal).collect();
+            format!(
+                "jsonb_extract_path_text({column}::jsonb, {})",
+                keys.join(", ")
+            )
+        },
+        is_number: |text, is_whole| format!("{text} ~ {}", number_pattern(is_whole)),
+        as_number: |text| format!("{text}::numeric"),
+        begin_update: |table| format!("UPDATE {table} SET"),
     },
 };
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::types::{sql_type, strict_type};
 use crate::sinks::kit::table::ledger::Grammar;
 use crate::sinks::kit::table::{
-    Dialect, KeySyntax, LedgerDialect, Repertoire, Replacement, Syntax, TextRules, TimePrecision,
-    literal, quoted,
+    Dialect, KeySyntax, LedgerDialect, PayloadSyntax, Repertoire, Replacement, Syntax, TextRules,
+    TimePrecision, json_path, literal, quoted,
 };
 use crate::sinks::table_features::TableFeature::{Name, Reference, Router, Trigger, View};
 
@@ -63,6 +63,21 @@ pub(super) const DIALECT: Dialect<'_> = Dialect {
             ..KeySyntax::STANDARD
         },
         ..Syntax::STANDARD
+    },
+    payload: PayloadSyntax {
+        field_text: |column, keys| {
+            let path = json_path(keys);
+            format!(
+                "iif(json_type({column}, {path}) IN ('text', 'null'), {column} ->> {path}, {column} -> {path})"
+            )
+        },
+        // The comparison converts the text only if all of it is a number.
+        is_number: |text, is_whole| {
+            let type_name = if is_whole { "INTEGER" } else { "NUMERIC" };
+            format!("CAST({text} AS {type_name}) = {text}")
+        },
+        as_number: str::to_owned,
+        begin_update: |table| format!("UPDATE {table} SET"),
     },
 };
 

@@ -67,9 +67,9 @@ impl<'a> Inspection<'a> {
     ) -> Result<Self, SqlFailure> {
         let connection = opened.map_err(|error| {
             // jetsink creates the file, but never its directory.
-            let cause = match settings.path.with_file_name(".").try_exists() {
-                Ok(false) => SqlFailureCause::MissingDatabase,
-                Ok(true) | Err(_) => SqlFailureCause::Unreachable,
+            let cause = match settings.missing_directory() {
+                Some(_) => SqlFailureCause::MissingDatabase,
+                None => SqlFailureCause::Unreachable,
             };
             let fault = cannot_use(settings, &error);
             SqlFailure { cause, fault }

@@ -1,6 +1,6 @@
 //! Settings of the sqlite sink.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
 use schemars::JsonSchema;
@@ -66,6 +66,11 @@ impl SqlSettings for SqliteSettings {
 
     fn will_create_database(&self) -> bool {
         self.path.try_exists().is_ok_and(|exists| !exists)
+    }
+
+    fn missing_directory(&self) -> Option<&Path> {
+        let is_missing = matches!(self.path.with_file_name(".").try_exists(), Ok(false));
+        self.path.parent().filter(|_| is_missing)
     }
 
     fn table(&self) -> &TableSettings {

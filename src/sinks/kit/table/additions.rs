@@ -5,6 +5,7 @@ use super::existing::{TableColumn, TableSchema};
 use super::layout::{ColumnSource, LayoutColumn, TableLayout};
 use super::settings::TableSettings;
 use super::sql::quoted;
+use crate::base::text::shell_word;
 use crate::diagnostics::{Code, Finding};
 use crate::sinks::sql_failure::SqlFailure;
 
@@ -74,7 +75,10 @@ impl Dialect<'_> {
         };
         let mut findings = Vec::new();
         for ColumnAddition { sql, column } in self.additions(name, Some(table), settings) {
-            let description = format!("jetsink will add a column at startup: {sql}");
+            let description = format!(
+                "jetsink will add a column at startup: {sql}; {}",
+                fill_advice(&column.name)
+            );
             findings.push(Finding::info(Code::SinkTable, description));
             table.columns.push(column);
         }
@@ -93,13 +97,17 @@ impl ColumnAddition {
         let name = &self.column.name;
         let is_there = table.is_some_and(|table| table.column(name).is_some());
         match result {
-            Ok(()) => tracing::info!(sql = self.sql, "jetsink has added column {name}"),
+            Ok(()) => tracing::info!(
+                sql = self.sql,
+                "jetsink has added column {name}; {}",
+                fill_advice(name)
+            ),
             Err(_) if is_there => {}
             Err(SqlFailure { cause, fault }) => {
                 return Err(SqlFailure::new(
                     cause,
                     format!(
-                        "cannot add column {name}: {}; jetsink tries again, or run: {};",
+                        "cannot add column {name}: {}; to add it yourself, run: {};",
                         fault.detail(),
                         self.sql
                     ),
@@ -110,8 +118,15 @@ impl ColumnAddition {
     }
 }
 
+fn fill_advice(column: &str) -> String {
+    format!(
+        "earlier rows have NULL there; see jetsink audit --fill {}",
+        shell_word(column)
+    )
+}
+
 /// Returns whether existing rows stay correct with a NULL in this column.
-fn is_safe_to_add(column: &LayoutColumn, layout: &TableLayout) -> bool {
+pub(super) fn is_safe_to_add(column: &LayoutColumn, layout: &TableLayout) -> bool {
     let is_configured = matches!(
         column.source,
         ColumnSource::Path(_)

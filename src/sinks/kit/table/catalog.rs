@@ -1,6 +1,7 @@
 //! Describes the existing tables of an SQL database to `jetsink columns` and `jetsink init`, by
 //! implementing [`TableCatalog`].
 
+use std::path::Path;
 use std::sync::Arc;
 
 use super::ledger::{Grammar, LedgerSetup};
@@ -60,6 +61,10 @@ impl TableCatalog for SqlCatalog {
             let ledger = LedgerSetup::new(Arc::clone(&self.0)).ok_or(ReadBackError::Unsupported)?;
             Ok(in_time(self.0.shown_table(), ledger.features(name)).await?)
         })
+    }
+
+    fn missing_directory(&self) -> Option<&Path> {
+        self.0.missing_directory()
     }
 
     fn has_schemas(&self) -> bool {

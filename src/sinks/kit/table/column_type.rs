@@ -66,6 +66,11 @@ impl IntegerRange {
         Self { negative, positive }
     }
 
+    /// Returns how many digits its longest value has.
+    pub(super) const fn digits(self) -> usize {
+        self.positive.len()
+    }
+
     /// Returns whether the type holds this integer, which has no leading zeros.
     pub(super) fn contains(self, integer: &str) -> bool {
         let (digits, limit) = match integer.strip_prefix('-') {

@@ -8,6 +8,7 @@ use super::convert::TextRules;
 use super::deletes::Replacement;
 use super::ledger::Grammar;
 use super::normal_form::KeySyntax;
+use super::payload_update::PayloadSyntax;
 use super::row_key::TimePrecision;
 use super::sql::{literal, qualified};
 use crate::base::value::DataType;
@@ -46,6 +47,7 @@ pub(in crate::sinks) struct Dialect<'a> {
     pub(in crate::sinks) microseconds: fn(&str) -> String,
     pub(in crate::sinks) time_precision: TimePrecision,
     pub(in crate::sinks) syntax: Syntax,
+    pub(in crate::sinks) payload: PayloadSyntax,
     /// `None` if the database does not support the setting `ledger`.
     pub(in crate::sinks) ledger: Option<LedgerDialect>,
 }
@@ -75,6 +77,8 @@ pub(in crate::sinks) struct Syntax {
     /// The type for a column of the unique index, from its usual type. The second argument says how
     /// many columns of the index can be long.
     pub(in crate::sinks) key_type: fn(String, usize) -> String,
+    /// One `ALTER TABLE` names all the columns that a table lacks.
+    pub(in crate::sinks) joins_additions: bool,
     /// New indexes are left for the database to name, since it can refuse a long name.
     pub(in crate::sinks) names_indexes: bool,
     /// A `DELETE` can read its table only through a derived table.
@@ -102,6 +106,7 @@ impl Syntax {
     pub(in crate::sinks) const STANDARD: Self = Self {
         text: "text",
         key_type: |usual, _| usual,
+        joins_additions: false,
         names_indexes: false,
         deletes_need_derived_table: false,
         new_types_need_cast: false,

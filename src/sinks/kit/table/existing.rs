@@ -15,6 +15,9 @@ pub(in crate::sinks) struct TableSchema {
     /// For each NOT NULL column, the `ALTER TABLE` clause that makes it nullable. It is set only
     /// where that clause must repeat the column's whole definition.
     pub(in crate::sinks) allow_null: BTreeMap<String, String>,
+    /// What follows the type in each column's definition. It is set only where a change of the
+    /// type must repeat it.
+    pub(in crate::sinks) column_attributes: BTreeMap<String, String>,
     /// The SQL for those defaults that the catalog describes in another way, as MySQL's does.
     pub(in crate::sinks) defaults_in_sql: BTreeMap<String, String>,
     /// The columns of each unique index.
@@ -57,6 +60,11 @@ impl TableSchema {
     /// Returns the type of a column.
     pub(in crate::sinks) fn type_of(&self, column: &str) -> Option<&str> {
         self.column(column).map(|found| found.type_name.as_str())
+    }
+
+    /// Returns whether a column can be NULL. ClickHouse says so in the type.
+    pub(super) fn allows_null(&self, column: &TableColumn) -> bool {
+        self.nullable.contains(&column.name) || column.type_name.contains("Nullable(")
     }
 
     /// Returns the default of a column as a statement can contain it.

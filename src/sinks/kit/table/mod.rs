@@ -13,6 +13,7 @@
 //! | `lookup` | finds the messages that a table has already |
 //! | `ledger` | writes into an application's tables, which have no columns of jetsink |
 //! | `audit`, `read_back`, `fill` | serve `jetsink audit` |
+//! | `additions`, `payload_update`, `widening` | add a column, or give the SQL that fills or widens one |
 //! | `catalog` | describes tables to `jetsink columns` and `jetsink init` |
 
 #![cfg_attr(
@@ -49,6 +50,7 @@ mod mapping;
 mod normal_form;
 mod options;
 mod parents;
+mod payload_update;
 mod preview;
 mod read_back;
 mod requirements;
@@ -64,6 +66,7 @@ mod sql;
 mod sql_settings;
 mod storable;
 mod version;
+mod widening;
 
 #[cfg(feature = "object_store")]
 pub use declared::DeclaredColumns;
@@ -89,6 +92,7 @@ pub(in crate::sinks) use layout::{ITEM_INDEX, TableLayout};
 pub(in crate::sinks) use lookup::{Lookup, LookupQueries, StoredMessage};
 pub(in crate::sinks) use normal_form::{KeySyntax, NormalForm, PADDED_NUMBER};
 pub(in crate::sinks) use parents::Literals;
+pub(in crate::sinks) use payload_update::{PayloadSyntax, json_path, number_pattern};
 pub(in crate::sinks) use read_back::{IntegerRow, TableReader, next_in_time};
 pub(in crate::sinks) use requirements::{TableProblem, nullable_warning};
 pub(in crate::sinks) use row_key::TimePrecision;

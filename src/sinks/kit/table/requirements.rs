@@ -2,6 +2,7 @@
 //! and the SQL with which the operator can repair that. A `Dialect` has a database's types and
 //! syntax. With the setting `rows`, each item of an array in the message gets a row.
 
+use super::additions::is_safe_to_add;
 use super::column_type::ColumnType;
 use super::convert::target_type;
 use super::deletes::Replacement;
@@ -12,7 +13,9 @@ use super::sql::{list, quoted};
 use crate::diagnostics::{Code, Finding};
 
 const LEDGER_OFFER: &str = ". To leave the table as it is, set ledger (docs/guides/own-tables.md), \
-    as jetsink init --propose-columns does. Otherwise the table must change";
+    as --propose-columns does. Otherwise the table must change";
+const ADDITION_OFFER: &str = ". To add and fill a new column, run jetsink columns --add. After the \
+    following SQL, earlier rows have NULL there until jetsink audit --fill";
 
 /// A reason why jetsink cannot use a table, and the SQL that repairs it. The SQL is empty if no
 /// statement can do that.
@@ -68,6 +71,7 @@ impl Dialect<'_> {
             .collect();
         if let Some(unfit) = self
             .wrong_letter_case(name, table, layout)
+            .or_else(|| table_of_application(name, table, layout))
             .or_else(|| unwritten_required_column(name, table, layout))
             .or_else(|| self.unfit_identity_type(name, table, layout))
             .or_else(|| unfit_option(name, table, layout))
@@ -81,15 +85,7 @@ impl Dialect<'_> {
         {
             return Some(unfit);
         }
-        let mut sql: Vec<_> = absent
-            .iter()
-            .map(|(column, type_name)| {
-                format!(
-                    "ALTER TABLE {name} ADD COLUMN {} {type_name};",
-                    quoted(column)
-                )
-            })
-            .collect();
+        let mut sql = add_columns(name, &absent, self.syntax);
         let has_index = table.index_for(layout).is_some();
         if !has_index {
             match create_index(name, table, layout, self.syntax) {
@@ -113,6 +109,8 @@ impl Dialect<'_> {
                 let names: Vec<_> = names.collect();
                 let offer = if self.suggests_ledger(table, layout) {
                     LEDGER_OFFER
+                } else if lacks_only_new_columns(table, layout) {
+                    ADDITION_OFFER
                 } else {
                     ""
                 };
@@ -206,6 +204,42 @@ impl Dialect<'_> {
             })
         })
     }
+}
+
+/// Returns the statements that add these columns, each of which has its name and its type.
+fn add_columns(name: &str, columns: &[(&str, String)], syntax: Syntax) -> Vec<String> {
+    let clause =
+        |(column, type_name): &(&str, String)| format!("ADD COLUMN {} {type_name}", quoted(column));
+    let mut clauses: Vec<_> = columns.iter().map(clause).collect();
+    if syntax.joins_additions && !clauses.is_empty() {
+        clauses = vec![clauses.join(", ")];
+    }
+    let statement = |clause: String| format!("ALTER TABLE {name} {clause};");
+    clauses.into_iter().map(statement).collect()
+}
+
+/// Returns whether each column that the table lacks is one that `jetsink columns --add` can add.
+fn lacks_only_new_columns(table: &TableSchema, layout: &TableLayout) -> bool {
+    let columns = layout.columns.iter();
+    let mut absent = columns.filter(|column| table.column(&column.name).is_none());
+    absent.all(|column| is_safe_to_add(column, layout))
+}
+
+/// Finds an application's table in place of the default table. SQL could add the default columns,
+/// but each row would then leave the application's columns empty.
+fn table_of_application(
+    name: &str,
+    table: &TableSchema,
+    layout: &TableLayout,
+) -> Option<TableProblem> {
+    let lacks = |column| table.column(column).is_none();
+    (layout.is_builtin && lacks("stream_sequence") && lacks("payload")).then(|| TableProblem {
+        description: format!(
+            "table {name} has no column stream_sequence or payload, so it is not jetsink's default table: to fill \
+             its own columns, set columns, as --propose-columns does"
+        ),
+        sql: String::new(),
+    })
 }
 
 /// Returns whether the type compares the positions of items as numbers. The conversion checks its

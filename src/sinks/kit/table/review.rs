@@ -6,11 +6,11 @@ use std::sync::Arc;
 use super::column_type::ColumnType;
 use super::convert::RowConverter;
 use super::dialect::Dialect;
-use super::existing::{TableColumn, TableSchema};
+use super::existing::TableSchema;
 use super::layout::{BUILTIN, ColumnSource, LayoutColumn, TableLayout};
 use super::normal_form::holds_hyphenated_uuid;
 use super::settings::TableSettings;
-use super::sql::quoted;
+use super::widening::whole_digits;
 use crate::base::value::{DataType, Digits};
 use crate::diagnostics::{Code, Finding};
 use crate::message::record::Record;
@@ -54,7 +54,9 @@ impl Dialect<'_> {
         let narrow = columns.filter_map(|column| self.narrow_column(name, table, column));
         let key = layout.key_columns();
         let short_uuids = key.filter_map(|column| short_uuid_key(name, table, column));
-        narrow.chain(short_uuids).collect()
+        let columns = layout.columns.iter();
+        let texts = columns.filter_map(|column| self.text_in_integer(name, table, column));
+        narrow.chain(texts).chain(short_uuids).collect()
     }
 
     /// Gives `check` a function that converts a sample message for this table and returns its
@@ -91,7 +93,7 @@ impl Dialect<'_> {
         // `unit` and `format` alone fit a date as well as a timestamp.
         let declared = column.options.data_type.clone()?;
         let existing = table.column(&column.name)?;
-        let wanted = self.type_for(column, table.nullable.contains(&existing.name));
+        let wanted = self.type_for(column, table.allows_null(existing));
         // The database has nothing wider, as SQLite for a decimal.
         if (self.column_type)(&wanted) == existing.column_type {
             return None;
@@ -101,19 +103,33 @@ impl Dialect<'_> {
             "column {} of table {name} has the type {}, but its type in columns is {declared}: {loss}",
             existing.name, existing.type_name
         );
-        let is_fixed = table.fixed_types.contains(&existing.name)
-            || table.partitioned_by.contains(&existing.name);
-        let remedy = if self.can_change_types && !is_fixed && is_widening(existing, &declared) {
-            format!(
-                "correct the type in columns, or run: ALTER TABLE {name} ALTER COLUMN {} TYPE {wanted};",
-                quoted(&existing.name)
-            )
-        } else {
-            format!(
-                "correct the type in columns, or change the column to {wanted} if that holds its present values"
-            )
-        };
+        let remedy = self.widening_remedy(name, table, existing, &wanted);
         Some(Finding::warning(Code::SinkTable, description, remedy))
+    }
+
+    /// Notes an integer column that is configured as text. Numeric strings work there, so the
+    /// finding does not change the exit code.
+    fn text_in_integer(
+        &self,
+        name: &str,
+        table: &TableSchema,
+        column: &LayoutColumn,
+    ) -> Option<Finding> {
+        let existing = table.column(&column.name)?;
+        let is_mismatch = column.options.data_type == Some(DataType::Text)
+            && matches!(existing.column_type, ColumnType::Integer(_));
+        is_mismatch.then(|| {
+            let seen = format!(
+                "column {} of table {name} has the type {}, but its type in columns is text: values that are not \
+                 whole numbers become dead letters",
+                existing.name, existing.type_name
+            );
+            let wanted = self.type_for(column, table.allows_null(existing));
+            Finding {
+                remedy: self.widening_remedy(name, table, existing, &wanted),
+                ..Finding::info(Code::SinkTable, seen)
+            }
+        })
     }
 }
 
@@ -163,24 +179,11 @@ fn loss(declared: &DataType, storage: &ColumnType) -> Option<&'static str> {
             DataType::Float | DataType::Decimal(None | Some(Digits { scale: 1.., .. })),
             ColumnType::Integer(_),
         ) => Some("values with a fraction become dead letters"),
+        (_, ColumnType::Flexible(preferred)) if matches!(**preferred, ColumnType::Integer(_)) => {
+            loss(declared, preferred)
+        }
         (DataType::Timestamp, ColumnType::Date(_)) => Some("the time of day is lost"),
         (_, _) => None,
-    }
-}
-
-const fn whole_digits(digits: Digits) -> u8 {
-    digits.precision.saturating_sub(digits.scale)
-}
-
-/// Returns whether the declared type holds every value of the column, so that changing it loses
-/// nothing.
-const fn is_widening(existing: &TableColumn, declared: &DataType) -> bool {
-    match (&existing.column_type, declared) {
-        (ColumnType::Decimal(Some(actual)), DataType::Decimal(Some(wanted))) => {
-            actual.scale <= wanted.scale && whole_digits(*actual) <= whole_digits(*wanted)
-        }
-        (ColumnType::Float32, DataType::Float) => true,
-        (_, _) => false,
     }
 }
 

@@ -5,6 +5,7 @@
 //! opened by [`LedgerSetup`] instead.
 
 use std::fmt;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +16,9 @@ use super::catalog::SqlCatalog;
 use super::fill::TableFill;
 use super::ledger::{ConnectionPurpose, LedgerConnection, LedgerSetup};
 use super::routing::join_checks;
-use super::{AuditConnection, Database, Dialect, TableReader, TableSettings, TableSink};
+use super::{
+    AuditConnection, Database, Dialect, Replacement, TableReader, TableSettings, TableSink,
+};
 use crate::base::value::{Checks, Url};
 use crate::delivery::{BacklogStrategy, BoxFuture, Sink};
 use crate::disposition::{Fault, PartialOutages, Refusal};
@@ -72,6 +75,11 @@ pub(in crate::sinks) trait SqlSettings:
     /// Returns whether the database is a file that does not exist yet.
     fn will_create_database(&self) -> bool {
         false
+    }
+
+    /// Returns the directory of a database file, if that directory does not exist.
+    fn missing_directory(&self) -> Option<&Path> {
+        None
     }
 
     /// Inspects the single table of these settings, and changes nothing.
@@ -185,6 +193,9 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
             follows_source: self.table().follows_source(),
             has_delete_condition: self.table().mapping.delete_when.is_some(),
             adds_columns: self.table().add_columns,
+            has_statements: self.table().has_sql(),
+            has_several_tables: !self.table().mapping.tables.is_empty(),
+            supports_fill: matches!(self.dialect().replacement, Replacement::Immediate),
             rows: self.table().mapping.rows.clone(),
             supports_rows: self.table().ledger().is_none(),
             key: self.table().key.clone(),
@@ -342,6 +353,20 @@ impl<S: SqlSettings + Clone> SqlSink for S {
                 met_connection_limit,
             }
         })
+    }
+
+    fn add_columns<'a>(&'a self, source: &'a SourceNames) -> BoxFuture<'a, Result<(), SqlFailure>> {
+        Box::pin(async move {
+            for mut settings in each_table(self, source) {
+                settings.table_mut().add_columns = true;
+                settings.open_table().await?.close().await;
+            }
+            Ok(())
+        })
+    }
+
+    fn update_from_payload(&self, column: &str) -> Option<String> {
+        self.dialect().update_from_payload(self.table(), column)
     }
 }
 

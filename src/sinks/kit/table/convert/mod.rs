@@ -54,7 +54,9 @@ enum ConversionError {
     Empty,
     #[error("the value is not a number")]
     NotNumber,
-    #[error("the number has a fraction")]
+    #[error(
+        "the number has a fraction; give the column the type decimal in the configuration, and follow jetsink check --connect"
+    )]
     Fraction,
     #[error("the number is out of range")]
     OutOfRange,
