@@ -8,8 +8,8 @@ pub(crate) struct PipelineDescription {
     pub(crate) names: Pipeline,
     /// Opens the console for the pipeline's dead letters.
     pub(crate) console_command: String,
-    /// Gives a new column its values in earlier rows.
-    pub(crate) fill_command: String,
+    /// Gives new fields their columns.
+    pub(crate) add_columns_command: String,
 }
 
 impl PipelineDescription {
@@ -18,7 +18,7 @@ impl PipelineDescription {
         Self {
             names,
             console_command: "jetsink dlq ui -c FILE".to_owned(),
-            fill_command: "jetsink audit -c FILE --fill COLUMN".to_owned(),
+            add_columns_command: "jetsink columns --add -c FILE".to_owned(),
         }
     }
 }

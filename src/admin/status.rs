@@ -63,9 +63,12 @@ pub struct Status {
     /// The rates of the last five seconds.
     #[serde(default)]
     pub rates: Rates,
-    /// The lines to add to `columns`, for the fields of messages that no column reads.
+    /// The lines to add to `columns`, for the fields of messages that nothing stores.
     #[serde(default)]
     pub missing_columns: Vec<String>,
+    /// The same for the fields that are stored only within the whole payload.
+    #[serde(default)]
+    pub(crate) fields_in_payload: Vec<String>,
     /// The pipeline only watches the durable of an application.
     #[serde(default)]
     pub watches: bool,
@@ -266,6 +269,7 @@ impl Status {
             totals: Totals::now(metrics, &now),
             rates: Rates::between(recent.as_ref(), &now),
             missing_columns: health.missing_columns(),
+            fields_in_payload: health.fields_in_payload(),
             watches: health.is_watcher(),
             partition: assignment.map(|assignment| PartitionRole {
                 role: assignment.role,

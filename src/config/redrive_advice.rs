@@ -97,17 +97,17 @@ impl Location {
         self.shell_line("dlq ui", config)
     }
 
-    /// The command that gives a new column its values in earlier rows.
-    pub(crate) fn fill_command(&self) -> String {
+    /// The command that gives new fields their columns.
+    pub(crate) fn add_columns_command(&self) -> String {
         let config = match &self.source {
-            _ if self.flag_commands.is_some() => {
-                return "jetsink audit --fill COLUMN  # with the flags of jetsink run".to_owned();
+            Source::Unsaved => {
+                return "jetsink columns --add -c FILE  # jetsink init saves flags as FILE"
+                    .to_owned();
             }
-            Source::Unsaved => Some(Path::new("FILE")),
             Source::Variables => None,
             Source::File(file) | Source::FileOfDirectory(file) => Some(file.as_path()),
         };
-        self.shell_line("audit --fill COLUMN", config)
+        self.shell_line("columns --add", config)
     }
 
     /// `jetsink COMMAND -c CONFIG`, with a comment about the variables that it needs.

@@ -143,6 +143,9 @@ pub(super) fn validate(
     }
     let mut rule_context = std::mem::take(&mut validator.findings.rule_context);
     let outline = sink.chosen().table_outline();
+    rule_context.stores_payload = outline
+        .as_ref()
+        .is_some_and(|table| table.payload_column().is_some());
     if outline.is_some_and(|table| table.follows_source) {
         mirrors::follow_source(&consumer, &mut delivery, &mut transform, &mut rule_context);
     }

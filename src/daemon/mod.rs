@@ -263,7 +263,7 @@ fn describe_pipeline(settings: &Settings) -> PipelineDescription {
             destination: settings.sink.chosen().destination(),
         },
         console_command: settings.location.console_command(),
-        fill_command: settings.location.fill_command(),
+        add_columns_command: settings.location.add_columns_command(),
     }
 }
 

@@ -20,6 +20,7 @@ use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::{ConsumerInfo, StreamInfo};
 use crate::stages::Gate;
 use crate::stages::transform::{TransformSettings, UNFILTERED_DELETE_WARNING};
+use crate::stages::watch::unmapped::FieldsWithoutColumn;
 use crate::stages::watch::{
     Flaw, FlawKind, Horizon, MatchKind, ReachableSubjects, RuleMismatch, flaws_of_paths,
     flaws_of_subjects, subject_rules,
@@ -128,6 +129,7 @@ pub(super) struct RuleWatch {
     metrics: Arc<Metrics>,
     deletes: Deletes,
     unfiltered_delete_warning: Once,
+    add_columns_command: String,
 }
 
 impl RuleWatch {
@@ -136,6 +138,7 @@ impl RuleWatch {
         health: Health,
         metrics: Arc<Metrics>,
         deletes: Deletes,
+        add_columns_command: String,
     ) -> Self {
         Self {
             gate,
@@ -143,6 +146,7 @@ impl RuleWatch {
             metrics,
             deletes,
             unfiltered_delete_warning: Once::new(),
+            add_columns_command,
         }
     }
 
@@ -159,7 +163,9 @@ impl RuleWatch {
                 mismatches.retain(|mismatch| mismatch.role != MatchKind::Keep);
             }
             self.report(&mismatches);
-            self.report_missing_columns();
+            if let Some(warning) = self.note_fields_without_column() {
+                warn!("{warning}");
+            }
             self.count_lacking_fields();
             self.report_unfiltered_delete();
         }
@@ -177,24 +183,64 @@ impl RuleWatch {
         self.metrics.messages_lacking_field.add(count);
     }
 
-    /// Logs fields for which the table has no column. That may be intended, so it is not a warning.
-    fn report_missing_columns(&self) {
-        let lines = self.gate.missing_columns();
-        let fields = lines.len();
-        if self.health.replace_missing_columns(lines).len() < fields {
-            let text = format!(
-                "the setting columns has no line for {}",
-                counted(fields, "field")
-            );
-            info!("{text}; jetsink status and jetsink check --connect show the lines to add");
-            self.health.changed(text);
+    /// Keeps the status current. Returns a warning if further fields are not stored.
+    fn note_fields_without_column(&self) -> Option<String> {
+        let FieldsWithoutColumn {
+            lines,
+            are_in_payload,
+        } = self.gate.fields_without_column();
+        let count = lines.len();
+        let earlier = if are_in_payload {
+            self.health.replace_fields_in_payload(lines)
+        } else {
+            self.health.replace_missing_columns(lines)
+        };
+        if count <= earlier.len() {
+            return None;
         }
+        self.health.changed(format!(
+            "the table has no column for {}",
+            counted(count, "field")
+        ));
+        if let Some(hint) = self.fields_in_payload_hint() {
+            info!("{hint}");
+        }
+        self.unstored_fields_warning()
+    }
+
+    fn fields_in_payload_hint(&self) -> Option<String> {
+        let count = self.health.fields_in_payload().len();
+        (count > 0).then(|| {
+            format!(
+                "the messages have {} that the table stores only within the payload; to list and add such fields, run: {}",
+                counted(count, "field"),
+                self.add_columns_command
+            )
+        })
+    }
+
+    /// The names of the fields are parts of payloads, so the warning only counts them.
+    fn unstored_fields_warning(&self) -> Option<String> {
+        let count = self.health.missing_columns().len();
+        (count > 0).then(|| {
+            format!(
+                "the messages have {} that no column stores; to list and add such fields, run: {}",
+                counted(count, "field"),
+                self.add_columns_command
+            )
+        })
     }
 
     /// Reports the mismatches when the pipeline ends. A backfill reports all of them, however few
     /// messages it had (`Horizon::Final`).
     pub(super) fn finish(&self, backfill: Option<&Backfill>, format: LogFormat) {
-        self.report_missing_columns();
+        let is_new = self.note_fields_without_column().is_some();
+        if let Some(warning) = self.unstored_fields_warning() {
+            let is_in_summary = backfill.is_some_and(|backfill| backfill.note_warning(&warning));
+            if is_new && (!is_in_summary || format == LogFormat::Json) {
+                warn!("{warning}");
+            }
+        }
         self.count_lacking_fields();
         self.report_unfiltered_delete();
         let Some(backfill) = backfill else {
@@ -205,6 +251,7 @@ impl RuleWatch {
             mismatches.extend(others.filter(|mismatch| mismatch.role != MatchKind::Hide));
             return self.report(&mismatches);
         };
+        backfill.set_hint(self.fields_in_payload_hint());
         let mut to_log = Vec::new();
         for mismatch in self.gate.mismatches(Horizon::Final) {
             // The summary follows at once, but a program that reads JSON lines does not see it.

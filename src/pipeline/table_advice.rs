@@ -43,7 +43,8 @@ pub(super) fn table_advice(
                 columns: kept,
             };
             Some(format!(
-                "{}\nTo let jetsink extend the table, {}",
+                "{}\nTo add and fill such a column in a pipeline with a file, run jetsink columns --add. To only add it, so that \
+                 earlier rows have NULL there until jetsink audit --fill, {}",
                 lacks(&absent),
                 advice.render(form)
             ))
@@ -51,7 +52,7 @@ pub(super) fn table_advice(
     }
 }
 
-/// The commands that fill this table with proposed columns.
+/// The command that fills this table with proposed columns.
 pub(crate) fn proposal_advice(commands: &FlagCommands, table: &str) -> String {
     proposal_for(PipelineForm::Flags(commands), table)
 }

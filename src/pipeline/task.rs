@@ -108,6 +108,7 @@ impl Task {
             health.clone(),
             Arc::clone(&metrics),
             Deletes::of(&settings),
+            settings.location.add_columns_command(),
         ));
         if !settings.consumer.watches() {
             timers.spawn(Arc::clone(&rule_watch).follow(backfill.is_some()));

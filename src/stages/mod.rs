@@ -148,10 +148,9 @@ impl Gate {
         self.stages().transform.take_unfiltered_delete()
     }
 
-    /// Returns a proposed line of the sink's `columns` for each payload field that no column reads.
-    /// The lines contain keys of payloads, so they must not be logged.
-    pub(crate) fn missing_columns(&self) -> Vec<String> {
-        self.sink_watch.missing_columns()
+    /// The payload fields that no column has read so far.
+    pub(crate) fn fields_without_column(&self) -> watch::unmapped::FieldsWithoutColumn {
+        self.sink_watch.fields_without_column()
     }
 
     /// The rules and paths that cannot match, have never matched, or have stopped matching.

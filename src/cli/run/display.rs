@@ -159,7 +159,7 @@ impl RunDisplay {
         format!("{:.1} s", self.began.elapsed().as_secs_f64())
     }
 
-    /// Prints the warnings of a backfill, except those that a person has just seen.
+    /// Prints the warnings of a backfill, except those that a person has just seen, and its hint.
     pub(super) fn print_warnings(&self, pipeline: Option<&str>, backfill: &Backfill) {
         let prefix = pipeline.map(|name| format!("{name}: ")).unwrap_or_default();
         for warning in backfill.warnings() {
@@ -170,6 +170,9 @@ impl RunDisplay {
             {
                 output::to_stderr(&format!("Warning: {prefix}{warning}\n"));
             }
+        }
+        if let Some(hint) = backfill.hint().filter(|_| self.view.is_some()) {
+            output::to_stderr(&format!("Note: {prefix}{hint}\n"));
         }
     }
 

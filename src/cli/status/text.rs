@@ -90,11 +90,21 @@ fn of_pipeline(status: &Status) -> Vec<String> {
     facts.push(("version", status.version.clone()));
     lines.extend(facts.iter().map(|(name, fact)| format!("{name:<14}{fact}")));
     lines.push(String::new());
-    if !status.missing_columns.is_empty() {
-        lines.push("Some fields have no column. To store them, add to columns:".to_owned());
-        let missing = status.missing_columns.iter();
-        lines.extend(missing.map(|line| format!("  {line}")));
-        lines.push(String::new());
+    for (fields, problem) in [
+        (&status.missing_columns, "are not stored"),
+        (
+            &status.fields_in_payload,
+            "are stored only within the payload",
+        ),
+    ] {
+        if !fields.is_empty() {
+            lines.push(format!("These fields have no column, and {problem}:"));
+            lines.extend(fields.iter().map(|line| format!("  {line}")));
+            lines.push(
+                "To give them columns, stop jetsink, and run jetsink columns --add.".to_owned(),
+            );
+            lines.push(String::new());
+        }
     }
     let changes = status.changes.iter().take(MAX_CHANGES);
     lines.extend(changes.map(|change| format!("{:<13} {}", status.ago(&change.at), change.what)));

@@ -20,6 +20,7 @@ use crate::stages::encryption::EncryptionSettings;
 use crate::stages::explain::for_subject;
 use crate::stages::policy::Policy;
 use crate::stages::watch::MatchReport;
+use crate::stages::watch::unmapped::FieldsWithoutColumn;
 use crate::stages::{Gate, GateError, GateSettings};
 
 /// The stages that a preview runs.
@@ -207,9 +208,9 @@ impl Previewer {
         self.gate.take_unfiltered_delete()
     }
 
-    /// Returns a suggested line of `columns` for each field that was found to have no column.
-    pub(crate) fn missing_columns(&self) -> Vec<String> {
-        self.gate.missing_columns()
+    /// Returns the fields of the previews so far that no column reads.
+    pub(crate) fn fields_without_column(&self) -> FieldsWithoutColumn {
+        self.gate.fields_without_column()
     }
 
     fn ask_sink(&self, record: &Record, check: SinkCheck) -> Result<Option<TableRows>, Refusal> {

@@ -229,8 +229,16 @@ impl SampleTrial {
             let nulls = nulls.collect::<Vec<_>>().join(", ");
             counts.push(format!("NULLs in {}: {nulls}", counted(self.rows, "row")));
         }
-        for line in self.previewer.missing_columns() {
-            counts.push(format!("a field has no column; to store it, add: {line}"));
+        let unmapped = self.previewer.fields_without_column();
+        let problem = if unmapped.are_in_payload {
+            "a field has no column, and is stored only within the payload"
+        } else {
+            "a field has no column, and is not stored"
+        };
+        for line in unmapped.lines {
+            counts.push(format!(
+                "{problem}; run jetsink columns --add, or add: {line}"
+            ));
         }
         let tables = self.dropped_subjects.iter().flatten();
         for (table, subjects) in tables.filter(|(_, subjects)| subjects.len() > 1) {

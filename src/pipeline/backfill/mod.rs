@@ -78,6 +78,7 @@ struct Shared {
     given_back: usize,
     has_given_up: bool,
     warnings: Vec<String>,
+    hint: Option<String>,
     closed_sink: Option<String>,
 }
 
@@ -122,6 +123,15 @@ impl Backfill {
     /// Why the destination may not have what the user expects, even if the backfill is complete.
     pub(crate) fn warnings(&self) -> Vec<String> {
         self.shared.lock().warnings.clone()
+    }
+
+    /// Advice that the log has only as information, which a terminal does not show.
+    pub(crate) fn hint(&self) -> Option<String> {
+        self.shared.lock().hint.clone()
+    }
+
+    pub(super) fn set_hint(&self, hint: Option<String>) {
+        self.shared.lock().hint = hint;
     }
 
     /// Adds a warning to the summary. Returns false if the summary has no room for it.

@@ -9,7 +9,7 @@ use std::borrow::Cow;
 
 use super::counter::{MatchCounter, MatchKind, MatchReport, SampleWeight, Sampler};
 use super::settings::{RuleContext, key_within_sink};
-use super::unmapped::UnmappedFields;
+use super::unmapped::{FieldsWithoutColumn, UnmappedFields};
 use crate::base::json::{self, Members};
 use crate::delivery::Effect;
 use crate::message::envelope::{Body, SharedMetadata};
@@ -109,7 +109,7 @@ impl SinkWatch {
             paths,
             rows: context.rows.clone(),
             unmapped: if context.has_table {
-                UnmappedFields::new(&context.sink_values)
+                UnmappedFields::new(&context.sink_values, context.stores_payload)
             } else {
                 UnmappedFields::default()
             },
@@ -153,8 +153,7 @@ impl SinkWatch {
         self.paths.readings()
     }
 
-    /// Returns a proposed line of the setting `columns` for each field that no column reads.
-    pub(crate) fn missing_columns(&self) -> Vec<String> {
-        self.unmapped.lines()
+    pub(crate) fn fields_without_column(&self) -> FieldsWithoutColumn {
+        self.unmapped.report()
     }
 }

@@ -16,6 +16,8 @@ pub struct RuleContext {
     pub(super) rows: Option<RowExpression>,
     /// The sink writes into a database, and stores only the fields that its settings name.
     pub(super) has_table: bool,
+    /// A column stores the whole payload, so a field without a column is not lost.
+    pub(crate) stores_payload: bool,
     inherited_sections: Vec<String>,
 }
 

@@ -48,12 +48,23 @@ struct UnmappedField {
     declared: Option<DataType>,
 }
 
+/// The fields that no column reads.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct FieldsWithoutColumn {
+    /// A proposed TOML line of `columns` for each field, the newest field last. The lines contain
+    /// keys of payloads, so they must not be logged.
+    pub(crate) lines: Vec<String>,
+    /// Whether a column stores the whole payload, and so these fields too.
+    pub(crate) are_in_payload: bool,
+}
+
 /// Collects the fields without a column. It does nothing for a sink without `columns`.
 #[derive(Debug, Default)]
 pub(crate) struct UnmappedFields {
     payload: MappedFields,
     item: MappedFields,
     columns: BTreeSet<String>,
+    stores_payload: bool,
     /// The unmapped fields, in the order in which they first appeared.
     found: Mutex<Vec<UnmappedField>>,
 }
@@ -78,8 +89,11 @@ impl MappedFields {
 impl UnmappedFields {
     /// Collects the fields that the sink reads. `values` has the key of each setting with its field
     /// paths.
-    pub(super) fn new(values: &[(String, Outline)]) -> Self {
-        let mut fields = Self::default();
+    pub(super) fn new(values: &[(String, Outline)], stores_payload: bool) -> Self {
+        let mut fields = Self {
+            stores_payload,
+            ..Self::default()
+        };
         for (key, outline) in values {
             let column = key_within_sink(key)
                 .and_then(|key| key.strip_prefix("columns.")?.split('.').next());
@@ -88,8 +102,8 @@ impl UnmappedFields {
                 match &read.operand {
                     Operand::Message(path) => match path.payload_steps() {
                         Some(steps) => fields.payload.add(steps),
-                        // A column stores the whole payload.
-                        None if column.is_some() && path.reads_body() => {
+                        // An expression can make any use of the whole payload.
+                        None if column.is_some() && path.reads_body() && !stores_payload => {
                             fields.payload.reads_all_fields = true;
                         }
                         None => {}
@@ -154,8 +168,7 @@ impl UnmappedFields {
         !self.payload.can_miss_fields() && !self.item.can_miss_fields()
     }
 
-    /// Returns a proposed TOML line of `columns` for each unmapped field, the newest field last.
-    pub(super) fn lines(&self) -> Vec<String> {
+    pub(super) fn report(&self) -> FieldsWithoutColumn {
         let mut taken = self.columns.clone();
         let line = |field: &UnmappedField| {
             let mut name = snake_case(&field.keys.join("_"));
@@ -174,7 +187,10 @@ impl UnmappedFields {
             taken.insert(name);
             line
         };
-        self.found.lock().iter().map(line).collect()
+        FieldsWithoutColumn {
+            lines: self.found.lock().iter().map(line).collect(),
+            are_in_payload: self.stores_payload,
+        }
     }
 }
 
@@ -246,9 +262,11 @@ mod tests {
             let outline = RowExpression::parse(text).unwrap().outline();
             (format!("sink.sqlite.{key}"), outline)
         };
-        let fields = UnmappedFields::new(&settings.iter().map(value).collect::<Vec<_>>());
+        let stores_payload = settings.iter().any(|(_, text)| *text == "payload");
+        let values: Vec<_> = settings.iter().map(value).collect();
+        let fields = UnmappedFields::new(&values, stores_payload);
         fields.examine(payload, rows, Timestamp(1_798_240_615_000_000_000));
-        fields.lines()
+        fields.report().lines
     }
 
     #[test]
@@ -284,11 +302,13 @@ mod tests {
     }
 
     #[test]
-    fn a_table_that_keeps_the_body_misses_nothing() {
+    fn fields_are_listed_beside_the_payload_only_if_other_fields_have_columns() {
         let payload = r#"{"id":1,"new":2}"#;
         let id = ("columns.id", "payload.id");
         assert_eq!(lines(&[id], payload, None).len(), 1);
-        assert!(lines(&[id, ("columns.all", "payload")], payload, None).is_empty());
+        let all = ("columns.all", "payload");
+        assert_eq!(lines(&[id, all], payload, None).len(), 1);
+        assert!(lines(&[all, ("columns.on", "subject")], payload, None).is_empty());
         assert!(lines(&[("table", "payload.id")], payload, None).is_empty());
     }
 

@@ -77,8 +77,10 @@ struct Shared {
     fatal: Mutex<Option<String>>,
     /// Set if this is the health of a partition.
     assignment: Mutex<Option<Assignment>>,
-    /// The lines of `columns` for the fields that no column reads.
+    /// The lines of `columns` for the fields that nothing stores.
     missing_columns: Mutex<Vec<String>>,
+    /// The same for the fields that are stored only within the whole payload.
+    fields_in_payload: Mutex<Vec<String>>,
     /// Why the last try of this pipeline has stopped, if this is the health of another try.
     earlier_stop: Option<ActiveCondition>,
 }
@@ -116,6 +118,7 @@ impl Health {
                 fatal: Mutex::default(),
                 assignment: Mutex::default(),
                 missing_columns: Mutex::default(),
+                fields_in_payload: Mutex::default(),
                 earlier_stop,
             }),
         }
@@ -300,9 +303,19 @@ impl Health {
         std::mem::replace(&mut self.shared.missing_columns.lock(), lines)
     }
 
-    /// The lines of `columns` for the fields that no column reads.
+    /// The lines of `columns` for the fields that nothing stores.
     pub(crate) fn missing_columns(&self) -> Vec<String> {
         self.shared.missing_columns.lock().clone()
+    }
+
+    /// Returns the earlier lines.
+    pub(crate) fn replace_fields_in_payload(&self, lines: Vec<String>) -> Vec<String> {
+        std::mem::replace(&mut self.shared.fields_in_payload.lock(), lines)
+    }
+
+    /// The lines of `columns` for the fields that are stored only within the whole payload.
+    pub(crate) fn fields_in_payload(&self) -> Vec<String> {
+        self.shared.fields_in_payload.lock().clone()
     }
 
     /// Notes that the loop has ended, so that it does not count as standing still.
