@@ -56,6 +56,7 @@ pub(crate) use durable::fields::named_fields;
 pub use durable::plan::{ConsumerPlan, FieldPlan, Verdict};
 pub(crate) use durable::reconcile::Outcome;
 pub use durable::reconcile::{Applied, Reconciler};
+pub(crate) use durable::sole_client::has_client;
 pub use error::{ApiError, NatsError};
 pub use isolation::quarantine::Quarantine;
 pub use isolation::source::IsolatingSource;

@@ -17,5 +17,5 @@ mod quorum;
 pub(super) mod reconcile;
 mod resends;
 mod settled;
-mod sole_client;
+pub(super) mod sole_client;
 pub(super) mod watch;

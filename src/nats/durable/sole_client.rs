@@ -1,5 +1,5 @@
-//! Checks that no other client uses a durable with `ack_policy = "all"`
-//! (docs/guides/consumers.md#less-work-for-the-server).
+//! Checks that no other client uses a durable, for `ack_policy = "all"`
+//! (docs/guides/consumers.md#less-work-for-the-server) and for `jetsink columns --add`.
 //!
 //! One `CONSUMER.INFO` is not enough. An idle client has no open pull for a moment after each of
 //! its pulls has expired. A busy client has none most of the time, since the server responds to its
@@ -11,11 +11,13 @@ use tokio::time::sleep;
 
 use crate::jetstream::api::ConsumerInfo;
 use crate::nats::client::connect::Connection;
-use crate::nats::error::NatsError;
+use crate::nats::error::{ApiError, NatsError};
 use crate::nats::settings::ConsumerSettings;
 
 /// How often jetsink asks again.
 const CHECKS: u32 = 10;
+/// The same if messages are unsettled, because a client can be in the middle of a slow write.
+const CHECKS_WHILE_UNSETTLED: u32 = 100;
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Watches the durable for half a second. `first` is its state now. Returns its state at the end.
@@ -30,18 +32,55 @@ pub(super) async fn refuse_other_client(
     let ConsumerSettings {
         stream, durable, ..
     } = settings;
+    let unused = watch_until_used(connection, settings, first, CHECKS).await?;
+    unused.ok_or_else(|| {
+        NatsError::Changed(format!(
+            "another client pulls from durable {durable} of stream {stream}: with ack_policy = \"all\" an acknowledgement would also \
+             settle that client's messages. jetsink waits until the other client has stopped"
+        ))
+    })
+}
+
+/// Whether a client pulls from the durable. A durable that does not exist has no client.
+pub(crate) async fn has_client(
+    connection: &Connection,
+    settings: &ConsumerSettings,
+) -> Result<bool, NatsError> {
+    let first = match connection
+        .api
+        .consumer(&settings.stream, &settings.durable)
+        .await
+    {
+        Err(ApiError::ConsumerNotFound) => return Ok(false),
+        first => first?,
+    };
+    let checks = match first.num_ack_pending {
+        0 => CHECKS,
+        _ => CHECKS_WHILE_UNSETTLED,
+    };
+    let unused = watch_until_used(connection, settings, first, checks).await?;
+    Ok(unused.is_none())
+}
+
+/// Returns the durable's last state, or `None` as soon as a pull is open or a message is delivered.
+async fn watch_until_used(
+    connection: &Connection,
+    settings: &ConsumerSettings,
+    first: ConsumerInfo,
+    mut checks_left: u32,
+) -> Result<Option<ConsumerInfo>, NatsError> {
     let deliveries = first.delivered.consumer_seq;
-    let (mut info, mut checks) = (first, 0);
+    let mut info = first;
     while info.num_waiting == 0 && info.delivered.consumer_seq == deliveries {
-        if checks == CHECKS {
-            return Ok(info);
+        if checks_left == 0 {
+            return Ok(Some(info));
         }
-        checks += 1;
+        checks_left -= 1;
         sleep(CHECK_INTERVAL).await;
-        info = connection.api.consumer(stream, durable).await?;
+        info = connection
+            .api
+            .consumer(&settings.stream, &settings.durable)
+            .await?;
     }
-    Err(NatsError::Changed(format!(
-        "another client pulls from durable {durable} of stream {stream}: with ack_policy = \"all\" an acknowledgement would also \
-         settle that client's messages. jetsink waits until the other client has stopped"
-    )))
+    Ok(None)
 }
