@@ -70,6 +70,8 @@ const EXIT_UNAVAILABLE: u8 = 69;
 /// The configuration of a command that needs one and has no `-c`.
 const DEFAULT_CONFIG: &str = "jetsink.toml";
 
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Moves messages from NATS JetStream into durable places without losing one
 #[derive(Debug, Parser)]
 #[command(name = "jetsink", version = VERSION.as_str(), propagate_version = true)]
@@ -114,7 +116,7 @@ enum Command {
     Test(test_cases::Arguments),
     /// Explain what a configuration does with a message
     Explain(Box<explain::Arguments>),
-    /// Propose typed columns from the newest messages
+    /// Propose typed columns, or add columns for new fields
     Columns(Box<columns::Arguments>),
     /// Print the mapping of the elasticsearch sink
     ComponentTemplate(component_template::Arguments),
@@ -179,7 +181,9 @@ fn command() -> clap::Command {
 }
 
 fn parse() -> Result<Cli, clap::Error> {
-    let arguments = command().try_get_matches()?;
+    let arguments = command()
+        .try_get_matches()
+        .map_err(show_config::explain_flags)?;
     if standard_input::is_read_twice(&arguments) {
         let text = "-c - reads standard input, and so does another input of this command; name a file for one of them\n";
         return Err(clap::Error::raw(ErrorKind::ArgumentConflict, text));
@@ -297,6 +301,23 @@ async fn connect(
     Connection::open(&settings.connection, observer).await
 }
 
+/// Runs work that needs the pipeline's server, over a connection of its own. A failure to connect has
+/// been reported.
+fn with_connection<T>(
+    settings: &Settings,
+    command: &str,
+    work: impl AsyncFnOnce(&Connection) -> T,
+) -> Result<T, ExitCode> {
+    let mut settings = settings.clone();
+    let done = block_on(Box::pin(async {
+        let connection = connect(&mut settings, command, Arc::new(())).await?;
+        let done = work(&connection).await;
+        connection.close(CLOSE_TIMEOUT).await;
+        Ok::<_, NatsError>(done)
+    }))?;
+    done.map_err(unavailable)
+}
+
 /// For certificates from a context or a flag, which the check of the configuration does not see.
 fn warn_of_optional_tls(connection: &crate::nats::ConnectionSettings) {
     if let Some(warning) = connection.optional_tls_warning() {
@@ -327,6 +348,11 @@ fn fail(code: u8, text: &str) -> ExitCode {
 /// Reports that the configuration does not allow the command.
 fn refuse(error: impl std::error::Error + 'static) -> ExitCode {
     fail(EXIT_CONFIG, &chain(&error))
+}
+
+/// Reports that a server does not respond, or does not have what the command needs.
+fn unavailable(error: impl std::error::Error + 'static) -> ExitCode {
+    fail(EXIT_UNAVAILABLE, &chain(&error))
 }
 
 /// Reports an input that has the wrong form.

@@ -62,6 +62,11 @@ pub(super) fn with_verdict(is_good: bool, text: &str) -> String {
     Colours::of(&io::stdout()).paint(tone, verdict) + rest
 }
 
+/// Whether a person sees a question, and can answer it.
+pub(super) fn can_ask() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
 /// Asks on the terminal, unless `--yes` has answered already.
 ///
 /// # Errors

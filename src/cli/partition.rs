@@ -30,6 +30,11 @@ impl PartitionFlag {
         self.partition.is_some()
     }
 
+    /// The flag as a word of a command line.
+    pub(super) fn word(self) -> Option<String> {
+        self.partition.map(|number| format!("--partition={number}"))
+    }
+
     /// The settings of the chosen partition. Without the flag they stay as they are.
     pub(super) fn narrow(self, settings: Settings) -> Result<Settings, PartitionError> {
         let Some(wanted) = self.partition else {

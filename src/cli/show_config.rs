@@ -1,5 +1,6 @@
 //! `jetsink show-config`.
 
+use clap::error::ErrorKind;
 use clap::{Args, ValueEnum};
 
 use super::{ConfigFile, Done, output};
@@ -21,6 +22,23 @@ pub(super) struct Arguments {
 enum Format {
     Toml,
     Json,
+}
+
+const FOR_FLAGS: &str = "show-config reads a configuration; for the settings that flags stand for, run:\n  \
+    jetsink init --stream NAME --to DESTINATION --output - | jetsink show-config -c -\n";
+
+/// Replaces clap's error if this command has got the flags of a pipeline.
+pub(super) fn explain_flags(error: clap::Error) -> clap::Error {
+    let mut words = std::env::args_os().skip(1);
+    let is_this_command = words.next().is_some_and(|word| word == "show-config");
+    let has_pipeline = words.any(|word| {
+        let word = word.to_string_lossy();
+        matches!(word.split('=').next(), Some("--stream" | "--to"))
+    });
+    if is_this_command && has_pipeline && error.kind() == ErrorKind::UnknownArgument {
+        return clap::Error::raw(ErrorKind::UnknownArgument, FOR_FLAGS);
+    }
+    error
 }
 
 pub(super) fn show(arguments: &Arguments) -> Done {

@@ -20,7 +20,7 @@ pub(crate) enum Advice {
     },
     /// Take the names of the configured columns from these.
     ChooseColumns(Vec<String>),
-    /// Run the commands that propose columns for the existing table.
+    /// Run the command that proposes columns for the existing table.
     ProposeColumns,
 }
 
@@ -78,10 +78,9 @@ impl Advice {
             (Self::ChooseColumns(names), File(_)) => {
                 format!("In the setting columns, choose from: {}", names.join(", "))
             }
-            (Self::ProposeColumns, Flags(commands)) => format!(
-                "{}:\n  {}\n  {}",
-                commands.instruction, commands.init, commands.run_file
-            ),
+            (Self::ProposeColumns, Flags(commands)) => {
+                format!("{}:\n  {}", commands.instruction, commands.run_proposal)
+            }
             (Self::ProposeColumns, File(path)) => {
                 let file = shell_word(&path.unwrap_or_else(|| Path::new("FILE")).to_string_lossy());
                 format!("run this, and start jetsink again:\n  jetsink columns -c {file} >> {file}")
@@ -98,8 +97,7 @@ mod tests {
     fn each_advice_has_words_for_flags_and_for_a_file() {
         let commands = FlagCommands {
             run: "RUN".into(),
-            init: "INIT".into(),
-            run_file: "RUN FILE".into(),
+            run_proposal: "RUN PROPOSAL".into(),
             instruction: "run".into(),
         };
         let setting = Advice::Set {
@@ -126,7 +124,7 @@ mod tests {
             ),
             (
                 Advice::ProposeColumns,
-                "run:\n  INIT\n  RUN FILE",
+                "run:\n  RUN PROPOSAL",
                 "run this, and start jetsink again:\n  jetsink columns -c a.toml >> a.toml",
             ),
         ] {

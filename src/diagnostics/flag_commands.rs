@@ -5,10 +5,8 @@
 pub(crate) struct FlagCommands {
     /// The same run, with a type for each column that the table lacks.
     pub(crate) run: String,
-    /// Writes a file with proposed columns.
-    pub(crate) init: String,
-    /// Runs that file.
-    pub(crate) run_file: String,
+    /// The same run with `--propose-columns`.
+    pub(crate) run_proposal: String,
     /// Introduces a command: `run`, or what to set before it.
     pub(crate) instruction: String,
 }

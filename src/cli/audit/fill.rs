@@ -45,7 +45,7 @@ pub(super) async fn run(
     })
 }
 
-fn text(report: &FillReport) -> String {
+pub(in crate::cli) fn text(report: &FillReport) -> String {
     let mut text = format!("read {}", counted(report.messages, "message"));
     if report.rejected > 0 {
         text += &format!(", of which the pipeline rejects {}", report.rejected);

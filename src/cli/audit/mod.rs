@@ -2,7 +2,7 @@
 
 mod columns;
 mod directory;
-mod fill;
+pub(super) mod fill;
 mod print;
 mod repair;
 mod run_flags;

@@ -1,7 +1,6 @@
 //! Refuses `--column` flags with which jetsink cannot create or fill their table, and proposes the
 //! command with the right types, units and names.
 
-use std::io::{IsTerminal as _, stderr, stdin};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +9,7 @@ use super::command_line::CommandLine;
 use super::{Draft, PipelineFlags};
 use crate::base::error::chain;
 use crate::base::value::{ColumnOptions, DataType};
-use crate::cli::{EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail, refuse};
+use crate::cli::{EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail, output, refuse};
 use crate::config::Settings;
 use crate::message::proposal::column::{ColumnSyntax, ProposedColumn};
 use crate::message::record::ValueType;
@@ -46,9 +45,11 @@ impl PipelineFlags {
         let command = CommandLine::of_process(draft);
         let reserved = self.clashing_names(draft);
         // A script can rely on a run that makes dead letters, so only a person is stopped.
-        let may_lack_unit =
-            self.column.iter().any(is_time) && stdin().is_terminal() && stderr().is_terminal();
-        if !lacks_types(&self.column) && reserved.is_empty() && !may_lack_unit {
+        let may_lack_unit = self.column.iter().any(is_time) && output::can_ask();
+        // A proposal completes the types and units itself.
+        let is_incomplete =
+            (lacks_types(&self.column) || may_lack_unit) && !command.proposes_columns();
+        if !is_incomplete && reserved.is_empty() {
             return Ok(command);
         }
         let mut text = draft.for_run();
@@ -126,10 +127,10 @@ impl ColumnReview<'_> {
                 .take()
                 .filter(|sampled| is_new || (holds_time && sampled.unit.is_some()));
         }
-        // The proposal adds a ledger, with which jetsink needs no name for itself.
+        // The proposal adds a ledger, or gives jetsink's own columns other names.
         if repair == Some(TableRepair::Propose) && !self.reserved.is_empty() {
             self.reserved.clear();
-            if self.command.is_run() {
+            if self.command.is_run() && !self.command.proposes_columns() {
                 let commands = self.corrected(&sample).flag_commands();
                 return Err(fail(EXIT_CONFIG, &proposal_advice(&commands, &table.name)));
             }

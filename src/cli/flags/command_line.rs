@@ -7,21 +7,14 @@ use std::path::Path;
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 
-use super::{Draft, parse_assignments};
+use super::{Draft, SavedFile, parse_assignments};
 use crate::base::secret::Secret;
 use crate::base::text::shell_word;
 use crate::cli::{DEFAULT_CONFIG, command};
 use crate::config::Environment;
 use crate::diagnostics::FlagCommands;
 
-/// The flags that `run` has and `init` lacks.
-const RUN_FLAGS: [&str; 5] = [
-    "dlq-init",
-    "until-end",
-    "until-sequence",
-    "until",
-    "partition",
-];
+const PROPOSE_FLAG: &str = "propose-columns";
 
 #[derive(Clone, Debug, Default)]
 pub(in crate::cli) struct CommandLine {
@@ -31,6 +24,7 @@ pub(in crate::cli) struct CommandLine {
     flags: Vec<(String, Option<String>)>,
     /// What the user must export, such as `PGPASSWORD with the password`.
     variables: Vec<String>,
+    durable: String,
 }
 
 impl CommandLine {
@@ -39,6 +33,7 @@ impl CommandLine {
         let program = std::env::args_os().next().unwrap_or_default();
         let mut line = Self {
             program: shell_word(&program.to_string_lossy()),
+            durable: draft.durable().to_owned(),
             ..Self::default()
         };
         let mut root = command();
@@ -99,39 +94,34 @@ impl CommandLine {
         format!("export {}, and run", self.variables.join(" and "))
     }
 
-    pub(super) fn is_run(&self) -> bool {
+    pub(in crate::cli) fn is_run(&self) -> bool {
         self.subcommand == "run"
     }
 
-    /// Splits a `run` into the `init` that writes its file, and the `run` of that file.
+    pub(super) fn proposes_columns(&self) -> bool {
+        self.flags.iter().any(|(name, _)| name == PROPOSE_FLAG)
+    }
+
+    /// The commands that advice can offer in place of this `run`.
     pub(in crate::cli) fn flag_commands(&self) -> FlagCommands {
-        let flags = self.flags.iter().cloned();
-        let (of_run, of_init) = flags.partition(|(name, _)| RUN_FLAGS.contains(&name.as_str()));
-        let mut init = Self {
-            subcommand: "init".to_owned(),
-            flags: of_init,
-            ..self.clone()
-        };
-        init.add("propose-columns", None);
-        let mut run_file = Self {
-            flags: of_run,
-            ..self.clone()
-        };
-        // Unlike a pipeline of flags, a file does not start without its dead-letter stream.
-        run_file.remove("dlq-init");
-        run_file.add("dlq-init", None);
-        if Path::new(DEFAULT_CONFIG).exists() {
+        let mut proposing = self.clone();
+        proposing.add(PROPOSE_FLAG, None);
+        if !self.can_use(DEFAULT_CONFIG) {
             let mut names = (2..u16::MAX).map(|number| format!("jetsink-{number}.toml"));
-            let unused = names.find(|name| !Path::new(name).exists());
-            init.add("output", unused.as_deref());
-            run_file.add("config", unused.as_deref());
+            proposing.add("output", names.find(|name| self.can_use(name)).as_deref());
         }
         FlagCommands {
             run: self.to_string(),
-            init: init.to_string(),
-            run_file: run_file.to_string(),
+            run_proposal: proposing.to_string(),
             instruction: self.instruction(),
         }
+    }
+
+    /// Whether a file of this name does not exist, or is the saved file of this pipeline.
+    fn can_use(&self, name: &str) -> bool {
+        let path = Path::new(name);
+        let is_own = |saved: SavedFile| saved.durable() == Some(&self.durable);
+        !path.exists() || SavedFile::read(path).is_some_and(is_own)
     }
 }
 

@@ -9,11 +9,12 @@ use super::server::{Secrets, Server};
 use super::text::Text;
 use super::{PipelineFlags, route};
 use crate::base::derived_durable;
+use crate::base::secret::Secret;
 use crate::base::text::shell_word;
 use crate::base::value::{InvalidValue, Url};
 use crate::cli::output::to_stderr;
 use crate::cli::{EXIT_CONFIG, fail};
-use crate::config::Assignment;
+use crate::config::{Assignment, Environment, Override, variable_of};
 use crate::operations::arguments::WrittenTime;
 use crate::sinks::setting_flags::own_part_keys;
 use crate::sinks::{Address, Destination};
@@ -140,6 +141,49 @@ impl Draft {
         {
             to_stderr(&format!("Warning: {warning}\n"));
         }
+    }
+
+    pub(super) fn durable(&self) -> &str {
+        &self.durable
+    }
+
+    /// Whether `--since` means another time each time that the command is repeated.
+    pub(in crate::cli) const fn has_moving_start(&self) -> bool {
+        matches!(self.start, Some(Start::Time(time)) if !matches!(time, WrittenTime::Absolute(_)))
+    }
+
+    /// The changes of the environment with which the text of [`for_file`](Self::for_file) runs as
+    /// the flags do. A variable gets a secret of the flags, or with `None` is removed, because it
+    /// would override what `--set` has written into the file.
+    pub(in crate::cli) fn variables_for_file(&self) -> Vec<(String, Option<Secret>)> {
+        let mut environment = Environment::default();
+        environment.flags.clone_from(&self.assignments);
+        let of_setting = |Override {
+                              key,
+                              entry,
+                              value,
+                              is_secret,
+                              ..
+                          }| {
+            let path = [Some(key), entry]
+                .into_iter()
+                .flatten()
+                .collect::<Vec<_>>()
+                .join(".");
+            let text = value
+                .as_str()
+                .map_or_else(|| value.to_string(), str::to_owned);
+            (variable_of(&path), is_secret.then(|| Secret::new(text)))
+        };
+        let mut variables: Vec<_> = environment
+            .overrides()
+            .into_iter()
+            .map(of_setting)
+            .collect();
+        let of_sink = self.sink.as_ref().and_then(|(_, to)| to.secret_variable());
+        let secrets = of_sink.into_iter().chain(self.server.secret_variable());
+        variables.extend(secrets.map(|(name, secret)| (name.to_owned(), Some(secret))));
+        variables
     }
 
     /// The value that `--to` gives to a key of the sink.

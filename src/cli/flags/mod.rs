@@ -12,6 +12,7 @@
 //! | `column_types`, `reserved_names` | propose the types, units and names that `--column` needs |
 //! | `command_line` | the user's command without its secrets, for advice |
 //! | `draft` | the configuration that the flags stand for |
+//! | `saved_file`, `saved_statements` | compare the flags with the file that an earlier command has saved |
 //! | `survey` | asks the server what the flags cannot say |
 //! | `text` | writes a configuration, and names the flag behind a wrong key |
 //! | `variants` | the same flags with another stream, subject or destination |
@@ -22,6 +23,8 @@ mod draft;
 mod offline;
 mod reserved_names;
 mod route;
+mod saved_file;
+mod saved_statements;
 mod server;
 mod settings;
 mod survey;
@@ -36,6 +39,7 @@ use clap::Args;
 pub(super) use self::command_line::CommandLine;
 pub(super) use self::draft::Draft;
 pub(super) use self::offline::OfflineFlags;
+pub(super) use self::saved_file::SavedFile;
 pub(super) use self::server::{Secrets, variables_alone};
 pub(super) use self::settings::{FormatFlag, parse_assignments};
 pub(super) use self::survey::{Survey, SurveyError};
@@ -73,7 +77,7 @@ pub(super) struct PipelineFlags {
     #[arg(long = "where", value_name = "EXPRESSION", help_heading = heading::PIPELINE)]
     condition: Option<String>,
     /// A column of the table, such as total:decimal=payload.total, or a field path alone; can be
-    /// repeated. For a new table, give each column a type
+    /// repeated. For a new table, give each column a type, unless --propose-columns finds them
     #[arg(long, value_name = "COLUMN", value_parser = ColumnFlag::parse)]
     #[arg(help_heading = heading::PIPELINE)]
     column: Vec<ColumnFlag>,
@@ -183,6 +187,11 @@ impl PipelineFlags {
 
     pub(super) fn stream(&self) -> Option<&str> {
         self.stream.as_deref()
+    }
+
+    /// Whether `--key` stands without any `--column`.
+    pub(super) const fn has_only_key(&self) -> bool {
+        !self.key.is_empty() && self.column.is_empty()
     }
 
     /// Takes `--since` out, for a command in which it does not describe the pipeline.

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::text::Text;
+use crate::base::secret::Secret;
 use crate::base::secret::server_url::{self, UserInfo};
 use crate::base::variable;
 use crate::cli::connection::{
@@ -105,6 +106,17 @@ impl Server {
         if self.reads_token_variable {
             text.set(TOKEN_VARIABLE, "token_env", TOKEN_VARIABLE);
         }
+    }
+
+    /// The variable that a file names for the secret in the URLs, and that secret.
+    pub(super) fn secret_variable(&self) -> Option<(&'static str, Secret)> {
+        let Choice::Urls(_, urls) = &self.choice else {
+            return None;
+        };
+        Some(match split(urls).1? {
+            UserInfo::Token(token) => (TOKEN_VARIABLE, token),
+            UserInfo::UserPassword(_, password) => (PASSWORD_VARIABLE, password),
+        })
     }
 
     /// The flags with which `jetsink dlq` reaches the same server. URLs with a secret are left out,

@@ -9,6 +9,7 @@ use super::settings::HEADER_FLAG;
 use crate::base::text::on_one_line;
 use crate::cli::{EXIT_CONFIG, fail};
 use crate::config::{self, Assignment, ConfigError, Environment, Loaded, Override, Place, Problem};
+use crate::message::proposal::column::ProposedColumn;
 use crate::operations::columns::{
     ColumnLines, LEDGER_PURPOSE, Proposal, ProposedSetting, ProposedStatements,
 };
@@ -209,6 +210,15 @@ impl Text {
                 .as_ref()
                 .and_then(|key| key.strip_prefix(COLUMNS_PREFIX));
             self.push(key, text.replacen(COLUMNS_PREFIX, "", 1));
+        }
+        self.set_columns(sink, &proposal.completed);
+    }
+
+    /// Adds these columns to the section `columns` of a sink, or replaces their lines there.
+    pub(in crate::cli) fn set_columns(&mut self, sink: &str, columns: &[ProposedColumn]) {
+        self.section(&format!("sink.{sink}.columns"));
+        for column in columns {
+            self.push(Some(&entry_key(&column.name)), column.to_string());
         }
     }
 

@@ -21,16 +21,15 @@ use std::process::ExitCode;
 
 use clap::{Arg, Args};
 
-use self::proposal::ProposalRequest;
+pub(super) use self::proposal::{ExistingRowFlag, ProposalRequest};
 pub(super) use self::watchers::is_turned_off;
 use super::flags::{
     EXIT_USAGE, FormatFlag, PipelineFlags, Secrets, Survey, SurveyError, Text, shell_word,
     variables_alone,
 };
-use super::{DEFAULT_CONFIG, Done, fail, heading, one_of, output};
+use super::{DEFAULT_CONFIG, Done, fail, heading, output};
 use crate::base::error::chain;
 use crate::jetstream::preflight::{never_exhausts, unwatchable};
-use crate::operations::columns::ExistingRow;
 
 #[derive(Debug, Args)]
 #[command(
@@ -52,13 +51,8 @@ pub(super) struct Arguments {
     /// needs them
     #[arg(long, requires = "to", conflicts_with = "watch")]
     propose_columns: bool,
-    /// With --propose-columns: what a message does to the row with its key. replace, the default,
-    /// overwrites the whole row, merge changes only the columns for which the message has a value, and
-    /// keep changes nothing; these three insert a missing row. update is like merge, but waits 30 s
-    /// for a missing row, and then makes a dead letter
-    #[arg(long, value_name = "CHOICE", requires = "propose_columns")]
-    #[arg(value_parser = one_of(ExistingRow::ALL, ExistingRow::as_str), hide_possible_values = true)]
-    existing_row: Option<ExistingRow>,
+    #[command(flatten)]
+    existing_row: ExistingRowFlag,
     /// With --table '*': the tables are a copy of a database, so write without foreign keys and,
     /// except in MySQL, without triggers, and follow the columns of the source
     #[arg(long, conflicts_with = "watch")]
@@ -111,7 +105,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
             "--replica needs --table '*'; to copy only one table, also name its subject with --subject",
         ));
     }
-    if arguments.existing_row.is_some() && tables.is_some() {
+    if arguments.existing_row.choice.is_some() && tables.is_some() {
         return Err(fail(
             EXIT_USAGE,
             "--existing-row is for one table; name it with --table, and its messages with --subject",
@@ -182,33 +176,29 @@ fn write_one_file(arguments: &Arguments) -> Done {
     };
     let command = arguments.flags.require_column_types(&draft)?;
     draft.warn_of_destination();
-    let mut text = draft.for_file();
     if arguments.propose_columns {
         let request = ProposalRequest {
-            existing_row: arguments.existing_row,
+            existing_row: arguments.existing_row.choice,
             command,
             out: &arguments.out,
         };
-        request.add_to(&mut text, draft.for_run().load()?.settings)?;
+        let (text, _) = request.propose(&draft)?;
         // The proposal has already compared the flags with the stream and the table.
         return write(&arguments.out, &text, &["run --dlq-init"]);
     }
     write(
         &arguments.out,
-        &text,
+        &draft.for_file(),
         setup_commands(has_dead_letter_stream),
     )
 }
 
 fn write(out: &Path, text: &Text, next_commands: &[&str]) -> Done {
-    let loaded = text.load()?;
-    let durable = &loaded.settings.consumer.durable;
     if out.as_os_str() == "-" {
+        text.load()?;
         return Ok(output::to_stdout(&text.toml()));
     }
-    create(out, &text.toml())?;
-    portability::report_dependencies(&loaded);
-
+    save(out, text)?;
     let file = out.display().to_string();
     let mut steps = next_steps(&file, text.variables(), next_commands);
     if text.lacks_columns() {
@@ -218,8 +208,24 @@ fn write(out: &Path, text: &Text, next_commands: &[&str]) -> Done {
             &format!("First add the columns:\n  jetsink columns -c {file} >> {file}\n"),
         );
     }
-    output::to_stderr(&format!("Wrote {file}, with durable {durable}.\n{steps}"));
+    output::to_stderr(&steps);
     Ok(ExitCode::SUCCESS)
+}
+
+/// Checks the configuration, writes it to a new file, and says so.
+pub(super) fn save(out: &Path, text: &Text) -> Result<(), ExitCode> {
+    let loaded = text.load()?;
+    create(out, &text.toml())?;
+    portability::report_dependencies(&loaded);
+    let durable = &loaded.settings.consumer.durable;
+    output::to_stderr(&format!(
+        "Wrote {}, with durable {durable}.\n",
+        out.display()
+    ));
+    if let Some(advice) = loaded.settings.sink.search_advice() {
+        output::to_stderr(&format!("{advice}\n"));
+    }
+    Ok(())
 }
 
 fn warn_of_obstacles(survey: &Survey, durable: &str) {
@@ -256,7 +262,7 @@ fn next_steps(file: &str, variables: &[String], commands: &[&str]) -> String {
     steps
 }
 
-fn secret_notes(variables: &[String]) -> String {
+pub(super) fn secret_notes(variables: &[String]) -> String {
     let note = |variable: &String| {
         format!("The file has no secret: it reads one from the variable {variable}.\n")
     };
@@ -273,7 +279,10 @@ fn create(path: &Path, text: &str) -> Result<(), ExitCode> {
         };
         fail(1, &text)
     })?;
-    file.write_all(text.as_bytes()).map_err(|error| {
+    let written = file
+        .write_all(text.as_bytes())
+        .and_then(|()| file.sync_all());
+    written.map_err(|error| {
         // Half a file would keep the next attempt from writing a whole one.
         let _may_stay = std::fs::remove_file(path);
         fail(1, &format!("cannot write {name}: {error}"))

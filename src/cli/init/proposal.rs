@@ -1,51 +1,110 @@
-//! `jetsink init --propose-columns`: adds a mirror, or the statements of `--existing-row`, to the
-//! file. If the choice does not suit the messages, it prints the command with a better choice.
+//! `--propose-columns`, of `jetsink init` and `jetsink run`: adds a mirror, or the statements of
+//! `--existing-row`, to the file. If the choice does not suit the messages, it prints the command with
+//! a better choice.
 
 use std::path::Path;
 use std::process::ExitCode;
 
+use clap::Args;
+
 use crate::base::text::on_one_line;
 use crate::base::value::ColumnOptions;
-use crate::cli::flags::{CommandLine, Text};
-use crate::cli::{EXIT_CONFIG, columns, fail, output};
-use crate::config::Settings;
+use crate::cli::flags::{CommandLine, Draft, Text};
+use crate::cli::{EXIT_CONFIG, block_on, columns, fail, one_of, output};
+use crate::diagnostics::{Code, Level};
 use crate::message::proposal::column::{ColumnSyntax, ProposedColumn};
 use crate::operations::columns::{
     ChoiceObstacle, ColumnProposer, DEFAULT_SAMPLE_SIZE, ExistingRow, PartialWrite, Proposal,
     TableMisfit,
 };
+use crate::pipeline::check_sink;
 
 const FLAG: &str = "existing-row";
 
+#[derive(Debug, Args)]
+pub(in crate::cli) struct ExistingRowFlag {
+    /// With --propose-columns: what a message does to the row with its key. replace, the default,
+    /// overwrites the whole row, merge changes only the columns for which the message has a value, and
+    /// keep changes nothing; these three insert a missing row. update is like merge, but waits 30 s
+    /// for a missing row, and then makes a dead letter
+    #[arg(id = "existing_row", long = FLAG, value_name = "CHOICE", requires = "propose_columns")]
+    #[arg(value_parser = one_of(ExistingRow::ALL, ExistingRow::as_str), hide_possible_values = true)]
+    pub(in crate::cli) choice: Option<ExistingRow>,
+}
+
 /// What the user has asked for.
-pub(super) struct ProposalRequest<'a> {
-    pub(super) existing_row: Option<ExistingRow>,
-    pub(super) command: CommandLine,
-    /// The file that `init` will write.
-    pub(super) out: &'a Path,
+pub(in crate::cli) struct ProposalRequest<'a> {
+    pub(in crate::cli) existing_row: Option<ExistingRow>,
+    pub(in crate::cli) command: CommandLine,
+    /// The file that the command will write.
+    pub(in crate::cli) out: &'a Path,
 }
 
 impl ProposalRequest<'_> {
-    pub(super) fn add_to(&self, text: &mut Text, settings: Settings) -> Result<(), ExitCode> {
+    /// Returns the text of the file, and the proposal that it has.
+    pub(in crate::cli) fn propose(&self, draft: &Draft) -> Result<(Text, Proposal), ExitCode> {
+        let settings = draft.for_run().load()?.settings;
         let sink = settings.sink.name();
         let has_key = settings.sink.chosen().record_key().is_some();
         let proposer = ColumnProposer::open(&settings).map(|proposer| {
             proposer
                 .mirroring_buckets()
                 .with_row_choice(self.existing_row.is_some())
+                .needing_table(self.existing_row.is_some() || self.command.is_run())
         });
-        let proposal = columns::propose(proposer, settings, DEFAULT_SAMPLE_SIZE)?;
+        let proposal = columns::propose(proposer, &settings, DEFAULT_SAMPLE_SIZE)?;
+        self.refuse_nested_row(&proposal)?;
+        let mut text = draft.for_file();
         match self.existing_row {
-            Some(ExistingRow::Partial(write)) => self.add_statements(text, sink, write, &proposal),
-            Some(choice @ ExistingRow::Replace) if !has_key && proposal.key.is_empty() => {
-                Err(refuse(choice, &ChoiceObstacle::NoKey))
+            Some(ExistingRow::Partial(write)) => {
+                self.add_statements(&mut text, sink, write, &proposal)?
             }
-            Some(ExistingRow::Replace) | None => self.add_mirror(text, sink, &proposal),
+            Some(choice @ ExistingRow::Replace) if !has_key && proposal.key.is_empty() => {
+                return Err(refuse(choice, &ChoiceObstacle::NoKey));
+            }
+            Some(ExistingRow::Replace) | None => self.add_mirror(&mut text, sink, &proposal)?,
         }
+        if let Some(note) = proposal.own_columns_note() {
+            report_missing_sql(draft, sink, &proposal, &note)?;
+        }
+        Ok((text, proposal))
+    }
+
+    /// Stops if the rows are in a nested object, and prints the command that reads them there.
+    fn refuse_nested_row(&self, proposal: &Proposal) -> Result<(), ExitCode> {
+        let Some(misfit @ TableMisfit::NestedRow { columns, .. }) = &proposal.misfit else {
+            return Ok(());
+        };
+        let mut command = self.command.clone();
+        columns
+            .iter()
+            .for_each(|column| add_column(&mut command, column));
+        let text = format!(
+            "{}.\n{}\nOtherwise name the key's value yourself, as in --column id=payload.id, or choose another --key.",
+            on_one_line(&misfit.to_string()),
+            advice("To store that object", &command)
+        );
+        Err(fail(EXIT_CONFIG, &text))
     }
 
     fn add_mirror(&self, text: &mut Text, sink: &str, proposal: &Proposal) -> Result<(), ExitCode> {
         self.require_fit(proposal)?;
+        let can_merge = proposal.statements(PartialWrite::Merge).is_ok();
+        // `init` only warns, because its user can still read the file before any row changes.
+        if let Some(erased) = proposal.erased.as_ref().filter(|_| self.command.is_run()) {
+            let mut lines = vec![on_one_line(&erased.to_string())];
+            if can_merge {
+                lines.push(advice(
+                    "To keep these values",
+                    &self.choosing(ExistingRow::Partial(PartialWrite::Merge)),
+                ));
+            }
+            lines.push(advice(
+                "To replace the rows anyway",
+                &self.choosing(ExistingRow::Replace),
+            ));
+            return Err(fail(EXIT_CONFIG, &lines.join("\n")));
+        }
         for setting in proposal.settings() {
             output::to_stderr(&format!(
                 "With {} = {}: {}.\n",
@@ -53,7 +112,7 @@ impl ProposalRequest<'_> {
             ));
         }
         columns::report_notes(proposal);
-        if self.existing_row.is_none() && proposal.statements(PartialWrite::Merge).is_ok() {
+        if self.existing_row.is_none() && can_merge {
             output::to_stderr(&match proposal.erased {
                 Some(_) => self.merge_advice(),
                 None => format!("To treat existing rows in another way, add --{FLAG}.\n"),
@@ -102,7 +161,10 @@ impl ProposalRequest<'_> {
         }
         if proposal.statements(PartialWrite::Update).is_ok() {
             let purpose = "To change only rows that exist, which needs no further value";
-            lines.push(advice(purpose, &self.choosing(PartialWrite::Update)));
+            lines.push(advice(
+                purpose,
+                &self.choosing(ExistingRow::Partial(PartialWrite::Update)),
+            ));
         }
         Err(fail(EXIT_CONFIG, &lines.join("\n")))
     }
@@ -116,15 +178,13 @@ impl ProposalRequest<'_> {
         for column in columns {
             let field = column.probable_field()?;
             let column = ProposedColumn::new(&column.name, field, ColumnOptions::default());
-            for (flag, value) in column.print(ColumnSyntax::Flags { key: "" }) {
-                command.add(&flag, Some(&value));
-            }
+            add_column(&mut command, &column);
         }
         Some(command)
     }
 
     fn merge_advice(&self) -> String {
-        let mut command = self.choosing(PartialWrite::Merge);
+        let mut command = self.choosing(ExistingRow::Partial(PartialWrite::Merge));
         // The file of the mirror will exist, and `init` replaces no file.
         if self.out.as_os_str() != "-" {
             let stem = self.out.with_extension("");
@@ -134,11 +194,40 @@ impl ProposalRequest<'_> {
         advice("To keep these values", &command) + "\n"
     }
 
-    fn choosing(&self, write: PartialWrite) -> CommandLine {
+    fn choosing(&self, choice: ExistingRow) -> CommandLine {
         let mut command = self.command.clone();
         command.remove(FLAG);
-        command.add(FLAG, Some(ExistingRow::Partial(write).as_str()));
+        command.add(FLAG, Some(choice.as_str()));
         command
+    }
+}
+
+/// Prints the SQL that gives the table jetsink's own columns, or else the `note` about it.
+fn report_missing_sql(
+    draft: &Draft,
+    sink: &str,
+    proposal: &Proposal,
+    note: &str,
+) -> Result<(), ExitCode> {
+    let mut text = draft.for_run();
+    text.add_proposal(sink, proposal);
+    let settings = text.load()?.settings;
+    let findings = block_on(Box::pin(check_sink(&settings)))?
+        .destination
+        .findings;
+    let mut problems = findings
+        .iter()
+        .filter(|finding| finding.code == Code::SinkTable && finding.level == Level::Warning);
+    match problems.next_back() {
+        Some(problem) => output::to_stderr(&format!("Before the first run: {}\n", problem.text())),
+        None => columns::note(note),
+    }
+    Ok(())
+}
+
+fn add_column(command: &mut CommandLine, column: &ProposedColumn) {
+    for (flag, value) in column.print(ColumnSyntax::Flags { key: "" }) {
+        command.add(&flag, Some(&value));
     }
 }
 

@@ -7,6 +7,8 @@ use crate::message::expression::{ExpressionError, RowExpression};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ColumnFlag {
     pub(crate) name: String,
+    /// Whether the user has written the name, instead of leaving it to the expression.
+    pub(crate) is_named: bool,
     pub(crate) data_type: Option<DataType>,
     pub(crate) value: RowExpression,
 }
@@ -33,6 +35,7 @@ impl ColumnFlag {
             let (name, data_type) = split_type(head);
             (is_name(name) && !value.starts_with('=')).then_some((name, data_type, value))
         });
+        let is_named = named.is_some();
         let (name, data_type, value) = named.unwrap_or_else(|| {
             let (value, data_type) = split_type(text);
             (
@@ -47,6 +50,7 @@ impl ColumnFlag {
         };
         Ok(Self {
             name: name.trim().to_owned(),
+            is_named,
             data_type: data_type.map(parse_type).transpose()?,
             value: RowExpression::parse(value)
                 .map_err(|error| ColumnFlagError::Expression { error })?,

@@ -47,6 +47,9 @@ pub(crate) struct FillReport {
     /// The number of those messages that the current configuration rejects.
     pub(crate) rejected: u64,
     pub(crate) columns: Vec<ColumnReport>,
+    /// Whether the stream has removed any of its messages.
+    #[serde(skip)]
+    has_removed_messages: bool,
 }
 
 #[derive(Debug, Default, Serialize)]
@@ -63,7 +66,21 @@ pub(crate) struct ColumnReport {
 impl FillReport {
     /// Whether no message was rejected and no value was refused.
     pub(crate) fn is_complete(&self) -> bool {
-        self.rejected == 0 && self.columns.iter().all(|column| column.refused == 0)
+        self.rejected == 0 && self.has_stored_every_value()
+    }
+
+    /// Whether no value was refused.
+    pub(crate) fn has_stored_every_value(&self) -> bool {
+        self.columns.iter().all(|column| column.refused == 0)
+    }
+
+    /// The columns that can be NULL because the message of a row is gone. The rows of a stream that
+    /// was recreated show only in their number.
+    pub(crate) fn beyond_stream(&self) -> impl Iterator<Item = &ColumnReport> {
+        self.columns.iter().filter(|column| {
+            let has_more_rows = column.nulls + column.filled > self.messages;
+            column.nulls > 0 && (self.has_removed_messages || has_more_rows)
+        })
     }
 }
 
@@ -81,6 +98,7 @@ impl<'a> FillPlan<'a> {
             AuditSnapshot::take(connection, &consumer.stream, &settings.pipelines()).await?;
         let snapshot = Arc::new(snapshot);
         let state = &snapshot.stream.state;
+        let has_removed_messages = state.messages < state.last_seq;
         let named = request.sequences.clone().unwrap_or(0..=u64::MAX);
         let mut first = state.first_seq.max(*named.start());
         let last = state.last_seq.min(*named.end());
@@ -119,6 +137,7 @@ impl<'a> FillPlan<'a> {
                 messages: 0,
                 rejected: 0,
                 columns: names.iter().map(column_report).collect(),
+                has_removed_messages,
             },
         })
     }

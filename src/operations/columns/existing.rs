@@ -10,15 +10,16 @@ use super::proposal::MessageSample;
 use super::replica;
 use super::supply::{SuppliedValue, SuppliedValues};
 use super::text::Proposal;
+use super::types::with_reading_of;
 use crate::base::text::{counted, shell_word};
 use crate::base::value::{ColumnOptions, DataType};
+use crate::message::expression::RowExpression;
 use crate::message::proposal::column::{ColumnSyntax, ProposedColumn};
-use crate::message::proposal::names::snake_case;
+use crate::message::proposal::names::{letters_of, snake_case};
 use crate::sinks::TableOutline;
 use crate::sinks::catalog::{ColumnContent, ColumnFallback, ExistingColumn, ExistingTable};
+use crate::sinks::table_repair::IDENTITY_COLUMNS;
 
-/// The columns by which jetsink recognizes a message in a table without a key.
-pub(super) const IDENTITY_COLUMNS: [&str; 3] = ["stream", "stream_sequence", "timestamp"];
 /// The columns by which jetsink finds the newer message in a table with a key.
 const VERSION_COLUMNS: [&str; 2] = ["stream_sequence", "stream_created"];
 /// A ledger's name includes at most this much of the table's name. That keeps the names of the
@@ -56,13 +57,16 @@ impl<'a> TableFit<'a> {
         let values = SuppliedValues::new(self.sample, &lines, has_rows, self.is_bucket);
         let mut supplied_columns = self.supplied_columns(&values);
         let key = self.key(&supplied_columns).unwrap_or_default();
+        let nested_row = self.nested_row(&key, &supplied_columns);
         let withheld_columns: Vec<_> = supplied_columns
             .extract_if(.., |column| self.withholds(column, &key))
             .collect();
         let mut proposal = Proposal {
             key,
             ledger: self.needs_ledger().then_some(ledger),
-            misfit: self.misfit(&supplied_columns, &values),
+            misfit: nested_row.or_else(|| self.misfit(&supplied_columns, &values)),
+            completed: self.completed_columns(),
+            lacks_own_columns: !self.uses_ledger() && !self.has_columns_of_jetsink(),
             follows_source: self.may_follow_source && self.needs_ledger(),
             supplied_columns: supplied_columns
                 .iter()
@@ -79,6 +83,13 @@ impl<'a> TableFit<'a> {
             let options = self.options(column, value);
             let column = ProposedColumn::new(&column.name, &value.path, options);
             proposal.columns.add(column);
+        }
+        for name in IDENTITY_COLUMNS {
+            if self.belongs_to_application(name) && !self.stores_value(name) {
+                let options = ColumnOptions::default();
+                let column = ProposedColumn::new(&other_name(name), name, options);
+                proposal.columns.add(column);
+            }
         }
         if proposal.follows_source {
             proposal.notes = replica::differences(self.sample, self.table, self.outline);
@@ -98,13 +109,68 @@ impl<'a> TableFit<'a> {
                 shell_word(&primary_key.join(","))
             ));
         }
-        if !self.uses_ledger() && !self.has_columns_of_jetsink() {
-            proposal.notes.push(format!(
-                "table {} lacks jetsink's own columns; jetsink check --connect prints the SQL that adds them",
-                self.table.name
-            ));
-        }
         proposal
+    }
+
+    /// Returns the nested object that has the rows, unless the user has chosen the key's values.
+    fn nested_row(
+        &self,
+        proposed_key: &[String],
+        supplied_columns: &[SuppliedColumn<'_>],
+    ) -> Option<TableMisfit> {
+        let keys = [&self.outline.key, proposed_key, &self.table.primary_key];
+        let key = keys.into_iter().find(|key| !key.is_empty())?;
+        let has_other_rows =
+            self.sample.has_changes || self.is_bucket || self.outline.rows.is_some();
+        if has_other_rows || key.iter().any(|name| self.is_configured(name)) {
+            return None;
+        }
+        let fields = supplied_columns
+            .iter()
+            .filter(|(_, value)| value.field.is_some());
+        let mut row = self
+            .sample
+            .nested_objects
+            .row_for(self.table, key, fields.count())?;
+        if let TableMisfit::NestedRow { columns, .. } = &mut row {
+            columns.retain(|column| !self.is_configured(&column.name));
+        }
+        Some(row)
+    }
+
+    /// Returns the configured columns whose plain paths need a `unit` or a `format`.
+    fn completed_columns(&self) -> Vec<ProposedColumn> {
+        let complete = |(name, value): &(String, RowExpression)| {
+            let path = value.as_path()?.to_string();
+            let field = self.sample.result_of(value);
+            let mut supplied = SuppliedValue::of_message(name, &path);
+            supplied.field = Some(&field);
+            let sampled = self.options(self.table.column(name)?, &supplied);
+            let written = self.outline.options_of(name);
+            let options = with_reading_of(&sampled, &written);
+            (options != written).then(|| ProposedColumn::new(name, &path, options))
+        };
+        self.outline.values.iter().filter_map(complete).collect()
+    }
+
+    /// Whether the table's column with this name of an identity column is for a value of the
+    /// application, as `timestamp` is in a table of logs. jetsink's value then needs another column.
+    fn belongs_to_application(&self, name: &str) -> bool {
+        if self.uses_ledger() || self.table.column(name).is_none() {
+            return false;
+        }
+        if self.table.column(&other_name(name)).is_some() {
+            return true;
+        }
+        let mut fields = self.sample.body.children.iter();
+        let has_field = fields.any(|(field, _)| letters_of(field) == letters_of(name));
+        !self.has_columns_of_jetsink() && (has_field || self.is_configured(name))
+    }
+
+    /// Whether a configured column stores the value of the message that has this name.
+    fn stores_value(&self, name: &str) -> bool {
+        let mut values = self.outline.values.iter();
+        values.any(|(_, value)| value.to_string() == name)
     }
 
     /// Returns the table's columns for which the messages have a value, each with that value.
@@ -164,14 +230,8 @@ impl<'a> TableFit<'a> {
 
     /// Whether the table has these columns of jetsink, under their own or configured names.
     fn has_all(&self, names: &[&str]) -> bool {
-        names.iter().all(|name| {
-            let mut paths = self
-                .outline
-                .values
-                .iter()
-                .filter_map(|(_, value)| value.as_path());
-            self.table.column(name).is_some() || paths.any(|path| path.to_string() == *name)
-        })
+        let has = |name: &&str| self.table.column(name).is_some() || self.stores_value(name);
+        names.iter().all(has)
     }
 
     fn has_columns_of_jetsink(&self) -> bool {
@@ -194,6 +254,7 @@ impl<'a> TableFit<'a> {
         let name = column.name.as_str();
         let is_of_jetsink = match name {
             _ if self.uses_ledger() => false,
+            _ if IDENTITY_COLUMNS.contains(&name) && self.belongs_to_application(name) => false,
             "item_index" => self.outline.rows.is_some(),
             "deleted" => self.has_all(&VERSION_COLUMNS),
             _ if self.has_all(&VERSION_COLUMNS) => VERSION_COLUMNS.contains(&name),
@@ -381,7 +442,7 @@ impl<'a> TableFit<'a> {
             return;
         }
         proposal.notes.push(format!(
-            "table {} has no column for {} of the messages; see the comments below the columns",
+            "table {} has no column for {} of the messages; see the comments below the columns, and jetsink columns --add",
             self.table.name,
             counted(unstored.len(), "field")
         ));
@@ -392,6 +453,11 @@ impl<'a> TableFit<'a> {
             proposal.columns.add_disabled(line.column.clone());
         }
     }
+}
+
+/// Returns the name of an identity column whose usual name the application uses.
+fn other_name(name: &str) -> String {
+    format!("nats_{name}")
 }
 
 /// Returns where the messages may have the value of a column that gets none.

@@ -32,6 +32,7 @@ impl<'a> ExportProposal<'a> {
                 mirrors_buckets: false,
                 follows_source: false,
                 has_row_choice: false,
+                needs_table: false,
             },
         };
         Ok(Self {

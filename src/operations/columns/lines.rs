@@ -34,6 +34,8 @@ pub(super) struct NewColumn {
     width: usize,
     /// Whether a column for the whole body would keep this value too.
     pub(super) is_in_body: bool,
+    /// Whether it is a field of the JSON whose type a value or a schema shows.
+    pub(super) is_typed_field: bool,
 }
 
 /// The JSON value whose fields become columns: `payload`, or `item` if the setting `rows` makes a
@@ -82,6 +84,7 @@ impl<'a> NewTableColumns<'a> {
             column: self.whole_body(data_type),
             width: 0,
             is_in_body: true,
+            is_typed_field: false,
         });
     }
 
@@ -146,6 +149,7 @@ impl<'a> NewTableColumns<'a> {
                 ..ProposedColumn::new(&self.unused_name(name, root.path), path, options)
             },
             is_in_body: true,
+            is_typed_field: path != "payload" && (field.values > 0 || declared.is_some()),
             width: (limits.width_of)(&data_type),
         });
     }
@@ -220,6 +224,7 @@ impl<'a> NewTableColumns<'a> {
         NewColumn {
             column: ProposedColumn::new(name, path, options),
             is_in_body: false,
+            is_typed_field: false,
             width: (self.table.limits.width_of)(&DataType::Text),
         }
     }
@@ -230,7 +235,7 @@ impl<'a> NewTableColumns<'a> {
 
     /// Returns a unique column name for `name`, which is in snake case. It prefers the spelling in
     /// the setting `key`, and resolves a collision with the prefix `root` or with a number.
-    fn unused_name(&self, name: &str, root: &str) -> String {
+    pub(super) fn unused_name(&self, name: &str, root: &str) -> String {
         let is_body = root == "payload";
         let in_key = |name: &str| {
             let key = self.table.key.iter().find(|key| snake_case(key) == name);

@@ -1,6 +1,8 @@
-//! Why an existing table would take no row with the proposed columns, and what could help.
+//! Why an existing table would take no row, or wrong rows, with the proposed columns, and what could help.
 
 use std::fmt;
+
+use crate::message::proposal::column::ProposedColumn;
 
 /// Why no working configuration can be proposed for a table.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -17,6 +19,16 @@ pub(crate) enum TableMisfit {
     Unsupplied {
         table: String,
         columns: Vec<UnsuppliedColumn>,
+    },
+    #[error(
+        "the rows of table {table} seem to be in {path}, which has the key and more of the columns than the top \
+         level of the payload has"
+    )]
+    NestedRow {
+        table: String,
+        path: String,
+        /// The columns that the object supplies.
+        columns: Vec<ProposedColumn>,
     },
 }
 

@@ -4,22 +4,33 @@
 //!
 //! The module `proposal` collects the fields of the messages, and `lines` turns them into the
 //! columns of a new table. `existing` and `supply` match them with an existing table instead.
-//! `misfit` says why such a table would take no row.
+//! `misfit` says why such a table would take no row, and `nested_row` finds rows within events.
+//! `payload_column` keeps the whole payload in a new table.
 //! `erasures` finds the values that a mirror would erase. `existing_row` has the alternatives to a
 //! mirror, and `statements` their SQL.
 //! `replica` names what the copy of a source table will lack.
 //! `strays` keeps a few odd messages from spoiling the columns.
 //! `column_lines` and `text` hold and format the result, and `types` infers the types for `--column` flags.
+//!
+//! For `jetsink columns --add`, `addition` plans further columns, and `config_edit` and `insertion`
+//! write their lines into a file.
 
+mod addition;
+#[cfg(test)]
+mod addition_tests;
 mod column_lines;
+mod config_edit;
 mod erasures;
 mod existing;
 mod existing_row;
 #[cfg(test)]
 mod existing_tests;
 mod export;
+mod insertion;
 mod lines;
 mod misfit;
+mod nested_row;
+mod payload_column;
 mod proposal;
 mod replica;
 mod statements;
@@ -32,15 +43,18 @@ mod tests;
 mod text;
 mod types;
 
+pub(crate) use self::addition::{AdditionError, AdditionPlan};
 pub(crate) use self::column_lines::ColumnLines;
-use self::existing::{IDENTITY_COLUMNS, TableFit, ledger_name, statement_ledger_name};
+pub(crate) use self::config_edit::ConfigEdit;
+use self::existing::{TableFit, ledger_name, statement_ledger_name};
 pub(crate) use self::existing_row::{ChoiceObstacle, ExistingRow, PartialWrite};
 pub(crate) use self::export::ExportProposal;
 pub(crate) use self::misfit::TableMisfit;
-use self::proposal::{MAX_DEPTH, MessageSample};
+use self::proposal::{MAX_DEPTH, MessageSample, SampledField};
 pub(crate) use self::statements::ProposedStatements;
 use self::statements::StatementTarget;
 pub(crate) use self::text::{LEDGER_PURPOSE, Proposal, ProposedSetting};
+use self::types::completed_options;
 use super::preview::{PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck};
 use super::sample::{self, SampleRequest};
 use crate::base::json;
@@ -55,7 +69,7 @@ use crate::message::proposal::column::ProposedColumn;
 use crate::message::record::{PathStep, Record, Spelling};
 use crate::nats::{Connection, NatsError};
 use crate::sinks::catalog::ExistingTable;
-use crate::sinks::table_repair::BUILTIN_COLUMNS;
+use crate::sinks::table_repair::{BUILTIN_COLUMNS, IDENTITY_COLUMNS};
 use crate::sinks::{ReadBackError, TableOutline};
 use crate::stages::GateError;
 
@@ -92,7 +106,10 @@ pub(crate) enum SampleError {
     Nats(#[from] NatsError),
     #[error("the table cannot be read")]
     Table(#[source] ReadBackError),
-    #[error("stream {0} has no message with a payload for this durable; publish some first")]
+    #[error(
+        "stream {0} has no message with a payload for this durable; publish some first, or instead of a proposal name \
+         the columns yourself, as in --column id:integer=payload.id"
+    )]
     Empty(String),
     #[error(
         "stream {0} has no message with a payload for this durable that passes the transform; jetsink explain shows what it does with a message"
@@ -110,6 +127,7 @@ pub(crate) struct ColumnProposer {
     mirrors_buckets: bool,
     follows_source: bool,
     has_row_choice: bool,
+    needs_table: bool,
 }
 
 impl ColumnProposer {
@@ -159,6 +177,7 @@ impl ColumnProposer {
             mirrors_buckets: false,
             follows_source: false,
             has_row_choice: false,
+            needs_table: false,
             transform: has_transform.then(open).transpose()?,
             table,
         })
@@ -177,8 +196,14 @@ impl ColumnProposer {
         self
     }
 
-    /// Says whether the user has chosen what happens to an existing row. Then a destination that
-    /// cannot be read is an error, and erased values need no warning.
+    /// Says whether a database that cannot be read is an error.
+    pub(crate) const fn needing_table(mut self, needs_table: bool) -> Self {
+        self.needs_table = needs_table;
+        self
+    }
+
+    /// Says whether the user has chosen what happens to an existing row. Then erased values need no
+    /// warning.
     pub(crate) const fn with_row_choice(mut self, has_row_choice: bool) -> Self {
         self.has_row_choice = has_row_choice;
         self
@@ -192,10 +217,12 @@ impl ColumnProposer {
         settings: &Settings,
         messages: u64,
     ) -> Result<Proposal, SampleError> {
-        let (table, note) = match self.table.existing_table().await {
+        let table = self.table.existing_table().await;
+        let is_new_table = matches!(table, Ok(None));
+        let (table, note) = match table {
             Ok(table) => (table, None),
             Err(ReadBackError::Unsupported) => (None, None),
-            Err(error) if self.has_row_choice => return Err(SampleError::Table(error)),
+            Err(error) if self.needs_table => return Err(SampleError::Table(error)),
             Err(error) => {
                 let note = format!(
                     "these are the columns of a new table, because the destination cannot be read: {error}"
@@ -206,12 +233,16 @@ impl ColumnProposer {
         let mut proposal = self
             .propose_for(table.as_ref(), connection, settings, messages)
             .await?;
+        // Debezium's events are whole rows, and the table is a copy of their source.
+        if is_new_table && !proposal.is_of_changes {
+            proposal.keep_payload(&self.table);
+        }
         proposal.notes.extend(note);
         Ok(proposal)
     }
 
-    /// Like [`propose`](Self::propose), but the caller has read the table. `None` means a new
-    /// table.
+    /// Like [`propose`](Self::propose), but the caller has read the table, and a new table gets no
+    /// column for the payload. `None` means a new table.
     pub(crate) async fn propose_for(
         &self,
         table: Option<&ExistingTable>,
@@ -219,7 +250,17 @@ impl ColumnProposer {
         settings: &Settings,
         messages: u64,
     ) -> Result<Proposal, SampleError> {
-        let mut sample = self.sample(connection, settings, messages).await?;
+        let configured = self.table.values.iter().map(|(_, value)| value.clone());
+        let mut sample = self
+            .sample(configured.collect(), connection, settings, messages)
+            .await?;
+        if sample.messages() == 0 {
+            let stream = settings.consumer.stream.clone();
+            return Err(match self.transform {
+                Some(_) => SampleError::NonePasses(stream),
+                None => SampleError::Empty(stream),
+            });
+        }
         let origin = format!(
             "From {} of stream {}",
             counted(sample.messages(), "message"),
@@ -242,8 +283,12 @@ impl ColumnProposer {
             },
         };
         proposal.notes.extend(note);
+        proposal.notes.extend(sample.compression_note());
+        proposal.table = table.cloned();
+        proposal.is_of_changes = sample.has_changes;
         let target = self.table_for_partial_writes(table, &proposal, settings, sample.has_changes);
-        proposal.target = Some(target.map(|table| self.statement_target(table, settings)));
+        proposal.target =
+            Some(target.map(|table| self.statement_target(table, &proposal, settings)));
         if !self.has_row_choice && self.may_erase(&sample, settings) {
             proposal.erased =
                 Box::pin(self.erased_values(&proposal, connection, settings, messages)).await?;
@@ -251,11 +296,20 @@ impl ColumnProposer {
         Ok(proposal)
     }
 
-    fn statement_target(&self, table: ExistingTable, settings: &Settings) -> StatementTarget {
+    fn statement_target(
+        &self,
+        table: ExistingTable,
+        proposal: &Proposal,
+        settings: &Settings,
+    ) -> StatementTarget {
         let consumer = &settings.consumer;
+        let mut outline = self.table.clone();
+        for column in proposal.completed.clone() {
+            outline.options.insert(column.name, column.options);
+        }
         StatementTarget {
             ledger: statement_ledger_name(&table.name, &consumer.stream, &consumer.filter_subjects),
-            outline: self.table.clone(),
+            outline,
             table,
         }
     }
@@ -270,21 +324,29 @@ impl ColumnProposer {
             && self.table.rows.is_none()
     }
 
-    /// Collects the fields of up to `messages` recent messages. Fails if no message has a body.
+    /// Collects the fields of up to `messages` recent messages, and the results of these
+    /// `expressions`.
     async fn sample(
         &self,
+        expressions: Vec<RowExpression>,
         connection: &Connection,
         settings: &Settings,
         messages: u64,
-    ) -> Result<MessageSample, SampleError> {
-        let stream = &settings.consumer.stream;
+    ) -> Result<MessageSample, NatsError> {
         let mut sample = MessageSample::default();
+        let results = expressions.into_iter();
+        sample.results = results
+            .map(|value| (value, SampledField::default()))
+            .collect();
         // Deletes carry little more than their key, so they are left out. Debezium's deletes still
         // name all fields, and serve as a fallback if there are no other messages.
         let mut deleted_rows = MessageSample::default();
         let add = |record: &Record| {
             if !record.ends_key() && !record.is_delete() {
                 self.add(record, &mut sample);
+                if let Some(json) = record.json_body().skipping_byte_order_mark().text() {
+                    sample.nested_objects.add(json);
+                }
             } else if record
                 .change()
                 .is_some_and(|change| change.spelling != Spelling::Plain)
@@ -294,16 +356,10 @@ impl ColumnProposer {
         };
         self.read_records(connection, settings, messages, add)
             .await?;
-        if sample.messages() == 0 {
-            sample = deleted_rows;
-        }
-        if sample.messages() == 0 {
-            return Err(match self.transform {
-                Some(_) => SampleError::NonePasses(stream.clone()),
-                None => SampleError::Empty(stream.clone()),
-            });
-        }
-        Ok(sample)
+        Ok(match sample.messages() {
+            0 => deleted_rows,
+            _ => sample,
+        })
     }
 
     /// Calls `add` with each of the recent messages, as the sink would get it.
@@ -419,9 +475,18 @@ impl ColumnProposer {
             && !table.adds_columns
         {
             proposal.notes.push(format!(
-                "table {} exists; jetsink check --connect prints the SQL that adds the new columns",
+                "table {} exists; to add the new columns and fill them in its rows, run jetsink columns --add",
                 existing.name
             ));
+        }
+        for (name, value) in &table.values {
+            let written = table.options_of(name);
+            let options = completed_options(value, &written, &sample.result_of(value), &table);
+            let is_new = existing.is_none_or(|existing| existing.column(name).is_none());
+            if is_new && options != written {
+                let column = ProposedColumn::new(name, &value.to_string(), options);
+                proposal.completed.push(column);
+            }
         }
         // Suggest `key` or `rows` only if nothing has decided yet what one row represents.
         let is_undecided = existing.is_none() && table.key.is_empty() && table.rows.is_none();
@@ -460,6 +525,11 @@ impl ColumnProposer {
         let has_id = record.headers.iter().any(|(name, _)| name == "Nats-Msg-Id");
         sample.message_ids += usize::from(has_id);
         sample.add_record(record);
+        for (value, field) in &mut sample.results {
+            for json in self.results(value, record) {
+                field.add(&json, record.stored_at, MAX_DEPTH);
+            }
+        }
         for (name, _) in record
             .headers
             .iter()

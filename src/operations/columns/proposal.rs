@@ -5,14 +5,16 @@ use std::collections::BTreeSet;
 
 use super::column_lines::ColumnLines;
 use super::lines::NewTableColumns;
+use super::nested_row::NestedObjects;
 use super::strays::Strays;
 use crate::base::clock::Timestamp;
 use crate::base::json;
 use crate::base::text::counted;
 use crate::base::value::{ColumnOptions, DataType, Digits};
+use crate::message::expression::RowExpression;
 use crate::message::proposal::declared::Declared;
 use crate::message::proposal::shape::{Shape, declared_options};
-use crate::message::record::{JsonBody, Record};
+use crate::message::record::{FieldPath, JsonBody, PathStep, Record};
 use crate::sinks::TableOutline;
 
 /// Deeper objects become one JSON column.
@@ -20,11 +22,12 @@ pub(super) const MAX_DEPTH: usize = 3;
 /// An inner object with more keys is a map whose keys are data, and becomes one JSON column.
 const MAX_INNER_FIELDS: usize = 30;
 /// A body with more top-level fields becomes one JSON column.
-const MAX_FIELDS: usize = 300;
+pub(super) const MAX_FIELDS: usize = 300;
 /// The columns of more headers would leave too little of a row for the fields.
 const MAX_HEADERS: usize = 50;
 /// The digits of a decimal that every sink supports.
 const PORTABLE_PRECISION: u8 = 38;
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 /// The fields and headers that the sampled messages contain.
 #[derive(Default)]
@@ -45,7 +48,12 @@ pub(super) struct MessageSample {
     texts: usize,
     /// Bodies that are not UTF-8.
     binaries: usize,
+    /// Those of them that begin as gzip does.
+    gzipped: usize,
     strays: Strays,
+    pub(super) nested_objects: NestedObjects,
+    /// The results of the expressions that the user has written.
+    pub(super) results: Vec<(RowExpression, SampledField)>,
 }
 
 /// The values that were seen at one JSON path. The body is the root field.
@@ -91,8 +99,39 @@ impl MessageSample {
             Some(json) => self.body.add(json, stored_at, 0),
             None if body.is_empty() => {}
             None if std::str::from_utf8(body).is_ok() => self.texts += 1,
-            None => self.binaries += 1,
+            None => {
+                self.binaries += 1;
+                self.gzipped += usize::from(body.starts_with(&GZIP_MAGIC));
+            }
         }
+    }
+
+    /// Returns a note if payloads are compressed, so that no column can read their fields.
+    pub(super) fn compression_note(&self) -> Option<String> {
+        (self.gzipped > 0).then(|| {
+            format!(
+                "gzip hides the fields of {}; to read them, give a transform rule decode = [\"gzip\"], as with \
+                 --set 'transform.rules=[{{ decode = [\"gzip\"] }}]'",
+                counted(self.gzipped, "payload")
+            )
+        })
+    }
+
+    /// Returns the values of an expression in [`results`](Self::results), with the type that a
+    /// schema declares for its field.
+    pub(super) fn result_of(&self, value: &RowExpression) -> SampledField {
+        let result = self.results.iter().find(|(known, _)| known == value);
+        let steps = value.as_path().and_then(FieldPath::payload_steps);
+        let in_body = steps.and_then(|steps| self.body.at(steps));
+        SampledField {
+            declared: in_body.and_then(|field| field.declared.clone()),
+            ..result.map(|(_, field)| field.clone()).unwrap_or_default()
+        }
+    }
+
+    /// Returns how many bodies are not JSON.
+    pub(super) const fn not_json(&self) -> usize {
+        self.texts + self.binaries
     }
 
     /// Adds the items of an array that is written as JSON.
@@ -155,7 +194,7 @@ impl MessageSample {
     /// Whether the body gets one column. The keys of a bucket often have values of different kinds,
     /// and its table must have them all.
     const fn keeps_whole_body(&self, is_bucket: bool) -> bool {
-        let not_json = self.texts + self.binaries;
+        let not_json = self.not_json();
         not_json > self.body.values || (is_bucket && not_json > 0)
     }
 
@@ -200,7 +239,7 @@ impl MessageSample {
         if table.rows.is_some() && !self.has_items() {
             lines.add_comment("The setting rows gives no item in these messages.");
         }
-        let not_json = self.texts + self.binaries;
+        let not_json = self.not_json();
         if not_json > 0 {
             let messages = counted(not_json, "message");
             lines.add_comment(format!(
@@ -235,6 +274,15 @@ impl SampledField {
         self.declared.is_none()
             && !self.children.is_empty()
             && self.shape.data_type() != DataType::Timestamp
+    }
+
+    fn at(&self, steps: &[PathStep]) -> Option<&Self> {
+        steps.iter().try_fold(self, |parent, step| {
+            let mut children = parent.children.iter();
+            let child =
+                children.find(|(name, _)| matches!(step, PathStep::Field(key) if key == name));
+            child.map(|(_, child)| child)
+        })
     }
 
     /// Whether some messages have a value within this field, and others do not.

@@ -1,6 +1,7 @@
 //! Finds the value that the sampled messages supply for a column of an existing table.
 
 use super::lines::NewColumn;
+use super::payload_column;
 use super::proposal::{MessageSample, SampledField};
 use crate::message::proposal::names::letters_of;
 use crate::message::record::{FieldPath, child_path};
@@ -105,6 +106,10 @@ impl<'a> SuppliedValues<'a> {
         for path in ["payload", "subject", "timestamp"] {
             self.others.push(SuppliedValue::of_message(path, path));
         }
+        self.others.push(SuppliedValue::of_message(
+            payload_column::SECOND_NAME,
+            "payload",
+        ));
         if is_bucket || self.fields.is_empty() {
             self.others
                 .push(SuppliedValue::of_message("value", "payload"));

@@ -7,7 +7,10 @@ use super::existing_row::{ChoiceObstacle, PartialWrite};
 use super::misfit::TableMisfit;
 use super::statements::{ProposedStatements, StatementTarget};
 use crate::base::text::on_one_line;
+use crate::message::proposal::column::ProposedColumn;
 use crate::message::proposal::names::toml_string;
+use crate::sinks::TableOutline;
+use crate::sinks::catalog::ExistingTable;
 
 /// Explains the setting `ledger` in a file.
 pub(crate) const LEDGER_PURPOSE: &str = "jetsink records the applied messages in this table";
@@ -23,6 +26,8 @@ pub(crate) struct Proposal {
     pub(crate) follows_source: bool,
     /// The columns of an existing table for which the messages have values.
     pub(crate) supplied_columns: Vec<String>,
+    /// Whether the messages are events of Debezium.
+    pub(super) is_of_changes: bool,
     /// Whether each item of the payload gets a row.
     pub(super) has_rows: bool,
     /// An alternative to `columns`, for the case that the setting `rows` cannot be appended.
@@ -31,8 +36,14 @@ pub(crate) struct Proposal {
     pub(crate) heading: String,
     /// The lines of the section `columns`.
     pub(crate) columns: ColumnLines,
+    /// The configured columns to which the sample adds options, such as a type or a unit.
+    pub(crate) completed: Vec<ProposedColumn>,
     /// What the user should know before the first run.
     pub(crate) notes: Vec<String>,
+    /// The table, if it exists.
+    pub(crate) table: Option<ExistingTable>,
+    /// Whether SQL must give the table the columns by which jetsink recognizes messages.
+    pub(crate) lacks_own_columns: bool,
     pub(crate) misfit: Option<TableMisfit>,
     /// The values that the sample's own messages would erase, because of `key`.
     pub(crate) erased: Option<ErasedValues>,
@@ -59,6 +70,27 @@ impl Proposal {
             Some(Err(obstacle)) => Err(obstacle.clone()),
             None => Err(ChoiceObstacle::NoTable),
         }
+    }
+
+    /// Returns the note for [`lacks_own_columns`](Self::lacks_own_columns).
+    pub(crate) fn own_columns_note(&self) -> Option<String> {
+        let table = self.table.as_ref().filter(|_| self.lacks_own_columns)?;
+        Some(format!(
+            "table {} lacks jetsink's own columns; jetsink check --connect prints the SQL that adds them",
+            table.name
+        ))
+    }
+
+    /// Returns the proposed columns together with those of the `configured` table, which win.
+    pub(crate) fn all_columns(&self, configured: &TableOutline) -> Vec<ProposedColumn> {
+        let mut columns: Vec<_> = self.columns.columns().cloned().collect();
+        for column in configured_columns(configured).chain(self.completed.clone()) {
+            match columns.iter_mut().find(|other| other.name == column.name) {
+                Some(other) => *other = column,
+                None => columns.push(column),
+            }
+        }
+        columns
     }
 
     /// Returns the settings that the proposed columns need: any of `rows`, `key` and `ledger`.
@@ -119,4 +151,11 @@ impl Proposal {
         let heading = on_one_line(&self.heading);
         format!("\n# {heading}\n[sink.{sink}.columns]\n{columns}")
     }
+}
+
+/// Returns the columns that the configuration has already.
+pub(super) fn configured_columns(table: &TableOutline) -> impl Iterator<Item = ProposedColumn> {
+    let values = table.values.iter();
+    values
+        .map(|(name, value)| ProposedColumn::new(name, &value.to_string(), table.options_of(name)))
 }

@@ -1,16 +1,22 @@
-//! Infers the types of the columns that `--column` flags define, by evaluating their expressions on
-//! recent messages.
+//! Infers the types of the columns that the user has written, as with `--column`, by evaluating their
+//! expressions on recent messages.
 
+use super::proposal::SampledField;
 use super::{ColumnProposer, DEFAULT_SAMPLE_SIZE};
 use crate::base::json;
 use crate::base::value::{ColumnOptions, DataType};
 use crate::config::Settings;
 use crate::message::expression::{Item, RowExpression};
+use crate::message::proposal::column::ProposedColumn;
 use crate::message::proposal::names::snake_case;
-use crate::message::proposal::shape::Shape;
+use crate::message::proposal::shape::{Shape, declared_options};
 use crate::message::record::Record;
 use crate::nats::{Connection, NatsError};
 use crate::operations::arguments::ColumnFlag;
+use crate::sinks::TableOutline;
+
+/// Most columns have a value in one of the newest messages, which spares a second whole sample.
+const FIRST_EXAMPLE_MESSAGES: u64 = 20;
 
 impl ColumnProposer {
     /// Returns the options that `jetsink columns` would propose for each column, from the recent
@@ -33,27 +39,45 @@ impl ColumnProposer {
             .await?;
         let shapes = columns.iter().zip(shapes);
         Ok(shapes
-            .map(|(column, shape)| Some(self.sampled_options(column, &shape?)))
+            .map(|(column, shape)| {
+                let written = column.data_type.as_ref();
+                Some(sampled_options(
+                    &column.value,
+                    written,
+                    &shape?,
+                    &self.table,
+                ))
+            })
             .collect())
     }
 
-    fn sampled_options(&self, column: &ColumnFlag, shape: &Shape) -> ColumnOptions {
-        let unit = if matches!(column.data_type, Some(DataType::Timestamp | DataType::Date)) {
-            // The type proves that the field is a time, whatever its name is.
-            shape.unit("time")
-        } else {
-            shape.unit(&snake_case(&column.value.to_string()))
-        };
-        let as_written = shape.data_type();
-        ColumnOptions {
-            empty_is_null: shape.needs_empty_is_null(&as_written),
-            data_type: Some(match unit {
-                Some(_) => DataType::Timestamp,
-                None => self.table.limits.sized(&as_written).unwrap_or(as_written),
-            }),
-            unit,
-            ..ColumnOptions::default()
+    /// Returns a recent value of each column as JSON, for a person to see; `None` if no message has
+    /// a value.
+    pub(crate) async fn examples(
+        &self,
+        columns: &[ProposedColumn],
+        connection: &Connection,
+        settings: &Settings,
+    ) -> Result<Vec<Option<String>>, NatsError> {
+        let parse = |column: &ProposedColumn| RowExpression::parse(&column.from).ok();
+        let values: Vec<_> = columns.iter().map(parse).collect();
+        let mut examples = vec![None; columns.len()];
+        for messages in [FIRST_EXAMPLE_MESSAGES, DEFAULT_SAMPLE_SIZE] {
+            let add = |record: &Record| {
+                for (value, example) in values.iter().zip(&mut examples) {
+                    if let (Some(value), None) = (value, &example) {
+                        let mut results = self.results(value, record).into_iter();
+                        *example = results.find(|json| json != "null");
+                    }
+                }
+            };
+            self.read_records(connection, settings, messages, add)
+                .await?;
+            if examples.iter().all(Option::is_some) {
+                break;
+            }
         }
+        Ok(examples)
     }
 
     /// Evaluates a column's expression on a message, and returns the result for each row as JSON. A
@@ -63,10 +87,9 @@ impl ColumnProposer {
             return Vec::new();
         }
         let body = record.json_body().skipping_byte_order_mark();
-        let is_whole_payload = value
-            .as_path()
-            .is_some_and(|path| path.reads_body() && !path.is_within_payload());
-        if is_whole_payload && let Some(json) = body.text() {
+        if value.is_whole_payload()
+            && let Some(json) = body.text()
+        {
             return vec![json.to_owned()];
         }
         let mut evaluation = value.prepare(record, &body);
@@ -83,5 +106,106 @@ impl ColumnProposer {
         items
             .filter_map(|(index, json)| result_for(Some(Item { index, json })))
             .collect()
+    }
+}
+
+/// Returns the options for a new column of the table. They complete those that the user has
+/// `written`, and never contradict them.
+pub(super) fn completed_options(
+    value: &RowExpression,
+    written: &ColumnOptions,
+    field: &SampledField,
+    table: &TableOutline,
+) -> ColumnOptions {
+    let sampled = match &field.declared {
+        Some(declared) => declared_options(&table.limits.lossless(declared.clone())),
+        None => sampled_options(value, written.data_type.as_ref(), &field.shape, table),
+    };
+    let completed = with_reading_of(&sampled, written);
+    if written.declared_type().is_some() {
+        return completed;
+    }
+    ColumnOptions {
+        data_type: sampled.data_type,
+        empty_is_null: written.empty_is_null || sampled.empty_is_null,
+        ..completed
+    }
+}
+
+/// Returns the `written` options with the `unit` and `format` of the `sampled` options, if the user
+/// has set neither, and has not chosen another type.
+pub(super) fn with_reading_of(sampled: &ColumnOptions, written: &ColumnOptions) -> ColumnOptions {
+    let suits_type = match &written.data_type {
+        None => true,
+        Some(DataType::Date) => sampled.unit.is_some(),
+        Some(data_type) => sampled.declared_type().as_ref() == Some(data_type),
+    };
+    if !suits_type || written.unit.is_some() || written.format.is_some() {
+        return written.clone();
+    }
+    ColumnOptions {
+        unit: sampled.unit,
+        format: sampled.format.clone(),
+        ..written.clone()
+    }
+}
+
+fn sampled_options(
+    value: &RowExpression,
+    written_type: Option<&DataType>,
+    shape: &Shape,
+    table: &TableOutline,
+) -> ColumnOptions {
+    let unit = if matches!(written_type, Some(DataType::Timestamp | DataType::Date)) {
+        // The type proves that the field is a time, whatever its name is.
+        shape.unit("time")
+    } else {
+        shape.unit(&snake_case(&value.to_string()))
+    };
+    let as_written = shape.data_type();
+    ColumnOptions {
+        empty_is_null: shape.needs_empty_is_null(&as_written),
+        data_type: Some(match unit {
+            Some(_) => DataType::Timestamp,
+            None => table.limits.sized(&as_written).unwrap_or(as_written),
+        }),
+        unit,
+        ..ColumnOptions::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::clock::Timestamp;
+    use crate::base::time::Unit;
+
+    #[test]
+    fn a_unix_time_gets_its_unit_unless_the_user_has_chosen_otherwise() {
+        let mut field = SampledField::default();
+        field.add("1769000000", Timestamp(1_798_240_615_000_000_000), 0);
+        let value = RowExpression::parse("payload.cancel_at").unwrap();
+        for (data_type, unit, expected) in [
+            (None, None, (Some(DataType::Timestamp), Some(Unit::S))),
+            (
+                Some(DataType::Date),
+                None,
+                (Some(DataType::Date), Some(Unit::S)),
+            ),
+            (
+                Some(DataType::Integer),
+                None,
+                (Some(DataType::Integer), None),
+            ),
+            (None, Some(Unit::Ms), (None, Some(Unit::Ms))),
+        ] {
+            let written = ColumnOptions {
+                data_type,
+                unit,
+                ..ColumnOptions::default()
+            };
+            let options = completed_options(&value, &written, &field, &TableOutline::default());
+            assert_eq!((options.data_type, options.unit), expected);
+        }
     }
 }

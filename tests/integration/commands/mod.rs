@@ -1,5 +1,6 @@
 //! The commands, as a user types them.
 
+mod added_columns;
 mod audit;
 pub(crate) mod check;
 pub(crate) mod config_import;

@@ -1,4 +1,4 @@
-//! Runs the manual's recipes with `init --propose-columns`, and `jetsink columns` beside a table.
+//! Runs the manual's recipes with `--propose-columns`, and `jetsink columns` beside a table.
 
 use serde_json::json;
 
@@ -36,7 +36,7 @@ async fn two_commands_mirror_all_keys_of_a_bucket() {
 }
 
 #[tokio::test]
-async fn two_commands_give_an_existing_table_each_event_once() {
+async fn one_command_gives_an_existing_table_each_event_once() {
     let shell = Shell::new(ServerKind::New).await;
     let database = Database::Postgres(Postgres::start().await);
     let recipe = guide("own-tables#From a stream into an existing table");

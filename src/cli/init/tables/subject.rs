@@ -163,7 +163,7 @@ fn report_proposal(table: &SubjectTable, proposal: &Proposal) {
         line += &format!(", with the key {}", proposal.key.join(", "));
     }
     report(&line);
-    for note in &proposal.notes {
+    for note in proposal.notes.iter().chain(&proposal.own_columns_note()) {
         report(&format!("Note: {note}"));
     }
     if let Some(erased) = &proposal.erased {

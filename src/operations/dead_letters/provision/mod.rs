@@ -112,6 +112,28 @@ impl ProvisionRequest {
             errors,
         })
     }
+
+    /// The names of the streams that [`run`](Self::run) would create for a pipeline, if it accepts
+    /// existing streams.
+    pub(crate) async fn missing_streams(
+        &self,
+        connection: &Connection,
+        settings: &Settings,
+    ) -> Result<Vec<String>, DlqError> {
+        let mut plans = vec![self.dead_letters(Some(settings), None, 1)?];
+        plans.extend(
+            self.advisories(Some(settings), 1)
+                .map(|advisories| advisories.plan),
+        );
+        let mut names = Vec::new();
+        for StreamPlan { name, subjects, .. } in plans {
+            let subject = subjects.first().map_or("", String::as_str);
+            if find_capturing_stream(connection, subject).await?.is_none() {
+                names.push(name);
+            }
+        }
+        Ok(names)
+    }
 }
 
 /// The stream that already captures the dead letters of the configuration. The daemon also finds it

@@ -1,32 +1,37 @@
 //! `jetsink columns`: samples the stream without consuming it, and proposes `columns` with types.
+//!
+//! With `--add`, it changes the table and the file instead. `add` has that command, `addition` its
+//! steps, and `by_hand` the advice where it cannot work. `overview` shows columns to a person.
+
+mod add;
+pub(super) mod addition;
+mod by_hand;
+pub(super) mod overview;
 
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::process::ExitCode;
-use std::sync::Arc;
-use std::time::Duration;
 
 use clap::{ArgGroup, Args};
 
 use super::flags::{PipelineFlags, SurveyError};
 use super::{
-    ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, directory, fail, help,
-    output, report,
+    ConfigFile, Done, EXIT_CONFIG, directory, fail, help, output, refuse, report, unavailable,
+    with_connection,
 };
-use crate::base::error::chain;
 use crate::base::text::on_one_line;
 use crate::config::Settings;
 use crate::config::draft::Draft;
+use crate::operations::arguments::ColumnFlag;
 use crate::operations::columns::{
     ColumnProposer, DEFAULT_SAMPLE_SIZE, Proposal, ProposedSetting, UnsuitableConfiguration,
 };
 
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Stands for the name of the sink in a proposal without a destination.
 const ANY_SINK: &str = "TYPE";
 const CANNOT_APPEND: &str = "these lines cannot be appended to the configuration, because it already has \
-    columns, is not TOML, or has the sink in an inline table or not at all; add the columns by hand";
+    columns, is not TOML, or has the sink in an inline table or not at all; use jetsink columns --add, or add the columns by hand";
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("pipeline").args(["config", "to"])))]
@@ -36,6 +41,13 @@ const CANNOT_APPEND: &str = "these lines cannot be appended to the configuration
 pub(super) struct Arguments {
     #[command(flatten)]
     file: ConfigFile,
+    /// Give these fields columns in the table and lines in the file, and fill the existing rows. A
+    /// field is written as for --column. Without any, all sampled fields that have no column
+    #[arg(long, value_name = "FIELD", num_args = 0.., value_parser = ColumnFlag::parse)]
+    add: Option<Vec<ColumnFlag>>,
+    /// With --add and its fields: do not ask
+    #[arg(long, requires = "add")]
+    yes: bool,
     /// How many messages to read
     #[arg(long, value_name = "N", default_value_t = DEFAULT_SAMPLE_SIZE, value_parser = clap::value_parser!(u64).range(1..))]
     messages: u64,
@@ -44,6 +56,9 @@ pub(super) struct Arguments {
 }
 
 pub(super) fn run(arguments: &Arguments) -> Done {
+    if let Some(fields) = &arguments.add {
+        return add::run(arguments, fields);
+    }
     let placeholder = arguments.flags.with_placeholder_destination();
     let Some(mut draft) = placeholder.as_ref().unwrap_or(&arguments.flags).draft()? else {
         return for_file(arguments);
@@ -59,8 +74,9 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         Some(_) => (ColumnProposer::without_destination(&settings), ANY_SINK),
         None => (ColumnProposer::open(&settings), settings.sink.name()),
     };
-    let proposal = propose(proposer, settings, arguments.messages)?;
+    let proposal = propose(proposer, &settings, arguments.messages)?;
     report_notes(&proposal);
+    proposal.own_columns_note().inspect(|text| note(text));
     Ok(output::to_stdout(&proposal.text(sink)))
 }
 
@@ -78,12 +94,9 @@ fn for_file(arguments: &Arguments) -> Done {
     })?;
     let settings = &draft.loaded.settings;
     let sink = settings.sink.name();
-    let proposal = propose(
-        ColumnProposer::open(settings),
-        settings.clone(),
-        arguments.messages,
-    )?;
+    let proposal = propose(ColumnProposer::open(settings), settings, arguments.messages)?;
     report_notes(&proposal);
+    proposal.own_columns_note().inspect(|text| note(text));
     let text = proposal.text(sink);
     if draft.can_append(&text) {
         return Ok(output::to_stdout(&text));
@@ -123,17 +136,14 @@ pub(super) fn note(text: &str) {
 /// Samples the stream. A failure has been reported.
 pub(super) fn propose(
     proposer: Result<ColumnProposer, UnsuitableConfiguration>,
-    mut settings: Settings,
+    settings: &Settings,
     messages: u64,
 ) -> Result<Proposal, ExitCode> {
-    let proposer = proposer.map_err(|error| fail(EXIT_CONFIG, &chain(&error)))?;
-    let proposal = block_on(async {
-        let connection = connect(&mut settings, "columns", Arc::new(())).await?;
-        let proposal = proposer.propose(&connection, &settings, messages).await;
-        connection.close(CLOSE_TIMEOUT).await;
-        proposal
+    let proposer = proposer.map_err(refuse)?;
+    let proposal = with_connection(settings, "columns", async |connection| {
+        proposer.propose(connection, settings, messages).await
     })?;
-    proposal.map_err(|error| fail(EXIT_UNAVAILABLE, &chain(&error)))
+    proposal.map_err(unavailable)
 }
 
 /// Whether the shell has redirected standard output to this file.

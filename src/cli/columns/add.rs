@@ -1,0 +1,169 @@
+//! `jetsink columns --add`: gives fields their columns in the table and their lines in the file, and
+//! then fills the existing rows (docs/guides/tables.md#a-new-field).
+//!
+//! The table changes before the file, so that the file can run at every moment.
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use super::{Arguments, addition, by_hand, note};
+use crate::base::input::Input;
+use crate::base::text::shell_word;
+use crate::cli::flags::EXIT_USAGE;
+use crate::cli::{Done, EXIT_CONFIG, fail, output, refuse, report};
+use crate::config::{self, Environment, Settings};
+use crate::operations::arguments::ColumnFlag;
+use crate::operations::columns::{AdditionPlan, ConfigEdit};
+
+const NEEDS_FILE: &str =
+    "--add changes a configuration; save the flags with jetsink init, and name that file with -c";
+const NOTHING_TO_ADD: &str = "No sampled message has a field without a column.\n\
+    - To look at older messages too, raise --messages.\n\
+    - To add a field that the stream no longer has, name it with a type, as in --add coupon:text=payload.coupon. The \
+    status of a running daemon lists the fields that it has seen, and a column with the payload has their values.\n\
+    - To complete an interrupted fill, name its fields.\n";
+
+pub(super) fn run(arguments: &Arguments, fields: &[ColumnFlag]) -> Done {
+    if arguments.flags.stream().is_some() || arguments.flags.draft()?.is_some() {
+        return Err(fail(EXIT_USAGE, NEEDS_FILE));
+    }
+    let path = &arguments.file.config;
+    let assignments = arguments.flags.assignments_without_consuming()?;
+    let settings = arguments.file.load_with(assignments.clone())?.settings;
+    settings.require_sink("--add").map_err(refuse)?;
+    let plan = addition::plan(&settings, fields, arguments.messages)?;
+    if let Some(steps) = by_hand::steps(&settings, &addition::outline(&settings), &plan) {
+        return Err(fail(EXIT_CONFIG, &steps));
+    }
+    if plan.columns.is_empty() {
+        plan.notes.iter().for_each(|text| note(text));
+        output::to_stderr(NOTHING_TO_ADD);
+        return Ok(ExitCode::SUCCESS);
+    }
+    let command = format!(
+        "jetsink columns -c {} --add {} --yes",
+        shell_word(&path.to_string_lossy()),
+        addition::field_words(&plan)
+    );
+    if plan.new_lines.is_empty() {
+        confirm(arguments, fields, &plan, &settings, &command)?;
+        addition::alter_table(&plan, &settings)?;
+        if addition::durable_in_use(&settings)?.is_some() {
+            note(
+                "if the running daemon is older than these lines, restart it, and repeat the command",
+            );
+        }
+        return fill(&plan, &settings, &command);
+    }
+
+    let environment = arguments.file.environment(assignments);
+    let (edit, extended) = prepare_edit(path, &environment, &settings, &plan, &command)?;
+    addition::require_no_daemon(&settings)?;
+    confirm(arguments, fields, &plan, &settings, &command)?;
+    // The answer can take long, and a supervisor can have started the daemon again.
+    if !arguments.yes {
+        addition::require_no_daemon(&settings)?;
+    }
+    addition::alter_table(&plan, &extended)?;
+    let file = path.display();
+    edit.save().map_err(|error| {
+        fail(
+            1,
+            &format!("{file} was not changed, because {error}; repeat the command"),
+        )
+    })?;
+    output::to_stderr(&format!(
+        "Added the lines to {file}. The daemon can start again now.\n"
+    ));
+    if fields.is_empty() && will_fill(&plan, &extended) {
+        output::to_stderr(&format!(
+            "If the fill is interrupted, complete it with:\n  {command}\n"
+        ));
+    }
+    fill(&plan, &extended, &command)
+}
+
+/// Returns the edit and the settings that it leads to. If jetsink cannot edit the file, it prints
+/// the lines instead.
+fn prepare_edit(
+    path: &Path,
+    environment: &Environment,
+    settings: &Settings,
+    plan: &AdditionPlan,
+    command: &str,
+) -> Result<(ConfigEdit, Settings), ExitCode> {
+    let sink = settings.sink.name();
+    let print_lines = |cause: &str| {
+        let lines: String = plan
+            .new_lines
+            .iter()
+            .map(|line| format!("{line}\n"))
+            .collect();
+        output::to_stdout(&lines);
+        let text = format!(
+            "jetsink has changed nothing: it cannot edit {}, because {cause}. Stop the daemon, add these lines to \
+             sink.{sink}.columns, and run:\n  {command}",
+            path.display()
+        );
+        fail(EXIT_CONFIG, &text)
+    };
+    let edit = ConfigEdit::prepare(Input::argument(path), sink, &plan.new_lines)
+        .map_err(|error| print_lines(&error.to_string()))?;
+    let extended = config::parse(&edit.text(), path, environment).map_err(|error| {
+        report(&error);
+        fail(
+            EXIT_CONFIG,
+            "That is the file with the new columns, so jetsink has changed nothing.",
+        )
+    })?;
+    let columns = |settings: &Settings| addition::outline(settings).values.len();
+    if columns(&extended.settings) != columns(settings) + plan.new_lines.len() {
+        return Err(print_lines("a variable or a flag overrides its columns"));
+    }
+    Ok((edit, extended.settings))
+}
+
+/// Shows the plan, and asks. `command` does the same without a question.
+fn confirm(
+    arguments: &Arguments,
+    fields: &[ColumnFlag],
+    plan: &AdditionPlan,
+    settings: &Settings,
+    command: &str,
+) -> Result<(), ExitCode> {
+    let will_ask = !arguments.yes && output::can_ask();
+    addition::show(plan, settings, will_ask)?;
+    if arguments.yes && fields.is_empty() {
+        let text = format!(
+            "--yes needs the fields, because some may have been left out on purpose. For all of these, run:\n  {command}"
+        );
+        return Err(fail(EXIT_USAGE, &text));
+    }
+    if !arguments.yes && !will_ask {
+        return Err(fail(
+            1,
+            &format!("Without a terminal, nobody can be asked. To agree, run:\n  {command}"),
+        ));
+    }
+    let question = if will_fill(plan, settings) {
+        "Add these columns where they are missing, and replace their NULLs by the values of the messages"
+    } else {
+        "Add these columns where they are missing"
+    };
+    output::confirm(question, arguments.yes).map_err(|text| fail(1, &text))
+}
+
+fn will_fill(plan: &AdditionPlan, settings: &Settings) -> bool {
+    plan.table.is_some() && addition::outline(settings).supports_fill
+}
+
+fn fill(plan: &AdditionPlan, extended: &Settings, command: &str) -> Done {
+    if addition::fill_rows(plan, extended)? {
+        return Ok(ExitCode::SUCCESS);
+    }
+    let text = format!(
+        "some values do not fit their column, so their rows have NULL there. After you have changed the column, fill \
+         them with:\n  {command}"
+    );
+    Err(fail(1, &text))
+}

@@ -1,0 +1,214 @@
+//! The steps that give a table further columns. `jetsink columns --add` takes them, and so does
+//! `jetsink run --propose-columns` for the default table. Each step reports its own failure.
+
+use std::process::ExitCode;
+
+use super::note;
+use super::overview::{self, ColumnDetail};
+use crate::base::error::chain;
+use crate::base::text::{on_one_line, shell_word};
+use crate::cli::audit::fill;
+use crate::cli::progress::TerminalProgress;
+use crate::cli::{EXIT_UNAVAILABLE, block_on, fail, output, refuse, unavailable, with_connection};
+use crate::config::Settings;
+use crate::message::envelope::SourceNames;
+use crate::nats::{NatsError, has_client};
+use crate::operations::arguments::ColumnFlag;
+use crate::operations::audit::{AuditError, AuditRequest, FillPlan, FillReport};
+use crate::operations::columns::{AdditionError, AdditionPlan, ColumnProposer};
+use crate::sinks::TableOutline;
+
+pub(in crate::cli) fn plan(
+    settings: &Settings,
+    fields: &[ColumnFlag],
+    messages: u64,
+) -> Result<AdditionPlan, ExitCode> {
+    let proposer = ColumnProposer::open(settings).map_err(refuse)?;
+    let plan = with_connection(settings, "columns", async |connection| {
+        proposer
+            .plan_addition(fields, connection, settings, messages)
+            .await
+    })?;
+    plan.map_err(|error| match error {
+        AdditionError::Nats(_) | AdditionError::Table(_) => unavailable(error),
+        AdditionError::NoColumns(_)
+        | AdditionError::UnknownType { .. }
+        | AdditionError::NameTaken(_) => refuse(error),
+    })
+}
+
+/// Shows the plan. `will_ask` says that a person will be asked about it.
+pub(in crate::cli) fn show(
+    plan: &AdditionPlan,
+    settings: &Settings,
+    will_ask: bool,
+) -> Result<(), ExitCode> {
+    let detail = if will_ask {
+        ColumnDetail::Example
+    } else {
+        ColumnDetail::Source
+    };
+    let lines = overview::lines(&plan.columns, plan.table.as_ref(), detail, settings)?;
+    let destination = settings.sink.chosen().destination();
+    output::to_stderr(&format!("Columns to write {destination}:\n{lines}"));
+    plan.notes.iter().for_each(|text| note(text));
+    Ok(())
+}
+
+/// Returns the name of a durable of the pipeline from which a client pulls.
+pub(super) fn durable_in_use(settings: &Settings) -> Result<Option<String>, ExitCode> {
+    let durable = with_connection(settings, "columns", async |connection| {
+        let pipelines = settings.pipelines();
+        let checks = pipelines
+            .iter()
+            .map(|pipeline| has_client(connection, &pipeline.consumer));
+        let are_used = futures_util::future::try_join_all(checks).await?;
+        let used = pipelines
+            .into_iter()
+            .zip(are_used)
+            .find(|(_, is_used)| *is_used);
+        Ok::<_, NatsError>(used.map(|(pipeline, _)| pipeline.consumer.durable))
+    })?;
+    durable.map_err(unavailable)
+}
+
+/// Refuses while a daemon runs, because that daemon would go on storing NULL in the new columns.
+pub(in crate::cli) fn require_no_daemon(settings: &Settings) -> Result<(), ExitCode> {
+    let Some(durable) = durable_in_use(settings)? else {
+        return Ok(());
+    };
+    let text = format!(
+        "a daemon uses durable {durable}, and would go on storing NULL in the new columns; stop all daemons of \
+         the pipeline, and repeat the command"
+    );
+    Err(fail(1, &text))
+}
+
+/// Gives the table the columns of the plan. `extended` are the settings with their lines.
+pub(in crate::cli) fn alter_table(
+    plan: &AdditionPlan,
+    extended: &Settings,
+) -> Result<(), ExitCode> {
+    let mut absent = plan.names();
+    absent.retain(|name| !plan.is_in_table(name));
+    let sink = outline(extended).sql_sink.filter(|_| !absent.is_empty());
+    let Some((sink, table)) = sink.zip(plan.table.as_ref()) else {
+        return Ok(());
+    };
+    let source = SourceNames::shared(&extended.consumer.stream, &extended.consumer.durable);
+    block_on(sink.add_columns(&source))?.map_err(|failure| {
+        let text = format!("{}\nThen repeat the command.", failure.detail());
+        fail(EXIT_UNAVAILABLE, &text)
+    })?;
+    let names = on_one_line(&absent.join(", "));
+    output::to_stderr(&format!("Added {names} to table {}.\n", table.name));
+    Ok(())
+}
+
+/// Fills the existing rows, and says how to fill those whose messages are gone. Returns whether the
+/// columns have taken every value.
+pub(in crate::cli) fn fill_rows(
+    plan: &AdditionPlan,
+    extended: &Settings,
+) -> Result<bool, ExitCode> {
+    let outline = outline(extended);
+    let names = plan.names();
+    if outline.sql_sink.is_none() {
+        output::to_stderr("Earlier files have these fields only within their column payload.\n");
+        return Ok(true);
+    }
+    if plan.table.is_none() {
+        return Ok(true);
+    }
+    if !outline.supports_fill {
+        advise_update(
+            "jetsink cannot fill the existing rows in this database",
+            &names,
+            &outline,
+        );
+        return Ok(true);
+    }
+    let report = fill(&names, extended)?;
+    output::to_stderr(&fill::text(&report));
+    let unreached: Vec<_> = report
+        .beyond_stream()
+        .map(|column| column.name.clone())
+        .collect();
+    if !unreached.is_empty() {
+        advise_update(
+            "Messages have left the stream, so their rows were not filled",
+            &unreached,
+            &outline,
+        );
+    }
+    // A message that the pipeline rejects is a dead letter, which has no row.
+    Ok(report.has_stored_every_value())
+}
+
+fn fill(names: &[String], extended: &Settings) -> Result<FillReport, ExitCode> {
+    let progress = TerminalProgress::default();
+    let report = with_connection(extended, "columns", async |connection| {
+        let request = AuditRequest::default();
+        FillPlan::new(connection, extended, &request, names, &progress)
+            .await?
+            .run()
+            .await
+    })?;
+    report.map_err(|error| {
+        // The advice of this error names a flag of `jetsink audit`.
+        let cause = if let AuditError::FillStopped { cause, .. } = &error {
+            chain(cause)
+        } else {
+            chain(&error)
+        };
+        fail(
+            EXIT_UNAVAILABLE,
+            &format!("the rows are not filled yet: {cause}"),
+        )
+    })
+}
+
+/// Prints the statements that take the values of these columns from the stored payloads.
+fn advise_update(problem: &str, names: &[String], outline: &TableOutline) {
+    let Some((sink, payload)) = outline.sql_sink.as_ref().zip(outline.payload_column()) else {
+        return output::to_stderr(&format!(
+            "{problem}. No column has their payloads, so only a new table can get the values \
+             (docs/guides/tables.md#rebuilding-a-table).\n"
+        ));
+    };
+    let mut statements = String::new();
+    let mut others = Vec::new();
+    for name in names.iter().filter(|name| *name != payload) {
+        match sink.update_from_payload(name) {
+            Some(sql) => statements.push_str(&format!("{sql}\n")),
+            None => others.push(on_one_line(name)),
+        }
+    }
+    output::to_stderr(&format!("{problem}.\n"));
+    if !statements.is_empty() {
+        output::to_stderr(&format!(
+            "This SQL takes their values from column {payload}, if they have the type of their column:\n"
+        ));
+        output::to_stdout(&statements);
+    }
+    if !others.is_empty() {
+        output::to_stderr(&format!(
+            "For {}, write an UPDATE from column {payload} yourself; jetsink has one only for fields that are texts, \
+             numbers or booleans.\n",
+            others.join(", ")
+        ));
+    }
+}
+
+/// Returns the columns of the plan as the FIELDs of a command line.
+pub(super) fn field_words(plan: &AdditionPlan) -> String {
+    let columns = plan.columns.iter();
+    let words: Vec<_> = columns
+        .map(|column| shell_word(&format!("{}={}", column.name, column.from)))
+        .collect();
+    words.join(" ")
+}
+
+pub(super) fn outline(settings: &Settings) -> TableOutline {
+    settings.sink.chosen().table_outline().unwrap_or_default()
+}

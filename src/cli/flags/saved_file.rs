@@ -1,0 +1,305 @@
+//! Compares the flags of a repeated `jetsink run --propose-columns` with the file that it has saved.
+//!
+//! Both sides are TOML without secrets: the file, and the text that the flags would be saved as,
+//! before any proposal. The file has the user's edits, so only a few settings must be equal.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use toml::{Table, Value};
+
+use super::Text;
+use super::saved_statements::SavedStatements;
+use crate::base::input::{Input, SMALL_FILE};
+use crate::operations::columns::ExistingRow;
+use crate::sinks::Address;
+use crate::sinks::setting_flags::chooses_destination;
+
+/// The settings of a file, as they are written.
+#[derive(Debug, PartialEq)]
+pub(in crate::cli) struct SavedFile(Table);
+
+/// What makes a command another job than that of the file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(in crate::cli) enum JobDifference {
+    #[error("another stream")]
+    Stream,
+    #[error("the stream of another server")]
+    Server,
+    #[error("other filters")]
+    Filters,
+    #[error("another destination")]
+    Destination,
+    #[error("another table")]
+    Table,
+    #[error("another key")]
+    Key,
+    #[error("another --existing-row")]
+    ExistingRow,
+}
+
+impl SavedFile {
+    /// `None` unless it is a TOML file. The parser's error is dropped, because it can quote a secret.
+    pub(in crate::cli) fn read(path: &Path) -> Option<Self> {
+        let input = Some(Input::File(path)).filter(|input| input.is_regular_file())?;
+        input.text(SMALL_FILE).ok()?.parse().ok().map(Self)
+    }
+
+    pub(in crate::cli) fn of_text(text: &Text) -> Self {
+        Self(text.toml().parse().unwrap_or_default())
+    }
+
+    pub(super) fn durable(&self) -> Option<&str> {
+        self.value("consumer.durable")?.as_str()
+    }
+
+    pub(in crate::cli) fn has_columns(&self) -> bool {
+        self.sink_value("columns").is_some()
+    }
+
+    /// Returns the first reason why the `command` must not run this file.
+    pub(in crate::cli) fn job_difference(
+        &self,
+        command: &Self,
+        choice: Option<ExistingRow>,
+    ) -> Option<JobDifference> {
+        let differs = |path| self.texts(path) != command.texts(path);
+        let differences = [
+            (differs("consumer.stream"), JobDifference::Stream),
+            (!self.shares_server(command), JobDifference::Server),
+            (
+                differs("consumer.filter_subjects") || differs("transform.where"),
+                JobDifference::Filters,
+            ),
+            (
+                differs("sink.type") || !self.shares_destination(command),
+                JobDifference::Destination,
+            ),
+        ];
+        let first = differences.into_iter().find(|(differs, _)| *differs);
+        first
+            .map(|(_, difference)| difference)
+            .or_else(|| self.table_difference(command, choice))
+    }
+
+    /// Returns the keys for which the file has other values than the `command`.
+    pub(in crate::cli) fn overruled_keys(&self, command: &Self) -> Vec<String> {
+        let mut keys = Vec::new();
+        collect_differences(&command.0, Some(&self.0), "", &mut keys);
+        if self.sink_value("sql").is_some() {
+            // The statements have taken the place of these keys.
+            let replaced = ["table", "key", "columns"].map(|key| self.sink_path(key));
+            keys.retain(|key| !replaced.iter().any(|replaced| key.starts_with(replaced)));
+        }
+        keys
+    }
+
+    /// The command's secrets must not go to a server that it has not named. The file may list more
+    /// servers of a cluster.
+    fn shares_server(&self, command: &Self) -> bool {
+        let [ours, theirs] = [self, command].map(|side| side.texts("nats.servers"));
+        let has_common_server = !ours.is_disjoint(&theirs) || theirs.is_empty();
+        has_common_server && self.texts("nats.context") == command.texts("nats.context")
+    }
+
+    fn shares_destination(&self, command: &Self) -> bool {
+        let of_sink = command.sink().into_iter().flat_map(Table::keys);
+        let mut keys =
+            of_sink.filter(|key| *key != "table" && chooses_destination(&self.sink_path(key)));
+        let location = |side: &Self, key: &str| side.sink_value(key).map(location);
+        let is_parquet =
+            |side: &Self| side.sink_value("format").and_then(Value::as_str) == Some("parquet");
+        keys.all(|key| location(self, key) == location(command, key))
+            && is_parquet(self) == is_parquet(command)
+    }
+
+    fn table_difference(
+        &self,
+        command: &Self,
+        choice: Option<ExistingRow>,
+    ) -> Option<JobDifference> {
+        let table = command.sink_value("table").and_then(Value::as_str);
+        let wanted_key = command.texts(&command.sink_path("key"));
+        let key = match (self.sink_value("sql"), choice) {
+            (None, Some(ExistingRow::Partial(_)))
+            | (Some(_), None | Some(ExistingRow::Replace)) => {
+                return Some(JobDifference::ExistingRow);
+            }
+            (None, _) if self.sink_value("table").and_then(Value::as_str) != table => {
+                return Some(JobDifference::Table);
+            }
+            (None, _) => self
+                .texts(&self.sink_path("key"))
+                .into_iter()
+                .map(str::to_owned)
+                .collect(),
+            (Some(sql), Some(ExistingRow::Partial(write))) => {
+                let texts = members(sql)
+                    .filter_map(|statement| statement.get("run").unwrap_or(statement).as_str());
+                let Some(statements) = SavedStatements::of_table(texts, table.unwrap_or_default())
+                else {
+                    return Some(JobDifference::Table);
+                };
+                let parameters = self
+                    .sink_value("columns")
+                    .and_then(Value::as_table)
+                    .map_or(0, Table::len);
+                if !statements.are(write, parameters > statements.key.len()) {
+                    return Some(JobDifference::ExistingRow);
+                }
+                statements.key
+            }
+        };
+        // Without `--key`, the command leaves the key to the proposal.
+        let key: BTreeSet<_> = key.iter().map(|name| name.to_lowercase()).collect();
+        let wanted_key: BTreeSet<_> = wanted_key.iter().map(|name| name.to_lowercase()).collect();
+        (!wanted_key.is_empty() && key != wanted_key).then_some(JobDifference::Key)
+    }
+
+    fn value(&self, path: &str) -> Option<&Value> {
+        let mut names = path.split('.');
+        let first = self.0.get(names.next()?)?;
+        names.try_fold(first, |value, name| value.get(name))
+    }
+
+    /// The text of a key, or the texts of its list.
+    fn texts(&self, path: &str) -> BTreeSet<&str> {
+        self.value(path)
+            .into_iter()
+            .flat_map(members)
+            .filter_map(Value::as_str)
+            .collect()
+    }
+
+    fn sink(&self) -> Option<&Table> {
+        let sinks = self.0.get("sink")?;
+        sinks.get(sinks.get("type")?.as_str()?)?.as_table()
+    }
+
+    fn sink_value(&self, key: &str) -> Option<&Value> {
+        self.sink()?.get(key)
+    }
+
+    fn sink_path(&self, key: &str) -> String {
+        let name = self
+            .value("sink.type")
+            .and_then(Value::as_str)
+            .unwrap_or_default();
+        format!("sink.{name}.{key}")
+    }
+}
+
+fn members(value: &Value) -> impl Iterator<Item = &Value> {
+    value
+        .as_array()
+        .map_or_else(|| std::slice::from_ref(value), Vec::as_slice)
+        .iter()
+}
+
+/// Returns a text that is equal for two URLs of one database, whatever their user or TLS mode.
+fn location(value: &Value) -> String {
+    // The identity of a webhook would drop the query, in which ClickHouse's URL has its database.
+    let url = value
+        .as_str()
+        .filter(|text| text.contains("://") && !text.starts_with("http"));
+    let resolved = url.and_then(|url| Address::new(url, "").resolve().ok());
+    resolved.map_or_else(|| value.to_string(), |(_, to)| to.identity().to_owned())
+}
+
+fn collect_differences(
+    wanted: &Table,
+    actual: Option<&Table>,
+    parent: &str,
+    keys: &mut Vec<String>,
+) {
+    for (name, value) in wanted {
+        let other = actual.and_then(|actual| actual.get(name));
+        let path = format!("{parent}{name}");
+        match value.as_table() {
+            Some(inner) => collect_differences(
+                inner,
+                other.and_then(Value::as_table),
+                &format!("{path}."),
+                keys,
+            ),
+            None if other != Some(value) => keys.push(path),
+            None => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::operations::columns::PartialWrite::{Keep, Merge, Update};
+
+    const COMMAND: &str = "nats.servers = ['a:1']\nconsumer.stream = 'S'\nsink.type = 'db'\n\
+        [sink.db]\npath = '/db'\ntable = 't'\n";
+    const STATEMENTS: &str = r#"columns = { id = 'x', state = 'y' }
+        sql = ['INSERT INTO "t" ("id") SELECT :id WHERE NOT EXISTS (SELECT 1 FROM "t" WHERE "id" = :id)',
+               'UPDATE "t" SET "state" = :state WHERE "id" = :id AND version < 9', 'INSERT INTO log VALUES (:id)']"#;
+
+    fn file(text: &str) -> SavedFile {
+        SavedFile(text.parse().unwrap())
+    }
+
+    #[test]
+    fn edits_pass_and_another_job_does_not() {
+        let saved = file(
+            &format!("{COMMAND}key = ['id']\ncolumns.id = 'x'").replace("'a:1'", "'b:2', 'a:1'"),
+        );
+        for (old, new, expected) in [
+            ("", "", None),
+            ("table", "key = ['id']\ntable", None),
+            ("'S'", "'T'", Some(JobDifference::Stream)),
+            ("a:1", "c:3", Some(JobDifference::Server)),
+            (
+                "sink.type",
+                "transform.where = 'x'\nsink.type",
+                Some(JobDifference::Filters),
+            ),
+            (
+                "sink.type",
+                "consumer.filter_subjects = ['x']\nsink.type",
+                Some(JobDifference::Filters),
+            ),
+            ("/db", "/other", Some(JobDifference::Destination)),
+            ("'t'", "'u'", Some(JobDifference::Table)),
+            ("table", "key = ['name']\ntable", Some(JobDifference::Key)),
+        ] {
+            let command = file(&COMMAND.replacen(old, new, 1));
+            assert_eq!(saved.job_difference(&command, None), expected, "{new}");
+        }
+        let merge = Some(ExistingRow::Partial(Merge));
+        assert_eq!(
+            saved.job_difference(&file(COMMAND), merge),
+            Some(JobDifference::ExistingRow)
+        );
+        assert_eq!(saved.overruled_keys(&file(COMMAND)), ["nats.servers"]);
+    }
+
+    #[test]
+    fn edited_statements_keep_their_table_key_and_choice() {
+        let saved = file(&COMMAND.replace("table = 't'", STATEMENTS));
+        for (new, write, expected) in [
+            ("'t'", Merge, None),
+            ("'t'\nkey = ['id']", Merge, None),
+            ("'t'\nkey = ['state']", Merge, Some(JobDifference::Key)),
+            ("'u'", Merge, Some(JobDifference::Table)),
+            ("'t'", Keep, Some(JobDifference::ExistingRow)),
+            ("'t'", Update, Some(JobDifference::ExistingRow)),
+        ] {
+            let command = file(&COMMAND.replace("'t'", new));
+            assert_eq!(
+                saved.job_difference(&command, Some(ExistingRow::Partial(write))),
+                expected,
+                "{new}"
+            );
+        }
+        assert_eq!(
+            saved.job_difference(&file(COMMAND), None),
+            Some(JobDifference::ExistingRow)
+        );
+        assert!(saved.overruled_keys(&file(COMMAND)).is_empty());
+    }
+}

@@ -1,0 +1,148 @@
+//! Replaces a configuration file atomically by a copy with further columns, and keeps its mode, its
+//! owner and the links to it.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{MetadataExt as _, fchown};
+use std::path::{Path, PathBuf};
+
+use tempfile::NamedTempFile;
+
+use super::insertion::with_columns;
+use crate::base::input::{Input, SMALL_FILE, expand_home};
+use crate::message::proposal::column::ProposedColumn;
+
+const BYTE_ORDER_MARK: &str = "\u{feff}";
+
+/// A change of a file that is known to be possible. Nothing is changed before [`save`](Self::save).
+pub(crate) struct ConfigEdit {
+    /// The file behind any symbolic links.
+    path: PathBuf,
+    before: String,
+    after: String,
+}
+
+/// Why jetsink does not change a file.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum EditError {
+    #[error("it is not a TOML file in UTF-8 with a section for its own sink")]
+    Unsuitable,
+    #[error("it has a hard link, which would keep the old content")]
+    HardLink,
+    #[error("it has changed meanwhile")]
+    Changed,
+    #[error("it cannot be replaced by a file with the same owner: {0}")]
+    Io(#[from] io::Error),
+}
+
+impl ConfigEdit {
+    pub(crate) fn prepare(
+        file: Input<'_>,
+        sink: &str,
+        columns: &[ProposedColumn],
+    ) -> Result<Self, EditError> {
+        if !file.is_regular_file() {
+            return Err(EditError::Unsuitable);
+        }
+        let path = expand_home(file.name()).canonicalize()?;
+        let before = read(&path)?;
+        let text = before.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&before);
+        let mark = before.strip_suffix(text).unwrap_or_default();
+        let edited = with_columns(text, sink, columns).ok_or(EditError::Unsuitable)?;
+        let after = format!("{mark}{edited}");
+        let edit = Self {
+            path,
+            before,
+            after,
+        };
+        // A rehearsal, so that a read-only file stops the command before it changes the table.
+        edit.write_copy()?;
+        Ok(edit)
+    }
+
+    /// Returns the new text as the reader of configurations would give it.
+    pub(crate) fn text(&self) -> String {
+        let text = self.after.trim_start_matches(BYTE_ORDER_MARK);
+        text.replace("\r\n", "\n")
+    }
+
+    pub(crate) fn save(self) -> Result<(), EditError> {
+        let copy = self.write_copy()?;
+        if read(&self.path)? != self.before {
+            return Err(EditError::Changed);
+        }
+        copy.persist(&self.path).map_err(io::Error::from)?;
+        Ok(File::open(self.directory())?.sync_all()?)
+    }
+
+    /// Writes the new text to a hidden file beside the old file.
+    fn write_copy(&self) -> Result<NamedTempFile, EditError> {
+        let old = File::options().write(true).open(&self.path)?.metadata()?;
+        if old.nlink() > 1 {
+            return Err(EditError::HardLink);
+        }
+        let mut copy = tempfile::Builder::new()
+            .prefix(".jetsink-columns.")
+            .tempfile_in(self.directory())?;
+        fchown(copy.as_file(), Some(old.uid()), Some(old.gid()))?;
+        fs::set_permissions(copy.path(), old.permissions())?;
+        copy.write_all(self.after.as_bytes())?;
+        copy.as_file().sync_all()?;
+        Ok(copy)
+    }
+
+    fn directory(&self) -> &Path {
+        self.path.parent().unwrap_or(&self.path)
+    }
+}
+
+fn read(path: &Path) -> Result<String, EditError> {
+    let bytes = Input::File(path)
+        .bytes(SMALL_FILE)
+        .map_err(io::Error::from)?;
+    String::from_utf8(bytes).map_err(|_| EditError::Unsuitable)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::{PermissionsExt as _, symlink};
+
+    use super::*;
+    use crate::base::value::ColumnOptions;
+
+    const TEXT: &str = "\u{feff}[sink.db.columns]\r\na = 'x'\r\n";
+
+    fn prepare(path: &Path) -> Result<ConfigEdit, EditError> {
+        let column = ProposedColumn::new("b", "y", ColumnOptions::default());
+        ConfigEdit::prepare(Input::File(path), "db", &[column])
+    }
+
+    #[test]
+    fn an_edit_keeps_the_encoding_the_mode_and_a_symbolic_link() {
+        let directory = tempfile::tempdir().unwrap();
+        let [file, link] = ["file.toml", "link.toml"].map(|name| directory.path().join(name));
+        fs::write(&file, TEXT).unwrap();
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o640)).unwrap();
+        symlink(&file, &link).unwrap();
+        prepare(&link).unwrap().save().unwrap();
+        assert_eq!(
+            fs::read_to_string(&file).unwrap(),
+            format!("{TEXT}b = \"y\"\r\n")
+        );
+        assert_eq!(file.metadata().unwrap().mode() & 0o777, 0o640);
+        assert!(link.is_symlink());
+        assert_eq!(directory.path().read_dir().unwrap().count(), 2);
+    }
+
+    #[test]
+    fn an_edit_overwrites_no_other_change_and_breaks_no_hard_link() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("file.toml");
+        fs::write(&file, TEXT).unwrap();
+        let edit = prepare(&file).unwrap();
+        fs::write(&file, format!("{TEXT}# newer\r\n")).unwrap();
+        assert!(matches!(edit.save(), Err(EditError::Changed)));
+        fs::hard_link(&file, directory.path().join("other.toml")).unwrap();
+        assert!(matches!(prepare(&file), Err(EditError::HardLink)));
+    }
+}
