@@ -20,6 +20,7 @@ const EXAMPLES: &[(&str, &[Example])] = &[
         ("One pipeline", "jetsink run -c orders.toml"),
         ("Each file of a directory as a pipeline", "jetsink run -c pipelines/"),
         ("Without a file", "jetsink run --stream ORDERS --to postgres://jetsink@db.example/shop"),
+        ("A table with typed columns", "jetsink run --stream ORDERS --to sqlite:orders.db --propose-columns"),
         ("Parquet files, for DuckDB", "jetsink run --stream ORDERS --to lake --format parquet"),
         ("Store the last day, then exit", "jetsink run --stream ORDERS --to sqlite:orders.db --since 1d --until-end"),
         ("A directory of files for each day", DAILY_FILES_EXAMPLE),
@@ -90,7 +91,9 @@ const EXAMPLES: &[(&str, &[Example])] = &[
         ("What would happen to this message", "jetsink explain -c orders.toml --subject orders.eu --payload order.json"),
     ]),
     ("jetsink columns", &[
-        ("Add the columns to ./jetsink.toml", "jetsink columns >> jetsink.toml"),
+        ("Append the first columns to ./jetsink.toml", "jetsink columns >> jetsink.toml"),
+        ("Give new fields their columns, and fill the existing rows", "jetsink columns --add"),
+        ("The same for two fields, without a question", "jetsink columns --add payload.coupon grams:integer=payload.weight --yes"),
         ("Without a file", "jetsink columns --stream ORDERS --to sqlite:orders.db"),
         ("From the newest 5,000 messages", "jetsink columns -c orders.toml --messages 5000"),
     ]),

@@ -15,7 +15,9 @@ use tracing::info;
 
 use crate::base::backoff::{Backoff, Rng};
 use crate::base::error::chain;
-use crate::cli::{EXIT_CONFIG, block_on, connect, fail, output, refuse};
+use crate::cli::{
+    EXIT_CONFIG, block_on, connect, fail, output, refuse, unavailable, with_connection,
+};
 use crate::config::Settings;
 use crate::config::directory::uses_same_account;
 use crate::daemon::Preparation;
@@ -37,11 +39,18 @@ pub(super) fn for_file(settings: Settings) -> Result<Preparation, ExitCode> {
     if settings.dead_letter.is_none() {
         return Err(fail(EXIT_CONFIG, NEEDS_SUBJECT));
     }
-    let request = ProvisionRequest {
-        share_advisories: false,
-        ..sharing_request()
-    };
-    Ok(Preparation::new(create_all(vec![(settings, request)])))
+    Ok(Preparation::new(create_all(vec![(
+        settings,
+        file_request(),
+    )])))
+}
+
+/// Returns the names of the streams that [`for_file`] would create.
+pub(super) fn missing_streams(settings: &Settings) -> Result<Vec<String>, ExitCode> {
+    let names = with_connection(settings, "dlq", async |connection| {
+        file_request().missing_streams(connection, settings).await
+    })?;
+    names.map_err(unavailable)
 }
 
 /// Pipelines without a file share an advisory stream, so that experiments do not leave one each.
@@ -65,6 +74,13 @@ pub(super) fn for_directory(path: &Path) -> Result<Preparation, ExitCode> {
         .into_iter()
         .map(|(pipeline, request)| (pipeline.settings().clone(), request));
     Ok(Preparation::new(create_all(requests.collect())))
+}
+
+fn file_request() -> ProvisionRequest {
+    ProvisionRequest {
+        share_advisories: false,
+        ..sharing_request()
+    }
 }
 
 fn sharing_request() -> ProvisionRequest {

@@ -3,6 +3,7 @@
 //! | file | what it does |
 //! |---|---|
 //! | `without_file`, `directory` | prepare the pipeline of `--to`, and run those of a directory |
+//! | `proposal/` | `--propose-columns`: saves a file with proposed columns, and runs it |
 //! | `dlq_init` | creates the missing streams for dead letters |
 //! | `backfill` | the flags, the summary and the exit code of a backfill |
 //! | `display` | chooses between the log and the view for a terminal, and keeps the progress current |
@@ -11,12 +12,14 @@ mod backfill;
 mod directory;
 mod display;
 mod dlq_init;
+mod proposal;
 mod without_file;
 
 use clap::{ArgGroup, Args};
 
 use self::backfill::EndFlags;
 use self::display::RunDisplay;
+use self::proposal::ProposalFlags;
 use super::flags::{EXIT_USAGE, FormatFlag, PipelineFlags};
 use super::partition::PartitionFlag;
 use super::{ConfigFile, Done, EXIT_CONFIG, fail, heading, output, refuse};
@@ -39,6 +42,8 @@ pub(super) struct Arguments {
     #[arg(long)]
     dlq_init: bool,
     #[command(flatten)]
+    proposal: ProposalFlags,
+    #[command(flatten)]
     flags: PipelineFlags,
     #[command(flatten)]
     format: FormatFlag,
@@ -53,6 +58,9 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     if arguments.partition.is_given() && until.is_none() {
         let text = "--partition is for a backfill; a daemon takes its partitions from the number in its name";
         return Err(fail(EXIT_USAGE, text));
+    }
+    if arguments.proposal.propose_columns {
+        return proposal::run(arguments, until);
     }
     let mut names = arguments
         .flags
@@ -69,8 +77,12 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         Some(mut draft) => {
             draft.is_backfill = until.is_some();
             let command = flags.require_column_types(&draft)?;
+            let commands = command.flag_commands();
+            if flags.has_only_key() {
+                without_file::require_key_columns(&mut draft, &commands)?;
+            }
             let (mut loaded, list_command) = without_file::prepare(draft, arguments.dlq_init)?;
-            loaded.settings.location.flag_commands = Some(Box::new(command.flag_commands()));
+            loaded.settings.location.flag_commands = Some(Box::new(commands));
             (None, loaded, list_command)
         }
         None if arguments.file.is_directory() => return directory::run(arguments, until),

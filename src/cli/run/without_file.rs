@@ -1,13 +1,40 @@
 //! `jetsink run --stream NAME --to DESTINATION`: says what the flags have led to.
 
 use std::process::ExitCode;
+use std::time::Duration;
+
+use tokio::time::timeout;
 
 use super::{display, dlq_init};
 use crate::cli::flags::{Draft, Survey, shell_word};
-use crate::cli::output;
 use crate::cli::standard_output::stop_with_reader;
+use crate::cli::{EXIT_CONFIG, block_on, fail, output};
 use crate::config::{Loaded, Settings};
+use crate::diagnostics::{Advice, FlagCommands, PipelineForm};
 use crate::operations::dead_letters::provision::usual_stream_name;
+
+/// The start does not wait longer for a database, only to print a hint.
+const HINT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Refuses a `--key` whose columns do not exist, and prints the command that proposes them.
+pub(super) fn require_key_columns(
+    draft: &mut Draft,
+    commands: &FlagCommands,
+) -> Result<(), ExitCode> {
+    draft.may_lack_columns = true;
+    let text = draft.for_run();
+    draft.may_lack_columns = false;
+    text.load()?;
+    if !text.lacks_columns() {
+        return Ok(());
+    }
+    let text = format!(
+        "--key names a column that jetsink does not write. Name the columns with --column, or to get a column for \
+         each field, {}",
+        Advice::ProposeColumns.render(PipelineForm::Flags(commands))
+    );
+    Err(fail(EXIT_CONFIG, &text))
+}
 
 /// Checks the flags at the server, describes the pipeline on standard error, and loads it.
 /// Also returns the command that lists its dead letters, if they have a stream.
@@ -26,6 +53,11 @@ pub(super) fn prepare(
     }
     survey.await_missing_dead_letter_stream(&mut loaded.settings);
     output::to_stderr(&describe_pipeline(&loaded.settings, &survey));
+    if survey.durable.is_none() && creates_default_table(&loaded.settings)? {
+        output::to_stderr(
+            "The new table keeps each payload as JSON; for typed columns, add --propose-columns.\n",
+        );
+    }
     draft.warn_of_destination();
     let list_command = |stream: &String| draft.dlq_command("ls", &[("--stream", stream.clone())]);
     match &survey.dead_letter_stream {
@@ -54,6 +86,15 @@ pub(super) fn prepare(
     Ok((loaded, survey.dead_letter_stream.as_ref().map(list_command)))
 }
 
+fn creates_default_table(settings: &Settings) -> Result<bool, ExitCode> {
+    let outline = settings.sink.chosen().table_outline();
+    let Some(outline) = outline.filter(|outline| outline.values.is_empty()) else {
+        return Ok(false);
+    };
+    let table = block_on(async { timeout(HINT_TIMEOUT, outline.existing_table()).await })?;
+    Ok(matches!(table, Ok(Ok(None))))
+}
+
 fn describe_pipeline(settings: &Settings, survey: &Survey) -> String {
     let (stream, durable) = (&settings.consumer.stream, &settings.consumer.durable);
     let job = display::describe_job(settings);
@@ -69,6 +110,13 @@ fn describe_pipeline(settings: &Settings, survey: &Survey) -> String {
             "If you change the command line, pass --durable {}, or the whole stream runs again.\n{input}\n",
             shell_word(durable)
         ));
+    }
+    if let Some(advice) = settings
+        .sink
+        .search_advice()
+        .filter(|_| survey.durable.is_none())
+    {
+        text.push_str(&format!("{advice}\n"));
     }
     if survey.stream.retention == "interest" {
         text.push_str(&format!(

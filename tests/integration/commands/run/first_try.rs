@@ -49,9 +49,14 @@ async fn follow_advice(shell: &Shell, line: &str) {
         .lines()
         .filter(|line| line.contains("  jetsink "))
         .collect();
-    assert!(matches!(commands.len(), 1 | 2), "{screen}");
+    assert_eq!(commands.len(), 1, "{screen}");
     for command in commands {
-        screen_of(shell, command.trim(), 0).await;
+        let answer = if command.contains("--propose-columns") {
+            " --yes"
+        } else {
+            ""
+        };
+        screen_of(shell, &format!("{}{answer}", command.trim()), 0).await;
     }
 }
 

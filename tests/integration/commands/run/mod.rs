@@ -9,6 +9,7 @@ mod first_try;
 mod flags;
 mod missing_dead_letters;
 mod near_misses;
+mod proposals;
 mod quiet;
 mod settings;
 mod terminal;

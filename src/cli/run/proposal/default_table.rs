@@ -1,0 +1,115 @@
+//! Hands jetsink's default table, which has each payload as JSON, to the steps of `jetsink columns --add`.
+//!
+//! The file gets its columns last, after the fill. Until then it is the file of the default table, and
+//! the repeated command comes here again to complete the work.
+
+use std::process::ExitCode;
+
+use super::{ProposalFlags, new_file};
+use crate::base::input::Input;
+use crate::base::text::shell_word;
+use crate::cli::columns::{self, addition};
+use crate::cli::flags::{Draft, SavedFile, Survey};
+use crate::cli::{EXIT_CONFIG, fail, output};
+use crate::config::Settings;
+use crate::operations::columns::{
+    AdditionPlan, ConfigEdit, DEFAULT_SAMPLE_SIZE, has_builtin_columns,
+};
+
+const NO_FIELDS: &str = "the table exists and keeps each payload as JSON, and no message in the stream shows a field for a \
+    column. Save the flags with jetsink init, and name the fields, as in: jetsink columns --add id:integer=payload.id";
+
+/// Without a file: asks, saves the file of the default table, and adds the columns.
+pub(super) fn begin(
+    request: &ProposalFlags,
+    draft: &Draft,
+    settings: &Settings,
+    survey: &Survey,
+) -> Result<(), ExitCode> {
+    let outline = settings.sink.chosen().table_outline().unwrap_or_default();
+    let has_choices = !outline.values.is_empty()
+        || !outline.key.is_empty()
+        || request.existing_row.choice.is_some();
+    if has_choices || outline.has_several_tables {
+        let text = "the table exists, and has a row of JSON for each message. To give it typed columns, leave out --column, \
+            --key and --existing-row, or use jetsink columns --add. For a table with a key, choose another --table";
+        return Err(fail(EXIT_CONFIG, text));
+    }
+    if survey.durable.is_none() {
+        let text = "the table exists, and another durable has stored JSON in it. To give it typed columns, repeat the flags of \
+            that pipeline, or give its file to jetsink columns --add. For a new table, choose another --table";
+        return Err(fail(EXIT_CONFIG, text));
+    }
+    let plan = show_plan(request, settings)?;
+    if request.will_ask() {
+        new_file::ask(request, settings, "add and fill these columns, and start")?;
+    }
+    new_file::write(request, &draft.for_file())?;
+    add_columns(request, draft, settings, &plan)
+}
+
+/// For a saved file without columns. The steps use the settings of the flags, so they are taken only
+/// if the file has the same.
+pub(super) fn continue_with(
+    request: &ProposalFlags,
+    draft: &mut Draft,
+    saved: &SavedFile,
+) -> Result<(), ExitCode> {
+    let survey = draft.survey()?.map_err(|error| error.report())?;
+    let settings = draft.for_run().load()?.settings;
+    let is_unedited = *saved == SavedFile::of_text(&draft.for_file());
+    let table = new_file::read_table(&settings)?;
+    if !(is_unedited
+        && survey.durable.is_some()
+        && table.is_some_and(|table| has_builtin_columns(&table)))
+    {
+        let name = shell_word(&request.path().to_string_lossy());
+        columns::note(&format!(
+            "the file has no columns; to get them, stop jetsink, and run: jetsink columns --add -c {name}"
+        ));
+        return Ok(());
+    }
+    let plan = show_plan(request, &settings)?;
+    if request.will_ask() {
+        new_file::ask(request, &settings, "add and fill these columns, and start")?;
+    }
+    add_columns(request, draft, &settings, &plan)
+}
+
+fn show_plan(request: &ProposalFlags, settings: &Settings) -> Result<AdditionPlan, ExitCode> {
+    let plan = addition::plan(settings, &[], DEFAULT_SAMPLE_SIZE)?;
+    if plan.columns.is_empty() {
+        return Err(fail(EXIT_CONFIG, NO_FIELDS));
+    }
+    addition::require_no_daemon(settings)?;
+    output::to_stderr(
+        "The table has each payload as JSON, so jetsink extends it with the steps of jetsink columns --add.\n",
+    );
+    addition::show(&plan, settings, request.will_ask())?;
+    Ok(plan)
+}
+
+fn add_columns(
+    request: &ProposalFlags,
+    draft: &Draft,
+    settings: &Settings,
+    plan: &AdditionPlan,
+) -> Result<(), ExitCode> {
+    let sink = settings.sink.name();
+    let path = request.path();
+    let cannot_edit = |error| {
+        fail(
+            1,
+            &format!("{} cannot get the columns, because {error}", path.display()),
+        )
+    };
+    let edit =
+        ConfigEdit::prepare(Input::File(path), sink, &plan.new_lines).map_err(cannot_edit)?;
+    let mut text = draft.for_run();
+    text.set_columns(sink, &plan.new_lines);
+    let extended = text.load()?.settings;
+    addition::alter_table(plan, &extended)?;
+    // A value that its column refuses has been reported, and stays in the payload.
+    addition::fill_rows(plan, &extended)?;
+    edit.save().map_err(cannot_edit)
+}

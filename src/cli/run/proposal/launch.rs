@@ -1,0 +1,51 @@
+//! Replaces this process by `jetsink run -c FILE --dlq-init`.
+//!
+//! The file names a variable for each secret of the flags, and only a new program can get further
+//! variables. So the run, its reloads and its advice are exactly those of the file.
+
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::{Command, ExitCode};
+
+use crate::cli::fail;
+use crate::cli::flags::Draft;
+use crate::cli::partition::PartitionFlag;
+use crate::pipeline::Until;
+
+/// Returns only if that fails, which has been reported.
+pub(super) fn run_file(
+    path: &Path,
+    draft: &Draft,
+    until: Option<Until>,
+    partition: PartitionFlag,
+) -> ExitCode {
+    let error = match std::env::current_exe() {
+        Ok(program) => {
+            let mut command = Command::new(program);
+            command.arg0(std::env::args_os().next().unwrap_or_default());
+            command.args(["run", "--dlq-init", "--config"]).arg(path);
+            command.args(until.map(end_flag)).args(partition.word());
+            for (name, secret) in draft.variables_for_file() {
+                match secret {
+                    Some(secret) => command.env(name, secret.expose()),
+                    None => command.env_remove(name),
+                };
+            }
+            command.exec()
+        }
+        Err(error) => error,
+    };
+    let text = format!(
+        "cannot start the run: {error}; run: jetsink run -c {} --dlq-init",
+        path.display()
+    );
+    fail(1, &text)
+}
+
+fn end_flag(until: Until) -> String {
+    match until {
+        Until::End => "--until-end".to_owned(),
+        Until::Sequence(sequence) => format!("--until-sequence={sequence}"),
+        Until::Time(time) => format!("--until={}", time.rfc3339()),
+    }
+}

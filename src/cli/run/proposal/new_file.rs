@@ -1,0 +1,136 @@
+//! The first `jetsink run --propose-columns`: proposes the columns, asks a person, and saves the file.
+//! Nothing is created before that.
+
+use std::process::ExitCode;
+
+use super::{ProposalFlags, default_table};
+use crate::base::text::on_one_line;
+use crate::cli::columns::overview::{self, ColumnDetail};
+use crate::cli::flags::{Draft, PipelineFlags, Survey, Text};
+use crate::cli::init::{self, ProposalRequest};
+use crate::cli::run::dlq_init;
+use crate::cli::{EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, fail, output, refuse, unavailable};
+use crate::config::Settings;
+use crate::operations::columns::{ColumnProposer, Proposal, SampleError, has_builtin_columns};
+use crate::sinks::ReadBackError;
+use crate::sinks::catalog::ExistingTable;
+
+pub(super) fn save(
+    request: &ProposalFlags,
+    flags: &PipelineFlags,
+    draft: &mut Draft,
+) -> Result<(), ExitCode> {
+    let survey = draft.survey()?.map_err(|error| error.report())?;
+    let settings = draft.for_run().load()?.settings;
+    ColumnProposer::open(&settings).map_err(refuse)?;
+    match read_table(&settings)? {
+        Some(table) if has_builtin_columns(&table) => {
+            return default_table::begin(request, draft, &settings, &survey);
+        }
+        Some(_) => {}
+        None => refuse_used_durable(&survey, &settings)?,
+    }
+    let command = flags.require_column_types(draft)?;
+    draft.warn_of_destination();
+    let proposal_request = ProposalRequest {
+        existing_row: request.existing_row.choice,
+        command,
+        out: request.path(),
+    };
+    let (text, proposal) = proposal_request.propose(draft)?;
+    text.load()?;
+    if request.will_ask() {
+        show(&proposal, &settings)?;
+        ask(request, &settings, "and start")?;
+    }
+    write(request, &text)
+}
+
+/// `None` if the table does not exist, or the sink has no catalog.
+pub(super) fn read_table(settings: &Settings) -> Result<Option<ExistingTable>, ExitCode> {
+    let outline = settings.sink.chosen().table_outline().unwrap_or_default();
+    if let Some(directory) = outline
+        .catalog
+        .as_ref()
+        .and_then(|catalog| catalog.missing_directory())
+    {
+        let text = format!(
+            "the directory {} of the database does not exist; create it, or correct --to",
+            directory.display()
+        );
+        return Err(fail(EXIT_UNAVAILABLE, &text));
+    }
+    match block_on(outline.existing_table())? {
+        Err(ReadBackError::Unsupported) => Ok(None),
+        table => table.map_err(|error| unavailable(SampleError::Table(error))),
+    }
+}
+
+/// The earlier messages of such a durable went to columns that a new proposal can contradict, or to
+/// a table that is gone.
+fn refuse_used_durable(survey: &Survey, settings: &Settings) -> Result<(), ExitCode> {
+    if survey
+        .durable
+        .as_ref()
+        .is_none_or(|info| info.delivered.consumer_seq == 0)
+    {
+        return Ok(());
+    }
+    let text = format!(
+        "durable {} has delivered messages already, but the file is missing, and jetsink finds no table that shows \
+         their columns. If you have the file, name it with --output. To store the stream again, use a new \
+         destination or table, or for a deleted one a new --durable. To continue with new columns, run jetsink init \
+         with these flags, check its file, and run that",
+        settings.consumer.durable
+    );
+    Err(fail(EXIT_CONFIG, &text))
+}
+
+fn show(proposal: &Proposal, settings: &Settings) -> Result<(), ExitCode> {
+    let sink = settings.sink.chosen();
+    let outline = sink.table_outline().unwrap_or_default();
+    let columns = proposal.all_columns(&outline);
+    let lines = overview::lines(
+        &columns,
+        proposal.table.as_ref(),
+        ColumnDetail::Example,
+        settings,
+    )?;
+    let key = match [proposal.key.as_slice(), &outline.key].concat().as_slice() {
+        [] => "none, so each message adds its own rows".to_owned(),
+        names => on_one_line(&names.join(", ")),
+    };
+    let state = match (&proposal.table, &outline.catalog) {
+        (Some(_), _) => ", which exists",
+        (None, Some(_)) => ", which jetsink will create",
+        (None, None) => "",
+    };
+    output::to_stderr(&format!(
+        "Columns to write {}{state}:\n{lines}Key: {key}\n",
+        sink.destination()
+    ));
+    Ok(())
+}
+
+/// Names the streams that the run will create, and asks. `then` says what follows the saving.
+pub(super) fn ask(
+    request: &ProposalFlags,
+    settings: &Settings,
+    then: &str,
+) -> Result<(), ExitCode> {
+    let streams = dlq_init::missing_streams(settings)?;
+    if !streams.is_empty() {
+        output::to_stderr(&format!(
+            "New streams, for rejected messages: {}\n",
+            streams.join(", ")
+        ));
+    }
+    let question = format!("Save {}, {then}", request.path().display());
+    output::confirm(&question, false).map_err(|text| fail(1, &text))
+}
+
+pub(super) fn write(request: &ProposalFlags, text: &Text) -> Result<(), ExitCode> {
+    init::save(request.path(), text)?;
+    output::to_stderr(&init::secret_notes(text.variables()));
+    Ok(())
+}
