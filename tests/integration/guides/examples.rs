@@ -5,7 +5,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use super::blocks;
+use super::{SQLITE, blocks};
 use crate::servers::{Bucket, Clickhouse, Isolation, KafkaClient, Mosquitto, Mysql, Postgres};
 use crate::support::shell::Shell;
 use crate::support::{
@@ -17,11 +17,6 @@ pub(super) const PROJECT: &str = env!("CARGO_MANIFEST_DIR");
 const ORDER: &str = r#"{"order":17}"#;
 const WEBHOOK: &str = "https://example.com/hook";
 const SUBJECTS: &str = "SELECT subject FROM orders";
-
-/// Stands in for the sqlite3 command, which the tests do not require.
-const SQLITE: &str = r#"sqlite3() { python3 -c '
-import sqlite3, sys
-for row in sqlite3.connect(sys.argv[1]).execute(sys.argv[2]): print(*row, sep="|")' "$@"; }"#;
 
 /// A guide from one heading on, and a shell whose stream `ORDERS` has one message and no durable.
 struct Example {

@@ -5,6 +5,7 @@
 
 use regex::Regex;
 
+use super::{SQLITE, inline_code};
 use crate::support::{Jetsink, Server, ServerPlan, free_port};
 
 const README: &str = include_str!("../../../README.md");
@@ -45,7 +46,7 @@ const EXPECTED: [(&str, &str); 5] = [
 /// A reader waits between two commands until the first one has worked. `soon` instead runs a command again until it succeeds
 /// and prints what is expected, apart from times, generated names and spacing. `daemon` stops a command once it has archived a new order.
 /// `cargo` gives the demo the binary under test, so that the demo builds nothing. `terminal` runs a command on a terminal
-/// that gets no live count.
+/// that gets no live count, and answers its question with yes.
 const FUNCTIONS: &str = r#"set -m; trap 'kill $(jobs -p) 2>/dev/null' EXIT
     plain() { sed -E 's/[0-9-]{10}T[0-9:.]+Z|[0-9-]{10} [0-9:]{5}|file-.…[0-9a-f]{4}|(file|sqlite)-[0-9a-f]{12}|\/[^ ]*\/orders.db|in [0-9.]+ s\.//g' <<<"$1" | tr -d ' \r\n'; }
     soon() {
@@ -56,8 +57,8 @@ const FUNCTIONS: &str = r#"set -m; trap 'kill $(jobs -p) 2>/dev/null' EXIT
         printf 'failed: %s\nexpected: %s\n%s\n' "$1" "$2" "$output"
         exit 1
     }
-    terminal() { TERM=dumb python3 -c 'import pty, sys; sys.exit(pty.spawn(sys.argv[1:]) != 0)' "$@"; }
-    export -f terminal
+    terminal() { TERM=dumb python3 -c 'import pty, sys; sys.exit(pty.spawn(sys.argv[1:]) != 0)' "$@" <<<y; }
+    export -f terminal sqlite3
     cargo() { printf '{"executable":"%s","target":{"name":"jetsink"}}\n' "$(command -v jetsink)"; }
     daemon() {
         id=order-$((++orders))
@@ -174,7 +175,7 @@ fn script(page: &str) -> String {
 async fn run(script: &str) {
     let server = Server::start(&ServerPlan::default()).await;
     let folder = tempfile::tempdir().unwrap();
-    let script = format!("{FUNCTIONS}{script}")
+    let script = format!("{SQLITE}\n{FUNCTIONS}{script}")
         .replace(":4222", &format!(":{}", server.port()))
         .replace(":9464", &format!(":{}", free_port()))
         .replace(
@@ -195,9 +196,9 @@ async fn a_newcomer_gets_from_nothing_to_a_redriven_dead_letter() {
 
 #[tokio::test]
 async fn the_readme_stores_a_stream_in_a_table() {
-    let result = "grep -q orders.first orders.db*";
-    let first = "nats request orders.first 17 || exit 1\n";
-    run(&format!("{STREAM}{first}{}\n{result}", script(README))).await;
+    let order = inline_code(README, r#"{"id":"#);
+    let publish = format!("nats request orders.new '{order}' || exit 1\n");
+    run(&format!("{STREAM}{publish}{}", script(README))).await;
 }
 
 #[tokio::test]

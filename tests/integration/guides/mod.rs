@@ -20,6 +20,11 @@ pub(crate) mod table_recipes;
 mod transform;
 mod transform_recipes;
 
+/// Stands in for the sqlite3 command, which the tests do not require.
+const SQLITE: &str = r#"sqlite3() { python3 -c '
+import sqlite3, sys
+for row in sqlite3.connect(sys.argv[1]).execute(sys.argv[2]): print(*row, sep="|")' "$@"; }"#;
+
 /// The code blocks of one language.
 pub(crate) fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
     let begin = format!("\n```{language}\n");
