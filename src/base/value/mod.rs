@@ -26,7 +26,6 @@ pub use form::{
 };
 pub use secret::Password;
 pub use size::ByteSize;
-#[cfg(feature = "postgres")]
 pub(crate) use url::PostgresUrl;
 pub use url::Url;
 
