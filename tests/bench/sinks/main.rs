@@ -31,6 +31,7 @@ mod mqtt;
 mod mysql;
 mod nats;
 mod object_store;
+mod payload_column;
 mod postgres;
 mod postgres_typed;
 mod restore;
@@ -126,6 +127,9 @@ fn main() {
         }
         if is_wanted("ledger") {
             Box::pin(ledger::compare(&options)).await;
+        }
+        if is_wanted("payload_column") {
+            Box::pin(payload_column::compare(&options)).await;
         }
         if is_wanted("restore") {
             Box::pin(restore::compare(&options)).await;
