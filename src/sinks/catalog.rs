@@ -81,6 +81,8 @@ pub(crate) struct TableSql {
     pub(crate) quoted_name: String,
     /// Whether a `SELECT` with a condition and without a table needs `FROM DUAL`.
     pub(crate) needs_dual: bool,
+    /// Whether a default can read other columns of its row.
+    pub(crate) has_columns_in_defaults: bool,
     /// Whether the numbers of rows come from sequences, which a supplied value does not advance.
     pub(crate) has_sequences: bool,
 }

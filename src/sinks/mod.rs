@@ -9,6 +9,7 @@ pub(crate) mod archive;
 pub(crate) mod catalog;
 #[cfg(feature = "clickhouse")]
 pub mod clickhouse;
+pub(crate) mod column_defaults;
 pub(crate) mod connection_limits;
 mod copy_route;
 #[cfg(feature = "elasticsearch")]

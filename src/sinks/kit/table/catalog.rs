@@ -153,6 +153,7 @@ fn table_sql(name: &str, dialect: &Dialect<'_>) -> TableSql {
     TableSql {
         quoted_name: (dialect.syntax.table_name)(name),
         needs_dual: grammar == Some(Grammar::Mysql),
+        has_columns_in_defaults: grammar == Some(Grammar::Mysql),
         has_sequences: grammar == Some(Grammar::Postgres),
     }
 }
@@ -220,7 +221,7 @@ fn fallback(column: &TableColumn, table: &TableSchema) -> ColumnFallback {
         ColumnFallback::Computed
     } else if column.needs_value {
         ColumnFallback::Error
-    } else if column.default.as_ref().is_some_and(|sql| !sql.is_empty()) {
+    } else if (table.default_in_sql(column)).is_some_and(|sql| !sql.is_empty()) {
         ColumnFallback::Default
     } else {
         ColumnFallback::Null

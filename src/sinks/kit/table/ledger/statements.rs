@@ -7,6 +7,7 @@ use super::settings::SqlSetting;
 use super::target::TargetTable;
 use crate::base::value::DataType;
 use crate::disposition::Fault;
+use crate::sinks::column_defaults::with_column_values;
 use crate::sinks::kit::table::layout::LayoutColumn;
 use crate::sinks::kit::table::{TableLayout, list, literal, quoted};
 
@@ -236,7 +237,7 @@ impl StatementGenerator<'_> {
         }
         let values: Vec<_> = self
             .columns()
-            .map(|(position, column)| self.value(position, column, &mut statement))
+            .map(|column| self.value(column, 0, &mut statement))
             .collect();
         let values = values.join(", ");
         statement.text = if self.layout.key.is_empty() {
@@ -311,18 +312,44 @@ impl StatementGenerator<'_> {
                 format!(
                     "{} = {}",
                     quoted(&column.name),
-                    self.value(position, column, statement)
+                    self.value((position, column), 0, statement)
                 )
             })
             .collect()
     }
 
-    /// Adds the statement's next placeholder, and returns the SQL for the value.
-    fn value(&self, position: usize, column: &LayoutColumn, statement: &mut Statement) -> String {
+    /// Returns the SQL for the value of a column, and adds its placeholders to the statement.
+    /// `depth` counts the defaults that have led to this column.
+    fn value(
+        &self,
+        (position, column): (usize, &LayoutColumn),
+        depth: usize,
+        statement: &mut Statement,
+    ) -> String {
         statement.columns.push(position);
         let placeholder = self.table.grammar.placeholder(statement.columns.len());
-        self.table
-            .schema
-            .value_or_default(self.layout, &column.name, &placeholder)
+        if column.options.use_default
+            && let Some(default) = self.default(&column.name, depth, statement)
+        {
+            return format!("coalesce({placeholder}, ({default}))");
+        }
+        placeholder
+    }
+
+    /// Returns the SQL for the default of a column, as it is for a new row with the message's values.
+    fn default(&self, name: &str, depth: usize, statement: &mut Statement) -> Option<String> {
+        let schema = &self.table.schema;
+        let default = schema.default_in_sql(schema.column(name)?)?;
+        if self.table.grammar != Grammar::Mysql {
+            return Some(default.to_owned());
+        }
+        Some(with_column_values(default, depth, |name, depth| {
+            schema.column(name)?;
+            let is_read = |(_, column): &(_, &LayoutColumn)| column.name.eq_ignore_ascii_case(name);
+            Some(match self.columns().find(is_read) {
+                Some(written) => self.value(written, depth, statement),
+                None => (self.default(name, depth, statement)).unwrap_or_else(|| "NULL".to_owned()),
+            })
+        }))
     }
 }
