@@ -11,6 +11,7 @@ pub(crate) const REFUSED: &[&str] = &[
     "clickhouse.columns.NAME.insert_only",
     "clickhouse.follow_source",
     "clickhouse.ledger",
+    "clickhouse.merge_key",
     "clickhouse.replica",
     "clickhouse.sql",
     "elasticsearch.record = raw",

@@ -103,6 +103,12 @@ struct TableKeys {
     /// Example: `["UPDATE stock SET units = units - :units WHERE sku = :sku"]`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     sql: Vec<SqlSetting>,
+    /// With `sql`: the parameters that identify the row which a message changes. Each other
+    /// parameter is NULL if a newer message has already given it a value for that row. So set it
+    /// only if a NULL changes nothing, and never for a counter.
+    /// See docs/guides/own-tables.md#late-messages. Example: `["id"]`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    merge_key: Vec<String>,
     /// With `ledger`: apply a message even if the ledger may have pruned its entry, so that its
     /// effect can repeat. See docs/guides/own-tables.md#pruning.
     apply_pruned: bool,
@@ -132,6 +138,7 @@ impl From<TableKeys> for TableSettings {
                 ledger: LedgerKeys {
                     name: keys.ledger,
                     sql: keys.sql,
+                    merge_key: keys.merge_key,
                     apply_pruned: keys.apply_pruned,
                     is_replica: keys.replica,
                     follows_source: keys.follow_source,
@@ -180,6 +187,7 @@ impl From<TableSettings> for TableKeys {
             payload_mode: settings.payload_mode,
             ledger: settings.mapping.ledger.name,
             sql: settings.mapping.ledger.sql,
+            merge_key: settings.mapping.ledger.merge_key,
             apply_pruned: settings.mapping.ledger.apply_pruned,
             replica: settings.mapping.ledger.is_replica,
             follow_source: settings.mapping.ledger.follows_source,

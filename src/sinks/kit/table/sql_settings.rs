@@ -194,6 +194,8 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
             has_delete_condition: self.table().mapping.delete_when.is_some(),
             adds_columns: self.table().add_columns,
             has_statements: self.table().has_sql(),
+            can_set_rows_back: (self.dialect().ledger)
+                .is_some_and(|ledger| self.table().can_set_rows_back(ledger.grammar)),
             has_several_tables: !self.table().mapping.tables.is_empty(),
             supports_fill: matches!(self.dialect().replacement, Replacement::Immediate),
             rows: self.table().mapping.rows.clone(),

@@ -388,7 +388,7 @@ impl Ledger {
                 may_wait: true,
                 is_last_try: true,
             };
-            let executions: Vec<_> = program.executions(&values, mode).collect();
+            let executions: Vec<_> = program.executions(&values, &[], mode).collect();
             result = match session.connection.run(&executions).await {
                 Ok(()) => Some(TestRow::Accepted),
                 // The first run can have removed the row that the message needs.

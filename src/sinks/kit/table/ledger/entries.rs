@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::merge::TransactionWriters;
 use crate::base::clock::Timestamp;
 use crate::message::envelope::{Envelope, Identity, Origin};
 use crate::sinks::kit::table::RowVersion;
@@ -65,6 +66,8 @@ pub(super) struct TransactionEntries {
     /// The new entries since the last savepoint, which can still be rolled back.
     pub(super) tentative: Entries,
     pub(super) pruned_until: Option<Timestamp>,
+    /// Empty without the setting `merge_key`.
+    pub(super) writers: TransactionWriters,
 }
 
 /// Returns an identity as the ledger stores it, with the time cut to microseconds.
@@ -142,6 +145,20 @@ impl TransactionEntries {
                 self.tentative.insert(id, None);
             }
         }
+    }
+
+    /// Keeps what is tentative, since its statements have succeeded.
+    pub(super) fn keep_tentative(&mut self) {
+        self.added.extend(std::mem::take(&mut self.tentative));
+        let writers = &mut self.writers;
+        writers
+            .changed
+            .extend(std::mem::take(&mut writers.tentative));
+    }
+
+    pub(super) fn discard_tentative(&mut self) {
+        self.tentative.clear();
+        self.writers.tentative.clear();
     }
 
     fn get(&self, id: EntryId) -> Option<&Option<RowVersion>> {

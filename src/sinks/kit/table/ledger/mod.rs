@@ -13,7 +13,8 @@
 //! | `database` | presents the ledger to the table sink, and divides writes into transactions |
 //! | `transaction` | runs the statements of new messages, and records those messages |
 //! | `entries` | decides from the ledger's rows which messages are new |
-//! | `tables` | has the SQL for the ledger itself |
+//! | `merge` | decides, with `merge_key`, which values of a late message are outdated |
+//! | `tables`, `merge_table` | have the SQL for the ledger itself |
 //! | `connection`, `session` | the trait that a database implements, and an open connection |
 //! | `waits` | decides whether a failed message waits or is refused |
 //! | `prune` | deletes old rows of the ledger |
@@ -25,6 +26,8 @@ mod divisions;
 mod entries;
 mod last_commit;
 mod layout;
+mod merge;
+mod merge_table;
 mod parameters;
 mod parse;
 mod plan;

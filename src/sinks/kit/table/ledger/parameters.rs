@@ -22,6 +22,8 @@ use crate::sinks::kit::table::{
     TableLayout, TableSchema, TimePrecision, WarnedColumns,
 };
 
+static NULL: ColumnValue<'static> = ColumnValue::Null;
+
 /// Describes one value in the list of converted values.
 #[derive(Debug)]
 pub(in crate::sinks) struct Parameter {
@@ -149,36 +151,63 @@ impl StatementProgram {
             .collect())
     }
 
-    /// Returns the statements that apply to a message in this mode, each bound to its values.
+    /// Returns whether a statement has a placeholder for the column at this position.
+    pub(super) fn reads(&self, position: usize) -> bool {
+        let mut statements = self.statements.iter();
+        statements.any(|statement| statement.columns.contains(&position))
+    }
+
+    /// Returns the statements that apply to a message in this mode, each bound to its values. The
+    /// columns at the `outdated` positions are NULL.
     pub(super) fn executions<'a>(
         &'a self,
         values: &'a [ColumnValue<'a>],
+        outdated: &[usize],
         mode: RunMode,
     ) -> impl Iterator<Item = Execution<'a>> {
         let statements = self.statements.iter().zip(&self.bindings).enumerate();
-        let argument = |index: &usize| self.parameters.get(*index).zip(values.get(*index));
+        let argument = move |(index, position): (&usize, &usize)| {
+            let value = if outdated.contains(position) {
+                &NULL
+            } else {
+                values.get(*index)?
+            };
+            Some((self.parameters.get(*index)?, value))
+        };
         statements
             .filter(move |(_, (statement, _))| statement.is_for_deletes == mode.is_delete)
             .filter(move |(_, (statement, _))| {
                 !mode.may_wait || statement.role != StatementRole::LockWithoutWait
             })
-            .map(move |(number, (statement, binding))| Execution {
-                number: self.first_number + number,
-                statement,
-                arguments: binding.iter().filter_map(argument).collect(),
-                may_wait: mode.may_wait,
-                is_last_try: mode.is_last_try,
+            .map(move |(number, (statement, binding))| {
+                let placeholders = binding.iter().zip(&statement.columns);
+                Execution {
+                    number: self.first_number + number,
+                    statement,
+                    arguments: placeholders.filter_map(argument).collect(),
+                    may_wait: mode.may_wait,
+                    is_last_try: mode.is_last_try,
+                }
             })
     }
 
-    /// Returns the ledger's `key_hash` for these values. This is a stored format
-    /// (docs/reference/formats.md#ledger).
+    /// Returns the ledger's `key_hash` for the setting `key`.
     pub(super) fn key_hash(&self, values: &[ColumnValue<'_>], precision: TimePrecision) -> u128 {
-        let mut key: Vec<_> = self
-            .parameters
-            .iter()
-            .zip(values)
-            .filter(|(parameter, _)| parameter.is_key)
+        let parameters = self.parameters.iter().enumerate();
+        let key = parameters.filter_map(|(index, parameter)| parameter.is_key.then_some(index));
+        self.hash_of(key, values, precision)
+    }
+
+    /// Returns the hash of the values at these positions. This is a stored format
+    /// (docs/reference/formats.md#ledger).
+    pub(super) fn hash_of(
+        &self,
+        positions: impl Iterator<Item = usize>,
+        values: &[ColumnValue<'_>],
+        precision: TimePrecision,
+    ) -> u128 {
+        let mut key: Vec<_> = positions
+            .filter_map(|index| self.parameters.get(index).zip(values.get(index)))
             .collect();
         key.sort_by_key(|(parameter, _)| &parameter.column.name);
         let mut hash = Sha256::new();

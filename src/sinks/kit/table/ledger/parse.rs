@@ -28,6 +28,9 @@ pub(super) struct ParsedStatement {
     pub(super) columns: Vec<usize>,
     /// The indices of the placeholders that take part in a division.
     pub(super) in_divisions: Vec<usize>,
+    pub(super) inserts_rows: bool,
+    /// A keyword shows that the statement can update or delete rows.
+    pub(super) changes_rows: bool,
 }
 
 /// A mistake in a statement. Each text follows a prefix such as "statement 2".
@@ -84,6 +87,19 @@ impl SqlError {
     }
 }
 
+impl ParsedStatement {
+    /// Notes what a token says about the effect. `previous` is empty for the first token.
+    fn note_effect(&mut self, previous: &str, token: &str) {
+        let is = |word: &str| token.eq_ignore_ascii_case(word);
+        let follows = |word: &str| previous.eq_ignore_ascii_case(word);
+        self.inserts_rows |= is("INSERT");
+        // `FOR UPDATE` only locks, and `replace` is also a function.
+        self.changes_rows |= is("DELETE")
+            || (is("UPDATE") && !follows("FOR"))
+            || (is("REPLACE") && (follows("") || follows("OR")));
+    }
+}
+
 impl Grammar {
     /// Returns the placeholder with this number, from 1.
     pub(super) fn placeholder(self, number: usize) -> String {
@@ -100,11 +116,15 @@ impl Grammar {
         let mut parsed = ParsedStatement::default();
         let mut divisions = DivisionScanner::default();
         let mut has_ended = false;
+        let mut previous = "";
         let mut remainder = sql;
         while !remainder.is_empty() {
             let (token, length) = self.next_token(remainder.as_bytes())?;
             let text;
             (text, remainder) = remainder.split_at(length);
+            if !matches!(token, SqlToken::Blank) {
+                parsed.note_effect(std::mem::replace(&mut previous, text), text);
+            }
             match token {
                 SqlToken::Blank if has_ended => {}
                 SqlToken::Blank => parsed.text.push_str(text),

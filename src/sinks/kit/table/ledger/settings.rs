@@ -1,6 +1,6 @@
-//! The settings `ledger`, `sql`, `apply_pruned`, `replica` and `follow_source`, and their checks.
-//! The ledger is a table in which jetsink records the applied messages, so that the application's
-//! tables need no columns of jetsink.
+//! The settings `ledger`, `sql`, `merge_key`, `apply_pruned`, `replica` and `follow_source`, and
+//! their checks. The ledger is a table in which jetsink records the applied messages, so that the
+//! application's tables need no columns of jetsink.
 
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ use crate::sinks::kit::table::{TableLayout, TableSettings};
 pub(in crate::sinks::kit::table) struct LedgerKeys {
     pub(in crate::sinks::kit::table) name: Option<String>,
     pub(in crate::sinks::kit::table) sql: Vec<SqlSetting>,
+    pub(in crate::sinks::kit::table) merge_key: Vec<String>,
     pub(in crate::sinks::kit::table) apply_pruned: bool,
     pub(in crate::sinks::kit::table) is_replica: bool,
     pub(in crate::sinks::kit::table) follows_source: bool,
@@ -82,6 +83,22 @@ impl TableSettings {
         self.mapping.ledger.sql.iter().any(SqlSetting::must_match)
     }
 
+    /// Returns whether a message that is applied after newer messages can undo their changes.
+    pub(in crate::sinks::kit::table) fn can_set_rows_back(&self, grammar: Grammar) -> bool {
+        let keys = &self.mapping.ledger;
+        let layout = TableLayout::new(self);
+        let names: Vec<_> = layout.names().collect();
+        let changes_rows = |setting: &SqlSetting| {
+            let parsed = grammar.parse(setting.text(), &names);
+            // Without `must_match`, a query is only of use if it calls a function, which can do
+            // anything.
+            parsed.is_ok_and(|parsed| {
+                parsed.changes_rows || !(parsed.inserts_rows || setting.must_match())
+            })
+        };
+        keys.merge_key.is_empty() && keys.sql.iter().any(changes_rows)
+    }
+
     /// Returns whether the ledger must know how many rows a statement has found.
     pub(in crate::sinks) fn needs_found_rows(&self) -> bool {
         self.requires_matches() || (self.ledger().is_some() && !self.key.is_empty())
@@ -116,6 +133,7 @@ impl TableSettings {
             "works only for a replica",
             "set replica = true, or remove it",
         );
+        self.check_merge_key(checks);
         match (self.ledger(), grammar) {
             (Some(name), Some(grammar)) => {
                 self.check_ledger_name(name, checks);
@@ -136,6 +154,23 @@ impl TableSettings {
                 "needs a ledger, which records the applied messages",
                 "name a new table, like ledger = \"jetsink_orders\"",
             ),
+        }
+    }
+
+    fn check_merge_key(&self, checks: &mut Checks<'_>) {
+        let merge_key = &self.mapping.ledger.merge_key;
+        if !merge_key.is_empty() && !self.has_sql() {
+            let remedy = "remove it; for a table, key keeps older messages out";
+            return checks.refuse("merge_key", "works only with sql", remedy);
+        }
+        let parameters = self.values();
+        for name in merge_key {
+            checks.require(
+                parameters.contains_key(name),
+                &["merge_key"],
+                &format!("has the parameter {name}, which columns does not define"),
+                "name the parameters that identify a row, without their colons",
+            );
         }
     }
 
@@ -192,7 +227,7 @@ impl TableSettings {
             self.key.is_empty(),
             &["key"],
             "does not work with sql, since a late message would be skipped as old",
-            "remove key; if the order matters, set delivery.strict = true",
+            "remove key; if a NULL parameter changes nothing, name the parameters in merge_key",
         );
         checks.require(
             self.table.is_empty(),
@@ -254,6 +289,51 @@ mod tests {
     }
 
     #[test]
+    fn only_statements_that_can_update_or_delete_without_merge_key_set_rows_back() {
+        for (sql, expected) in [
+            (
+                "['INSERT INTO t VALUES (replace(:id, 1, 2)) -- update']",
+                false,
+            ),
+            (
+                "['INSERT INTO t (\"delete\") VALUES (:id) ON CONFLICT DO NOTHING']",
+                false,
+            ),
+            (
+                "[{ run = 'SELECT 1 FROM t WHERE id = :id FOR UPDATE', must_match = true }]",
+                false,
+            ),
+            (
+                "['UPDATE t SET a = 1 WHERE id = :id']\nmerge_key = ['id']",
+                false,
+            ),
+            (
+                "['INSERT INTO t VALUES (:id)', 'update t SET a = :id']",
+                true,
+            ),
+            (
+                "['INSERT INTO t VALUES (:id) ON CONFLICT (id) DO UPDATE SET a = 1']",
+                true,
+            ),
+            ("['INSERT OR REPLACE INTO t VALUES (:id)']", true),
+            (
+                "['WITH d AS (DELETE FROM t) INSERT INTO t VALUES (:id)']",
+                true,
+            ),
+            ("['CALL apply(:id)']", true),
+            ("['SELECT apply(:id)']", true),
+        ] {
+            let text = format!("ledger = 'l'\ncolumns.id = 'payload.id'\nsql = {sql}");
+            let settings: TableSettings = toml::from_str(&text).unwrap();
+            assert_eq!(
+                settings.can_set_rows_back(Grammar::Sqlite),
+                expected,
+                "{sql}"
+            );
+        }
+    }
+
+    #[test]
     fn settings_that_contradict_a_ledger_are_refused() {
         let table = "ledger = 'l'\ntable = 't'";
         let sql = "ledger = 'l'\nsql = ['SELECT :id']";
@@ -264,6 +344,8 @@ mod tests {
         for (base, line, words) in [
             (sql, "key = ['id']", "skipped as old"),
             (sql, "table = 't'", "no effect with sql"),
+            (sql, "merge_key = [':id']", "columns does not define"),
+            (table, "merge_key = ['id']", "only with sql"),
             (
                 sql,
                 "columns.other = 'subject'",

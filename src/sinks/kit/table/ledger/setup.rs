@@ -1,16 +1,17 @@
 //! Checks the database of a pipeline with a ledger, and opens its sink.
 //!
-//! The *ledger* consists of two tables that jetsink creates: the *entries* record the applied
-//! messages, and the single *state* row names the pipeline that owns the ledger.
+//! The *ledger* consists of tables that jetsink creates: the *entries* record the applied messages,
+//! the single *state* row names the pipeline that owns the ledger, and `merge_key` adds a third.
 
 use std::sync::Arc;
 
 use super::connection::{ConnectionPurpose, TextRows};
 use super::database::Ledger;
+use super::merge_table::MERGE_SUFFIX;
 use super::plan::TransactionPlan;
 use super::replica::Misfit;
 use super::session::{LedgerContext, LedgerSession};
-use super::tables::{LedgerTableDefinition, LedgerTables};
+use super::tables::{LedgerTableDefinition, LedgerTables, STATE_SUFFIX};
 use super::target::{self, TargetTable};
 use crate::delivery::Sink;
 use crate::diagnostics::{Code, Finding};
@@ -158,18 +159,29 @@ impl LedgerSession {
         self.add_target_findings(context).await?;
 
         let tables = &context.tables;
-        let [entries, state] = tables.definitions(&self.connection.dialect());
-        let has_entries = self.exists(&entries, tables).await?;
-        let has_state = self.exists(&state, tables).await?;
-        if !has_entries {
+        let mut missing = Vec::new();
+        for definition in tables.definitions(&self.connection.dialect()) {
+            if !self.exists(&definition, tables).await? {
+                missing.push(definition.name);
+            }
+        }
+        let lacks = |suffix: &str| missing.contains(&format!("{}{suffix}", tables.name));
+        if lacks("") {
             check.past = DestinationHistory::New {
                 empty_directory: None,
             };
             check.to_be_created.push(format!("ledger {}", tables.name));
-        } else if has_state {
+        } else if lacks(MERGE_SUFFIX) {
+            // The ledger's entries stay, so the destination is not new.
+            let note = format!(
+                "jetsink will create table {}{MERGE_SUFFIX} for merge_key",
+                tables.name
+            );
+            self.findings.push(Finding::info(Code::SinkTable, note));
+        } else if missing.is_empty() {
             self.verify_ledger(tables).await?;
         }
-        if has_state {
+        if !lacks(STATE_SUFFIX) {
             let state = self.select(&tables.select_state()).await?;
             if !state.is_empty() {
                 check.findings.extend(tables.read_state(&state).err());
@@ -215,14 +227,14 @@ impl LedgerSession {
                 definition.columns.join(", ")
             ))),
             (None, Some(grant)) => {
-                let sql = self.sql_for_owner(tables).await;
+                let sql = self.sql_for_owner(definition, tables).await;
                 Err(Fault::sink_down(format!(
                     "table {name} of the ledger does not exist, and the user may not create it; let another \
                      user create the ledger with {sql} or run: {grant}"
                 )))
             }
             (None, None) if description.is_hidden => {
-                let sql = self.sql_for_owner(tables).await;
+                let sql = self.sql_for_owner(definition, tables).await;
                 Err(Fault::sink_down(format!(
                     "the user has no privilege for table {name} of the ledger; let another user run this SQL, \
                      without the statements for tables that exist: {sql}"
@@ -235,9 +247,11 @@ impl LedgerSession {
     /// Creates what the ledger lacks. Another daemon can do the same at any time. Returns whether
     /// this call has created the table of entries.
     async fn create(&mut self, tables: &LedgerTables) -> Result<bool, Fault> {
-        let [entries, state] = tables.definitions(&self.connection.dialect());
-        let is_new = self.create_table(&entries, tables).await?;
-        self.create_table(&state, tables).await?;
+        let mut is_new = false;
+        for definition in tables.definitions(&self.connection.dialect()) {
+            let has_created = self.create_table(&definition, tables).await?;
+            is_new |= has_created && definition.name == tables.name;
+        }
         let select_state = tables.select_state();
         if self.select(&select_state).await?.is_empty()
             && let Err(fault) = self.connection.query(&tables.insert_state()).await
@@ -264,22 +278,30 @@ impl LedgerSession {
         if self.exists(definition, tables).await? {
             return Ok(false);
         }
-        let sql = self.sql_for_owner(tables).await;
+        let sql = self.sql_for_owner(definition, tables).await;
         Err(Fault::sink_down(format!(
             "{}; to create the ledger as another user, run: {sql}",
             fault.detail()
         )))
     }
 
-    /// Returns the statements with which another user creates both tables for this user.
-    async fn sql_for_owner(&mut self, tables: &LedgerTables) -> String {
+    /// Returns the statements with which another user creates the first missing table, and those
+    /// after it, for this user.
+    async fn sql_for_owner(
+        &mut self,
+        first: &LedgerTableDefinition,
+        tables: &LedgerTables,
+    ) -> String {
         let dialect = self.connection.dialect();
         let definitions = tables.definitions(&dialect).into_iter();
-        let mut statements: Vec<_> = definitions.map(|definition| definition.create).collect();
+        let missing: Vec<_> = definitions
+            .skip_while(|table| table.name != first.name)
+            .collect();
+        let mut statements: Vec<_> = missing.iter().map(|table| table.create.clone()).collect();
         // SQLite has no users, so the query fails there.
         let users = self.select("SELECT current_user").await.unwrap_or_default();
         if let Some(user) = users.into_iter().flatten().flatten().next() {
-            statements.extend(tables.grants(&user));
+            statements.extend(missing.iter().map(|table| tables.grant(table, &user)));
         }
         dialect.syntax.for_operator_in_utc(&statements.join(" "))
     }

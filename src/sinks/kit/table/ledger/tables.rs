@@ -1,12 +1,14 @@
-//! The SQL for the two tables of a ledger, which are a stored format
+//! The SQL for the tables of a ledger, which are a stored format
 //! (docs/reference/formats.md#ledger).
 //!
 //! The first table has an *entry* for each applied message, or with the setting `key` for each key.
 //! The second has a single *state* row, which also serves as the ledger's lock. That row names the
 //! owning pipeline, and has `pruned_until`: the time up to which old entries may have been deleted.
+//! The setting `merge_key` adds a third, the [`MergeTable`].
 
 use super::connection::TextRows;
 use super::entries::{EntryId, stored_identity};
+use super::merge_table::{MERGE_COLUMNS, MERGE_SUFFIX, MergeTable};
 use super::parse::Grammar;
 use super::statements::Statement;
 use crate::base::clock::Timestamp;
@@ -34,6 +36,7 @@ pub(super) struct LedgerTables {
     /// The names of the tables in SQL.
     pub(super) entries: String,
     state: String,
+    pub(super) merge: Option<MergeTable>,
     pub(super) layout: TableLayout,
     stream: String,
     durable: String,
@@ -44,10 +47,11 @@ pub(super) struct LedgerTables {
     microseconds: fn(&str) -> String,
 }
 
-/// One of the two tables.
+/// One of the tables.
 pub(super) struct LedgerTableDefinition {
     /// The name as a setting would have it.
     pub(super) name: String,
+    name_in_sql: String,
     pub(super) columns: &'static [&'static str],
     pub(super) create: String,
 }
@@ -74,7 +78,12 @@ impl LedgerTables {
         let settings = settings.table();
         let name = settings.ledger().cloned().unwrap_or_default();
         let durable = settings.mapping.ledger.durable.as_ref();
+        let has_merge_key = !settings.mapping.ledger.merge_key.is_empty();
         Self {
+            merge: has_merge_key.then(|| MergeTable {
+                name_in_sql: (dialect.syntax.table_name)(&format!("{name}{MERGE_SUFFIX}")),
+                grammar,
+            }),
             entries: (dialect.syntax.table_name)(&name),
             state: (dialect.syntax.table_name)(&format!("{name}{STATE_SUFFIX}")),
             name,
@@ -99,13 +108,15 @@ impl LedgerTables {
         }
     }
 
-    /// Returns the definitions of the entries table and the state table.
-    pub(super) fn definitions(&self, dialect: &Dialect<'_>) -> [LedgerTableDefinition; 2] {
+    /// Returns the definitions in the order in which jetsink creates the tables: the entries, the
+    /// state, and with `merge_key` the writers.
+    pub(super) fn definitions(&self, dialect: &Dialect<'_>) -> Vec<LedgerTableDefinition> {
         let text = (dialect.syntax.key_type)(dialect.syntax.text.to_owned(), 1);
         let column = |name: &&str| {
             let definition = match *name {
                 "format" | "stream_sequence" => format!("{} NOT NULL", dialect.number),
                 "key_hash" | "stream" | "durable" => format!("{text} NOT NULL"),
+                "writers" => format!("{} NOT NULL", dialect.syntax.text),
                 "pruned_until" => dialect.time.to_owned(),
                 _ => format!("{} NOT NULL", dialect.time),
             };
@@ -116,6 +127,7 @@ impl LedgerTables {
                           columns: &'static [&'static str],
                           key: Vec<&str>| LedgerTableDefinition {
             name: format!("{}{suffix}", self.name),
+            name_in_sql: table.to_owned(),
             columns,
             create: format!(
                 "CREATE TABLE {table} ({}PRIMARY KEY ({})){};",
@@ -124,7 +136,7 @@ impl LedgerTables {
                 dialect.ending
             ),
         };
-        [
+        let mut definitions = vec![
             definition(
                 "",
                 &self.entries,
@@ -132,20 +144,25 @@ impl LedgerTables {
                 self.layout.unique(),
             ),
             definition(STATE_SUFFIX, &self.state, &STATE_COLUMNS, vec!["format"]),
-        ]
+        ];
+        if let Some(MergeTable { name_in_sql, .. }) = &self.merge {
+            let key = vec!["key_hash"];
+            definitions.push(definition(MERGE_SUFFIX, name_in_sql, &MERGE_COLUMNS, key));
+        }
+        definitions
     }
 
-    /// Returns the statements that let a user work with the tables. `user` is the result of
+    /// Returns the statement that lets a user work with a table. `user` is the result of
     /// `current_user`, which in MySQL ends with a host.
-    pub(super) fn grants(&self, user: &str) -> [String; 2] {
+    pub(super) fn grant(&self, table: &LedgerTableDefinition, user: &str) -> String {
         let grantee = match user.rsplit_once('@') {
             Some((name, host)) if self.grammar == Grammar::Mysql => {
                 format!("{}@{}", quoted(name), quoted(host))
             }
             Some(_) | None => quoted(user),
         };
-        [&self.entries, &self.state]
-            .map(|table| format!("GRANT SELECT, INSERT, UPDATE, DELETE ON {table} TO {grantee};"))
+        let table = &table.name_in_sql;
+        format!("GRANT SELECT, INSERT, UPDATE, DELETE ON {table} TO {grantee};")
     }
 
     /// Returns statements that together need every privilege which jetsink uses on the ledger. They
@@ -171,7 +188,8 @@ impl LedgerTables {
             text,
             ..Statement::default()
         };
-        texts.map(statement).into()
+        let of_merge = self.merge.iter().flat_map(MergeTable::privilege_tests);
+        texts.into_iter().chain(of_merge).map(statement).collect()
     }
 
     /// Returns the `INSERT` that makes this pipeline the owner. The primary key refuses a second

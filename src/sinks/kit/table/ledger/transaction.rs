@@ -24,6 +24,8 @@ use super::connection::{Execution, FailureCause};
 use super::entries::{
     EntryId, LedgerDecision, LedgerIdentity, TRUNCATE_KEY, TransactionEntries, stored_identity,
 };
+use super::merge::{MergeParameters, RowChange, RowWriters};
+use super::merge_table::{self, MergeTable};
 use super::parameters::RunMode;
 use super::plan::{BoundMessage, TransactionPlan};
 use super::replica::Misfit;
@@ -33,7 +35,7 @@ use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::disposition::{Fault, Refusal};
 use crate::message::record::{ChangeKind, Record};
 use crate::sinks::kit::table::layout::original_of;
-use crate::sinks::kit::table::{BatchRows, RowVersion};
+use crate::sinks::kit::table::{BatchRows, RowVersion, TimePrecision};
 
 /// With more than 64 savepoints, a transaction slows down all sessions of PostgreSQL.
 const MAX_SAVEPOINTS: usize = 50;
@@ -74,6 +76,8 @@ struct ConvertedMessage<'a> {
     /// `None` if the ledger has an entry for each key, and the failed conversion has given no key.
     identity: Option<LedgerIdentity>,
     bound: Result<BoundMessage<'a>, Misfit>,
+    /// With `merge_key`, unless the conversion has failed.
+    change: Option<RowChange<'a>>,
     is_delete: bool,
     repeats_left: u8,
 }
@@ -131,6 +135,16 @@ impl LedgerSession {
         if !context.settings.table().mapping.ledger.apply_pruned {
             entries.pruned_until = pruned_until;
         }
+        if let Some(table) = &context.tables.merge {
+            let names = context.parameters.names();
+            let merge_key = &context.settings.table().mapping.ledger.merge_key;
+            let parameters = MergeParameters::new(&plan.configured, names, merge_key);
+            let precision = context.settings.dialect().time_precision;
+            for message in &mut converted {
+                message.describe_change(&parameters, precision);
+            }
+            entries.writers.stored = self.read_writers(table, &converted).await?;
+        }
         let mut outcome = self
             .run_savepoint_batches(context, rows, &mut converted, &mut entries)
             .await?;
@@ -143,7 +157,35 @@ impl LedgerSession {
                 .query(&context.tables.write_entries(chunk, SystemClock.now()))
                 .await?;
         }
+        if let Some(table) = &context.tables.merge {
+            for statement in table.write_rows(&entries.writers.changed) {
+                self.connection.query(&statement).await?;
+            }
+        }
         Ok(outcome)
+    }
+
+    /// Reads the writers of the rows that these messages change.
+    async fn read_writers(
+        &mut self,
+        table: &MergeTable,
+        messages: &[ConvertedMessage<'_>],
+    ) -> Result<BTreeMap<u128, RowWriters>, Fault> {
+        let changes = messages
+            .iter()
+            .filter_map(|message| message.change.as_ref());
+        let mut hashes: Vec<_> = changes.map(|change| change.key_hash).collect();
+        hashes.sort_unstable();
+        hashes.dedup();
+        let mut writers = BTreeMap::new();
+        for hashes in hashes.chunks(ENTRIES_PER_STATEMENT) {
+            for row in self.connection.query(&table.select_rows(hashes)).await? {
+                let (hash, of_row) = merge_table::read_row(&row)
+                    .ok_or_else(|| foreign_row(&format!("table {}", table.name_in_sql)))?;
+                writers.insert(hash, of_row);
+            }
+        }
+        Ok(writers)
     }
 
     /// Refuses a truncate that would delete the rows of newer messages.
@@ -180,12 +222,7 @@ impl LedgerSession {
         ids.sort_unstable();
         ids.dedup();
         let mut entries = TransactionEntries::default();
-        let unreadable = || {
-            Fault::sink_down(format!(
-                "ledger {} has a row that jetsink has not written",
-                context.tables.name
-            ))
-        };
+        let unreadable = || foreign_row(&format!("ledger {}", context.tables.name));
         for ids in ids.chunks(ENTRIES_PER_STATEMENT) {
             for row in self
                 .connection
@@ -296,7 +333,7 @@ impl LedgerSession {
                 .max(2 * range.len())
                 .min(MAX_MESSAGES_PER_SAVEPOINT)
         };
-        entries.added.extend(std::mem::take(&mut entries.tentative));
+        entries.keep_tentative();
         outcome.faults.extend(batch.refused);
         outcome.superseding.extend(batch.superseding);
         outcome.replacing_snapshot_row = outcome
@@ -381,12 +418,21 @@ impl<'a> ConvertedMessage<'a> {
             bound: values
                 .map_err(Misfit::from)
                 .and_then(|values| plan.bind(index, record, (rows, row), values)),
+            change: None,
             is_delete: context.layout.is_delete(rows, row),
             repeats_left: if context.tables.has_key() {
                 MAX_REPEATS
             } else {
                 0
             },
+        }
+    }
+
+    fn describe_change(&mut self, parameters: &MergeParameters<'a>, precision: TimePrecision) {
+        if let (Some(LedgerIdentity::Message { original, .. }), Ok(bound)) =
+            (self.identity, &self.bound)
+        {
+            self.change = Some(parameters.change(original, &bound.values, precision));
         }
     }
 
@@ -419,7 +465,7 @@ impl<'a> SavepointBatch<'a> {
         range: Range<usize>,
         entries: &mut TransactionEntries,
     ) -> Self {
-        entries.tentative.clear();
+        entries.discard_tentative();
         let mut batch = Self::default();
         for (index, message) in converted
             .iter()
@@ -437,7 +483,7 @@ impl<'a> SavepointBatch<'a> {
                     (Fault::Refused(refusal), FailureCause::Other),
                 ))
             };
-            let mut record = || {
+            let record = |entries: &mut TransactionEntries| {
                 message
                     .identity
                     .into_iter()
@@ -450,27 +496,34 @@ impl<'a> SavepointBatch<'a> {
                         may_wait: index == 0,
                         is_last_try: message.repeats_left == 0,
                     };
-                    batch.executions.extend(program.executions(values, mode));
+                    let outdated = (message.change.as_ref())
+                        .map_or_else(Vec::new, |change| entries.writers.merge(change));
+                    let executions = program.executions(values, &outdated, mode);
+                    batch.executions.extend(executions);
                     batch.messages.resize(batch.executions.len(), index);
                     if repeats_snapshot {
                         batch
                             .replacing_snapshot_row
                             .get_or_insert(message.record.stream_sequence);
                     }
-                    record();
+                    record(entries);
                 }
                 (LedgerDecision::Apply, Err(Misfit::Refused(refusal))) => refuse(refusal.clone()),
                 (LedgerDecision::Apply, Err(misfit @ Misfit::AwaitsMigration(_))) => {
                     batch.unfit = Some((index, misfit.clone().into_failure()));
                     break;
                 }
-                (LedgerDecision::Applied, _) => record(),
+                (LedgerDecision::Applied, _) => record(entries),
                 (LedgerDecision::Superseded(version), _) => batch.superseding.push(version),
                 (LedgerDecision::Unknown(pruned_until), _) => refuse(pruned_refusal(pruned_until)),
             }
         }
         batch
     }
+}
+
+fn foreign_row(place: &str) -> Fault {
+    Fault::sink_down(format!("{place} has a row that jetsink has not written"))
 }
 
 fn pruned_refusal(pruned_until: Timestamp) -> Refusal {
