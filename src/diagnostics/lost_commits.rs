@@ -1,10 +1,20 @@
-//! The warning for a database with a ledger that has gone back in time.
+//! The warnings for a database with a ledger that has gone back in time, and for its repair.
+
+/// Follows "a redrive", "a repair" or "a restore", for a sink whose `sql` can update or delete rows.
+pub(crate) const ROWS_SET_BACK: &str = "applies messages out of order, so the statements in sql can set rows back to \
+    older values. If a NULL parameter changes nothing, the setting merge_key protects the values that are written from \
+    then on; a counter must not get it (docs/guides/own-tables.md#late-messages)";
 
 /// `first` follows the ledger's newest entry, so the commands apply no message from before the
 /// ledger.
-pub(crate) fn describe_lost_commits(first: u64, last: u64) -> String {
+pub(crate) fn describe_lost_commits(first: u64, last: u64, can_set_rows_back: bool) -> String {
+    let caution = if can_set_rows_back {
+        format!(" A repair {ROWS_SET_BACK}.")
+    } else {
+        String::new()
+    };
     format!(
-        "the ledger lacks acknowledged messages, as after a restore or a failover of the database. \
+        "the ledger lacks acknowledged messages, as after a restore or a failover of the database.{caution} \
          List them with: jetsink audit -c FILE --sequence {first}..{last}; \
          apply them with: jetsink audit -c FILE --repair {first}..{last}"
     )

@@ -28,7 +28,9 @@ pub use self::code::Code;
 pub(crate) use self::condition::{EVENT_LIFETIME, Lifetime, Part, Row};
 pub use self::finding::{Finding, Level};
 pub(crate) use self::flag_commands::FlagCommands;
-pub(crate) use self::lost_commits::{describe_lost_commits, describe_unexplained_gap};
+pub(crate) use self::lost_commits::{
+    ROWS_SET_BACK, describe_lost_commits, describe_unexplained_gap,
+};
 pub use self::not_ready::NotReady;
 pub(crate) use self::not_ready::PAST_LIMIT_TEXT;
 pub(crate) use self::setup::Setup;

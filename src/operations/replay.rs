@@ -13,7 +13,7 @@ use crate::base::clock::SystemClock;
 use crate::base::error::chain;
 use crate::config::Settings;
 use crate::delivery::{BoxFuture, Gate, Order, Sink, StreamAge, StreamEnd};
-use crate::diagnostics::NotReady;
+use crate::diagnostics::{NotReady, ROWS_SET_BACK};
 use crate::message::envelope::SourceNames;
 use crate::nats::Connection;
 use crate::pipeline::{OpenSinkError, open_sink};
@@ -123,6 +123,14 @@ impl OpenReplay {
         let closed = self.sink.close(self.close_timeout).await;
         closed.map_err(|fault| CloseError(fault.detail().to_owned()))
     }
+}
+
+/// Returns the warning for a `command`, such as "a repair", whose late messages can undo newer ones.
+pub(crate) fn order_warning(settings: &Settings, command: &str) -> Option<String> {
+    let outline = settings.sink.chosen().table_outline()?;
+    outline
+        .can_set_rows_back
+        .then(|| format!("{command} {ROWS_SET_BACK}"))
 }
 
 /// Returns the pipeline's settings as far as a replay can follow them, and its failure policy.

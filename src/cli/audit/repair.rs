@@ -5,6 +5,7 @@ use crate::base::text::counted;
 use crate::cli::output::{self, on_one_line};
 use crate::config::Settings;
 use crate::operations::audit::{AuditOutcome, RepairPlan};
+use crate::operations::replay::order_warning;
 
 /// Returns whether the repair may run. A plan that writes nothing needs no response.
 pub(super) fn confirm(
@@ -19,6 +20,9 @@ pub(super) fn confirm(
     }
     if plan.writable() == 0 {
         return Ok(());
+    }
+    if let Some(warning) = order_warning(settings, "a repair") {
+        output::to_stderr(&format!("warning: {warning}\n"));
     }
     let question = format!(
         "Write {} {}",

@@ -2,12 +2,14 @@
 //! reader, unless the partitions share one sink.
 
 use super::AuditError;
+use crate::base::clock::Timestamp;
 use crate::config::{Partitioned, Settings};
 use crate::message::envelope::SourceNames;
 use crate::message::record::Record;
 use crate::operations::progress::{PhaseGuard, ProgressReporter};
 use crate::sinks::{
-    ReadBack, ReadBackError, ReadScope, RecordShape, RecordVisitor, RowKey, StoredRecord,
+    ReadBack, ReadBackError, ReadScope, RecordShape, RecordVisitor, RowKey, SequenceCollector,
+    StoredRecord,
 };
 
 /// The progress is updated after this many records.
@@ -97,6 +99,32 @@ impl SinkReaders {
             reader.read(scope, &mut visitor).await?;
         }
         Ok(())
+    }
+
+    /// Returns the highest sequence of the scope that has an entry in a ledger. It is usually near
+    /// the end, so the search goes backwards in growing steps.
+    pub(super) async fn newest_entry(
+        &mut self,
+        mut scope: ReadScope,
+        progress: &dyn ProgressReporter,
+    ) -> Result<Option<u64>, ReadBackError> {
+        let mut end = *scope.sequences.end();
+        let mut step: u64 = 1000;
+        while end > 0 {
+            let before = end.saturating_sub(step);
+            scope.sequences = before + 1..=end;
+            let times = scope.stream_existed_at..=Timestamp(i64::MAX);
+            let mut entries = SequenceCollector::new(scope.sequences.clone(), times);
+            self.read(&scope, progress, &mut entries).await?;
+            if let Some(newest) = entries.found.max() {
+                return Ok(Some(newest));
+            }
+            end = before;
+            step = step.saturating_mul(8);
+            // SQLite queries never yield to the runtime, so give a timeout the chance to fire.
+            tokio::task::yield_now().await;
+        }
+        Ok(None)
     }
 
     /// Asks each destination how it compares keys. Call this before [`key`](Self::key).

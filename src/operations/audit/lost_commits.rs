@@ -10,7 +10,6 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::task::yield_now;
 use tokio::time::timeout;
 use tracing::{debug, info};
 
@@ -22,7 +21,7 @@ use crate::diagnostics::{describe_lost_commits, describe_unexplained_gap};
 use crate::jetstream::api::StreamInfo;
 use crate::nats::{BoundConsumer, Connection};
 use crate::operations::progress::ProgressReporter;
-use crate::sinks::{ReadBackError, ReadScope, SequenceCollector};
+use crate::sinks::{ReadBackError, ReadScope};
 
 /// The search delays the first pull by at most this time.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -77,7 +76,7 @@ async fn search(
     };
     let mut sink_readers = SinkReaders::open(settings, OtherDaemons::AsConfigured)?;
     // An empty ledger proves nothing, since it can be newer than the durable.
-    let newest = newest_entry(&mut sink_readers, scope).await?;
+    let newest = sink_readers.newest_entry(scope, &SilentProgress).await?;
     // The gap after the newest entry is harmless if unacknowledged messages can explain it.
     let Some(newest) = newest.filter(|newest| last - newest > bound.info.num_ack_pending) else {
         return Ok(());
@@ -103,7 +102,12 @@ async fn search(
             // This warning remains if the time is up before the repair is known to be safe.
             *warning = Some(describe_unexplained_gap(first, last));
             if !began_late(&mut auditor, stream.state.first_seq, newest).await? {
-                *warning = Some(describe_lost_commits(first, last));
+                let outline = settings.sink.chosen().table_outline().unwrap_or_default();
+                *warning = Some(describe_lost_commits(
+                    first,
+                    last,
+                    outline.can_set_rows_back,
+                ));
             }
         }
         Ok(())
@@ -141,33 +145,6 @@ async fn lacks_entries(
         return Err(ReadBackError::Unavailable(warning.to_owned()).into());
     }
     Ok(plan.writable() > 0)
-}
-
-/// The highest sequence of the scope that has an entry. It is usually near the end, so the search
-/// goes backwards in growing steps.
-async fn newest_entry(
-    sink_readers: &mut SinkReaders,
-    mut scope: ReadScope,
-) -> Result<Option<u64>, AuditError> {
-    let mut end = *scope.sequences.end();
-    let mut step = AUDITED_SEQUENCES;
-    while end > 0 {
-        let before = end.saturating_sub(step);
-        scope.sequences = before + 1..=end;
-        let times = scope.stream_existed_at..=Timestamp(i64::MAX);
-        let mut entries = SequenceCollector::new(scope.sequences.clone(), times);
-        sink_readers
-            .read(&scope, &SilentProgress, &mut entries)
-            .await?;
-        if let Some(newest) = entries.found.max() {
-            return Ok(Some(newest));
-        }
-        end = before;
-        step = step.saturating_mul(8);
-        // SQLite queries never yield to the runtime, so give the timeout a chance to fire.
-        yield_now().await;
-    }
-    Ok(None)
 }
 
 /// The progress of an audit that nobody watches.

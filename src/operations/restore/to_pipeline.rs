@@ -19,7 +19,7 @@ use crate::delivery::{Rejected, StreamAge};
 use crate::nats::{Connection, replayed};
 use crate::operations::pacer::Pacer;
 use crate::operations::progress::{PhaseGuard, ProgressReporter};
-use crate::operations::replay::{OpenReplay, ReplayPurpose};
+use crate::operations::replay::{OpenReplay, ReplayPurpose, order_warning};
 use crate::runner::{Added, Replay};
 use crate::stages::authenticity::Authenticity;
 
@@ -145,6 +145,7 @@ impl PipelinePlan {
         } else if !has_start {
             catch_up = AlreadyStoredMessages::compare(sink, &contents, &mut warnings).await?;
         }
+        warnings.extend(order_warning(&settings, "a restore"));
         let age = archived_stream.age(summary, table);
         Ok(Self {
             settings,

@@ -21,6 +21,7 @@ mod lock;
 mod message;
 #[cfg(test)]
 mod model_test;
+mod order_warnings;
 mod overwrites;
 mod pacing;
 mod pass;
@@ -47,6 +48,7 @@ pub(crate) use self::forecast::{Prediction, forecast};
 pub(crate) use self::lock::Locking;
 use self::lock::RedriveLock;
 pub(crate) use self::message::{DEFAULT_MAX_REDRIVES, PublishOptions};
+use self::order_warnings::OrderWarnings;
 use self::overwrites::{OverwriteChecks, survey};
 pub(crate) use self::pass::RedriveCounts;
 use self::pass::RedrivePass;
@@ -109,6 +111,7 @@ pub(crate) struct RedrivePlan {
     publisher: Option<Box<CopyPublisher>>,
     /// The letters that were counted for the operator's confirmation, if there was one.
     inspected: Option<PreviewedLetters>,
+    order_warnings: OrderWarnings,
 }
 
 /// How a redrive ended.
@@ -242,6 +245,7 @@ impl RedrivePlan {
             {
                 continue;
             }
+            self.order_warnings.check(session, &letter.summary);
             durables.add(&letter.summary);
             inspected.insert(&letter);
         }
@@ -319,7 +323,10 @@ impl RedrivePlan {
         planned: &mut DryRunCallback<'_>,
     ) -> Result<RedriveReport, DlqError> {
         let Self {
-            request, publisher, ..
+            request,
+            publisher,
+            order_warnings,
+            ..
         } = self;
         let mut letters = LetterReader::chosen(&request.chosen, session).await?;
         let mut pass = RedrivePass {
@@ -335,6 +342,7 @@ impl RedrivePlan {
             safety: Safety::Safe,
             safety_counts: SafetyCounts::default(),
             durables: CountsByDurable::default(),
+            order_warnings,
         };
         let mut survey_tally = None;
         if pass.overwrites.needs_order() {
@@ -423,6 +431,7 @@ impl RedriveRequest {
             request: self,
             publisher,
             inspected: None,
+            order_warnings: OrderWarnings::default(),
         })
     }
 
@@ -451,6 +460,7 @@ impl RedriveRequest {
             }
             selected.insert(letter.sequence);
             pass.safety = Safety::Safe;
+            pass.order_warnings.check(pass.session, &letter.summary);
             let destination = match sender.redrive(pass, (letter.clone(), message)).await {
                 Err(DlqError::Stalled(cause)) => {
                     let unsent = count_unsent(pass.session, letters, self.limit - sent).await?;

@@ -106,7 +106,9 @@ impl LedgerSession {
         let first = newest
             .filter(|newest| *newest < highest)
             .map_or(lowest, |newest| newest + 1);
-        let detail = describe_lost_commits(first, highest);
+        let settings = context.settings.table();
+        let can_set_rows_back = settings.can_set_rows_back(context.dialect.grammar);
+        let detail = describe_lost_commits(first, highest, can_set_rows_back);
         watch.notices.add(SinkNotice::NeedsAttention { detail });
         *watch.last.lock() = None;
         Ok(())
