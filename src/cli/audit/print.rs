@@ -20,6 +20,10 @@ const CAUTION: &str = "First make sure that nobody has moved or deleted their re
 const ALSO_MISSING: &str = "A message also looks missing if its dead letter was discarded without \
     a record or has expired, if somebody removed or moved its data, or if an earlier filter or \
     transform left it out.";
+const BEFORE_LEDGER: &str = "No repair is advised for missing messages that are older than all entries \
+    of the ledger. They may have been applied before this ledger began, as after a change of --existing-row to \
+    or from replace, and a repair would apply them again. Look for them in your tables; to leave them out, \
+    begin after them with --sequence N..";
 const DOUBLED_REMEDY: &str = "Remove the extra records yourself: jetsink never deletes one.";
 const LOST: &str = "Lost messages have left the stream between stored ones, and have neither a record \
     nor a dead letter. Usually a limit of the stream has discarded them before they were read.";
@@ -133,6 +137,7 @@ impl Printer<'_> {
                 "untraced": tally.untraced.len(),
             },
             "missing": list(&tally.missing),
+            "before_ledger": list(&report.before_ledger),
             "doubled": list(&tally.doubled),
             "repeated": list(&tally.repeated),
             "untraced": list(&tally.untraced),
@@ -174,6 +179,10 @@ impl Printer<'_> {
         lines.extend(warnings.map(|text| format!("warning: {}", on_one_line(text))));
         for (name, sequences) in [
             ("missing", &tally.missing),
+            (
+                "of these, older than the ledger",
+                &self.report.before_ledger,
+            ),
             ("doubled", &tally.doubled),
             ("redriven copies of stored messages", &tally.repeated),
             ("lost", &tally.lost),
@@ -238,6 +247,7 @@ impl Printer<'_> {
         let tally = &self.report.tally;
         let notes = [
             (!tally.missing.is_empty(), ALSO_MISSING),
+            (!self.report.before_ledger.is_empty(), BEFORE_LEDGER),
             (!tally.doubled.is_empty(), DOUBLED_REMEDY),
             (!tally.lost.is_empty(), LOST),
             (tally.untraced.len() > tally.lost.len(), UNTRACED),
@@ -270,10 +280,14 @@ impl Printer<'_> {
             };
             return self.report.has_succeeded().then(|| verdict.to_owned());
         }
-        let sequences = if ranges(&tally.missing).nth(TEXT_RANGES).is_some() {
+        let repairable = &tally.missing - &self.report.before_ledger;
+        if repairable.is_empty() {
+            return None;
+        }
+        let sequences = if ranges(&repairable).nth(TEXT_RANGES).is_some() {
             "SEQUENCES".to_owned()
         } else {
-            list(&tally.missing)
+            list(&repairable)
         };
         Some(match &self.repair_command {
             Some(command) => {

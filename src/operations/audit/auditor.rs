@@ -91,7 +91,31 @@ impl<'a> Auditor<'a> {
     pub(crate) async fn run(&mut self, request: &AuditRequest) -> Result<AuditReport, AuditError> {
         let sequences = self.range(request).await?;
         let tally = self.audit(&sequences).await?;
-        Ok(AuditReport::new(self, sequences, tally))
+        Ok(AuditReport {
+            before_ledger: self.missing_before_ledger(&tally).await?,
+            ..AuditReport::new(self, sequences, tally)
+        })
+    }
+
+    /// Returns the missing messages below the lowest entry of a ledger, or all for an empty ledger.
+    async fn missing_before_ledger(
+        &mut self,
+        tally: &AuditTally,
+    ) -> Result<RoaringTreemap, AuditError> {
+        if !self.sink_readers.has_ledger() {
+            return Ok(RoaringTreemap::new());
+        }
+        let mut missing = tally.missing.clone();
+        missing.remove_range(tally.recorded.min().unwrap_or(u64::MAX)..);
+        if let Some(first) = missing.min() {
+            // The audited range can begin behind the lowest entry.
+            let scope = self.scope(1..=first);
+            let earlier = self.sink_readers.newest_entry(scope, self.progress).await?;
+            if earlier.is_some() {
+                missing.clear();
+            }
+        }
+        Ok(missing)
     }
 
     /// Returns the sequences that the request selects, up to the end of the stream.
@@ -378,12 +402,16 @@ impl<'a> Auditor<'a> {
         sequences: RangeInclusive<u64>,
         visitor: &mut dyn RecordVisitor,
     ) -> Result<(), AuditError> {
-        let scope = ReadScope {
+        let scope = self.scope(sequences);
+        let reading = self.sink_readers.read(&scope, self.progress, visitor);
+        Ok(reading.await?)
+    }
+
+    fn scope(&self, sequences: RangeInclusive<u64>) -> ReadScope {
+        ReadScope {
             sequences,
             stream_created: Timestamp(self.snapshot.stream.created_at()),
             stream_existed_at: self.snapshot.existed_at,
-        };
-        let reading = self.sink_readers.read(&scope, self.progress, visitor);
-        Ok(reading.await?)
+        }
     }
 }

@@ -18,6 +18,9 @@ pub(crate) struct AuditReport {
     /// The audited sequences.
     pub(crate) sequences: RoaringTreemap,
     pub(crate) tally: AuditTally,
+    /// The missing messages that are older than all entries of the sink's ledger. They may have been
+    /// applied without that ledger, so no repair is advised for them.
+    pub(crate) before_ledger: RoaringTreemap,
     /// How many messages a repair has written; `None` for a plain audit.
     pub(crate) repaired: Option<u64>,
 }
@@ -35,6 +38,7 @@ impl AuditReport {
             destination: auditor.settings.sink.chosen().destination(),
             sequences,
             tally,
+            before_ledger: RoaringTreemap::new(),
             repaired: None,
         }
     }
