@@ -11,7 +11,7 @@ use toml::{Table, Value};
 use super::Text;
 use super::saved_statements::SavedStatements;
 use crate::base::input::{Input, SMALL_FILE};
-use crate::operations::columns::ExistingRow;
+use crate::operations::columns::{ExistingRow, ExplicitNull};
 use crate::sinks::Address;
 use crate::sinks::setting_flags::chooses_destination;
 
@@ -36,6 +36,8 @@ pub(in crate::cli) enum JobDifference {
     Key,
     #[error("another --existing-row")]
     ExistingRow,
+    #[error("statements without --null-clears")]
+    IgnoredNulls,
 }
 
 impl SavedFile {
@@ -80,6 +82,12 @@ impl SavedFile {
         first
             .map(|(_, difference)| difference)
             .or_else(|| self.table_difference(command, choice))
+    }
+
+    /// Returns a difference if the file would ignore the nulls that are to clear their columns.
+    pub(in crate::cli) fn null_difference(&self, null: ExplicitNull) -> Option<JobDifference> {
+        let can_clear = self.statements().any(|sql| sql.contains("CASE WHEN"));
+        (null == ExplicitNull::Clears && !can_clear).then_some(JobDifference::IgnoredNulls)
     }
 
     /// Returns the keys for which the file has other values than the `command`.
@@ -133,10 +141,9 @@ impl SavedFile {
                 .into_iter()
                 .map(str::to_owned)
                 .collect(),
-            (Some(sql), Some(ExistingRow::Partial(write))) => {
-                let texts = members(sql)
-                    .filter_map(|statement| statement.get("run").unwrap_or(statement).as_str());
-                let Some(statements) = SavedStatements::of_table(texts, table.unwrap_or_default())
+            (Some(_), Some(ExistingRow::Partial(write))) => {
+                let Some(statements) =
+                    SavedStatements::of_table(self.statements(), table.unwrap_or_default())
                 else {
                     return Some(JobDifference::Table);
                 };
@@ -154,6 +161,11 @@ impl SavedFile {
         let key: BTreeSet<_> = key.iter().map(|name| name.to_lowercase()).collect();
         let wanted_key: BTreeSet<_> = wanted_key.iter().map(|name| name.to_lowercase()).collect();
         (!wanted_key.is_empty() && key != wanted_key).then_some(JobDifference::Key)
+    }
+
+    fn statements(&self) -> impl Iterator<Item = &str> {
+        let settings = self.sink_value("sql").into_iter().flat_map(members);
+        settings.filter_map(|statement| statement.get("run").unwrap_or(statement).as_str())
     }
 
     fn value(&self, path: &str) -> Option<&Value> {

@@ -241,15 +241,20 @@ impl Text {
         self.set_default(
             "delivery",
             "strict",
-            "true  # a retried message must not overwrite newer values",
+            "true  # a partial message must not overtake the message that inserts its row",
         );
         let ledger = Value::from(statements.ledger.as_str());
         self.set_default(&of_sink, "ledger", &format!("{ledger}  # {LEDGER_PURPOSE}"));
+        if !statements.merge_key.is_empty() {
+            let names = Value::from(statements.merge_key.clone());
+            let line = format!("{names}  # a late message changes no value of a newer message");
+            self.set_default(&of_sink, "merge_key", &line);
+        }
         self.comment(&format!(
             "With these statements, {}.",
             statements.write.effect()
         ));
-        for limit in statements.write.limits() {
+        for limit in statements.limits() {
             self.comment(&format!("- {limit}"));
         }
         self.comment(

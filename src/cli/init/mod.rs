@@ -105,6 +105,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
             "--replica needs --table '*'; to copy only one table, also name its subject with --subject",
         ));
     }
+    arguments.existing_row.check()?;
     if arguments.existing_row.choice.is_some() && tables.is_some() {
         return Err(fail(
             EXIT_USAGE,
@@ -178,7 +179,7 @@ fn write_one_file(arguments: &Arguments) -> Done {
     draft.warn_of_destination();
     if arguments.propose_columns {
         let request = ProposalRequest {
-            existing_row: arguments.existing_row.choice,
+            existing_row: arguments.existing_row,
             command,
             out: &arguments.out,
         };

@@ -9,19 +9,20 @@ use clap::Args;
 
 use crate::base::text::on_one_line;
 use crate::base::value::ColumnOptions;
-use crate::cli::flags::{CommandLine, Draft, Text};
+use crate::cli::flags::{CommandLine, Draft, EXIT_USAGE, Text};
 use crate::cli::{EXIT_CONFIG, block_on, columns, fail, one_of, output};
 use crate::diagnostics::{Code, Level};
 use crate::message::proposal::column::{ColumnSyntax, ProposedColumn};
 use crate::operations::columns::{
-    ChoiceObstacle, ColumnProposer, DEFAULT_SAMPLE_SIZE, ExistingRow, PartialWrite, Proposal,
-    TableMisfit,
+    ChoiceObstacle, ColumnProposer, DEFAULT_SAMPLE_SIZE, ExistingRow, ExplicitNull, PartialWrite,
+    Proposal, TableMisfit,
 };
 use crate::pipeline::check_sink;
 
 const FLAG: &str = "existing-row";
+const NULL_FLAG: &str = "null-clears";
 
-#[derive(Debug, Args)]
+#[derive(Clone, Copy, Debug, Args)]
 pub(in crate::cli) struct ExistingRowFlag {
     /// With --propose-columns: what a message does to the row with its key. replace, the default,
     /// overwrites the whole row, merge changes only the columns for which the message has a value, and
@@ -30,11 +31,38 @@ pub(in crate::cli) struct ExistingRowFlag {
     #[arg(id = "existing_row", long = FLAG, value_name = "CHOICE", requires = "propose_columns")]
     #[arg(value_parser = one_of(ExistingRow::ALL, ExistingRow::as_str), hide_possible_values = true)]
     pub(in crate::cli) choice: Option<ExistingRow>,
+    /// With --existing-row merge or update: a field that is null clears its column, and only an
+    /// absent field keeps the value
+    #[arg(long = NULL_FLAG, requires = "existing_row")]
+    null_clears: bool,
+}
+
+impl ExistingRowFlag {
+    pub(in crate::cli) const fn null(self) -> ExplicitNull {
+        if self.null_clears {
+            ExplicitNull::Clears
+        } else {
+            ExplicitNull::Keeps
+        }
+    }
+
+    /// Refuses `--null-clears` beside a choice to which it would make no difference.
+    pub(in crate::cli) fn check(self) -> Result<(), ExitCode> {
+        let cause = match self.choice.filter(|_| self.null_clears) {
+            Some(ExistingRow::Replace) => "with replace, a null clears its column anyway",
+            Some(ExistingRow::Partial(PartialWrite::Keep)) => "keep changes no existing row",
+            Some(ExistingRow::Partial(PartialWrite::Merge | PartialWrite::Update)) | None => {
+                return Ok(());
+            }
+        };
+        let text = format!("--{NULL_FLAG} is for merge and update; {cause}");
+        Err(fail(EXIT_USAGE, &text))
+    }
 }
 
 /// What the user has asked for.
 pub(in crate::cli) struct ProposalRequest<'a> {
-    pub(in crate::cli) existing_row: Option<ExistingRow>,
+    pub(in crate::cli) existing_row: ExistingRowFlag,
     pub(in crate::cli) command: CommandLine,
     /// The file that the command will write.
     pub(in crate::cli) out: &'a Path,
@@ -49,13 +77,13 @@ impl ProposalRequest<'_> {
         let proposer = ColumnProposer::open(&settings).map(|proposer| {
             proposer
                 .mirroring_buckets()
-                .with_row_choice(self.existing_row.is_some())
-                .needing_table(self.existing_row.is_some() || self.command.is_run())
+                .with_row_choice(self.existing_row.choice.is_some())
+                .needing_table(self.existing_row.choice.is_some() || self.command.is_run())
         });
         let proposal = columns::propose(proposer, &settings, DEFAULT_SAMPLE_SIZE)?;
         self.refuse_nested_row(&proposal)?;
         let mut text = draft.for_file();
-        match self.existing_row {
+        match self.existing_row.choice {
             Some(ExistingRow::Partial(write)) => {
                 self.add_statements(&mut text, sink, write, &proposal)?
             }
@@ -89,7 +117,7 @@ impl ProposalRequest<'_> {
 
     fn add_mirror(&self, text: &mut Text, sink: &str, proposal: &Proposal) -> Result<(), ExitCode> {
         self.require_fit(proposal)?;
-        let can_merge = proposal.statements(PartialWrite::Merge).is_ok();
+        let can_merge = self.can_write(proposal, PartialWrite::Merge);
         // `init` only warns, because its user can still read the file before any row changes.
         if let Some(erased) = proposal.erased.as_ref().filter(|_| self.command.is_run()) {
             let mut lines = vec![on_one_line(&erased.to_string())];
@@ -112,7 +140,7 @@ impl ProposalRequest<'_> {
             ));
         }
         columns::report_notes(proposal);
-        if self.existing_row.is_none() && can_merge {
+        if self.existing_row.choice.is_none() && can_merge {
             output::to_stderr(&match proposal.erased {
                 Some(_) => self.merge_advice(),
                 None => format!("To treat existing rows in another way, add --{FLAG}.\n"),
@@ -131,7 +159,7 @@ impl ProposalRequest<'_> {
     ) -> Result<(), ExitCode> {
         let choice = ExistingRow::Partial(write);
         let statements = proposal
-            .statements(write)
+            .statements(write, self.existing_row.null())
             .map_err(|obstacle| refuse(choice, &obstacle))?;
         // Only an insert needs the table's other columns.
         if write != PartialWrite::Update {
@@ -145,8 +173,33 @@ impl ProposalRequest<'_> {
         ));
         let notes = proposal.notes.iter().chain(&statements.notes);
         notes.for_each(|note| columns::note(note));
+        if write != PartialWrite::Keep && self.existing_row.null() == ExplicitNull::Keeps {
+            self.warn_of_ignored_nulls(&proposal.nulled_columns);
+        }
         text.add_statements(sink, &proposal.heading, &statements);
         Ok(())
+    }
+
+    fn can_write(&self, proposal: &Proposal, write: PartialWrite) -> bool {
+        proposal.statements(write, self.existing_row.null()).is_ok()
+    }
+
+    /// Some publishers send null for "unchanged", so only the user can decide.
+    fn warn_of_ignored_nulls(&self, columns: &[String]) {
+        if columns.is_empty() {
+            return;
+        }
+        let mut command = self.command.clone();
+        command.add(NULL_FLAG, None);
+        output::to_stderr(&format!(
+            "Warning: some messages have null where an earlier message of their key has a value. A null counts as \
+             a missing value, so these columns keep their old values: {}\n{}\n",
+            on_one_line(&columns.join(", ")),
+            advice(
+                "To let a null clear them",
+                &self.with_other_file(command, "nulls")
+            )
+        ));
     }
 
     /// A file that cannot run would only stand in the way of the corrected command.
@@ -159,7 +212,7 @@ impl ProposalRequest<'_> {
         if let Some(command) = self.with_probable_fields(misfit) {
             lines.push(advice("If you mean that", &command));
         }
-        if proposal.statements(PartialWrite::Update).is_ok() {
+        if self.can_write(proposal, PartialWrite::Update) {
             let purpose = "To change only rows that exist, which needs no further value";
             lines.push(advice(
                 purpose,
@@ -184,14 +237,21 @@ impl ProposalRequest<'_> {
     }
 
     fn merge_advice(&self) -> String {
-        let mut command = self.choosing(ExistingRow::Partial(PartialWrite::Merge));
-        // The file of the mirror will exist, and `init` replaces no file.
+        let command = self.choosing(ExistingRow::Partial(PartialWrite::Merge));
+        advice(
+            "To keep these values",
+            &self.with_other_file(command, "merge"),
+        ) + "\n"
+    }
+
+    /// The file of this command will exist, and no proposal replaces a file.
+    fn with_other_file(&self, mut command: CommandLine, suffix: &str) -> CommandLine {
         if self.out.as_os_str() != "-" {
             let stem = self.out.with_extension("");
             command.remove("output");
-            command.add("output", Some(&format!("{}-merge.toml", stem.display())));
+            command.add("output", Some(&format!("{}-{suffix}.toml", stem.display())));
         }
-        advice("To keep these values", &command) + "\n"
+        command
     }
 
     fn choosing(&self, choice: ExistingRow) -> CommandLine {

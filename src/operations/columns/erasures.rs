@@ -1,6 +1,7 @@
 //! Finds the values that a mirror would erase: those that a later message of the same key lacks.
 //!
-//! A field that is `null` does not count, because such a message means to clear the value.
+//! A field that is `null`, or within a `null`, is found separately: its message means to clear the
+//! value, which a merge does only with `--null-clears`.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -32,17 +33,18 @@ pub(super) struct ErasureSearch {
 struct FieldPresence {
     first_with_value: Option<u64>,
     last_without_field: Option<u64>,
+    last_with_null: Option<u64>,
 }
 
 impl ColumnProposer {
     /// Reads the sample again, because its key is known only after the first read.
-    pub(super) async fn erased_values(
+    pub(super) async fn search_erasures(
         &self,
         proposal: &Proposal,
         connection: &Connection,
         settings: &Settings,
         messages: u64,
-    ) -> Result<Option<ErasedValues>, NatsError> {
+    ) -> Result<ErasureSearch, NatsError> {
         let mut columns = self.table.values.clone();
         for column in proposal.columns.columns() {
             if columns.iter().all(|(name, _)| *name != column.name) {
@@ -54,7 +56,7 @@ impl ColumnProposer {
         let (key, mut others): (Vec<_>, Vec<_>) =
             columns.into_iter().partition(|(name, _)| is_key(name));
         if key.is_empty() {
-            return Ok(None);
+            return Ok(ErasureSearch::new(&[]));
         }
         let options = &self.table.options;
         others.retain(|(name, _)| options.get(name).is_none_or(|options| !options.insert_only));
@@ -70,7 +72,7 @@ impl ColumnProposer {
         };
         self.read_records(connection, settings, messages, add)
             .await?;
-        Ok(search.finish())
+        Ok(search)
     }
 }
 
@@ -89,37 +91,45 @@ impl ErasureSearch {
         let unseen = || vec![FieldPresence::default(); self.columns.len()];
         let fields = self.keys.entry(key).or_insert_with(unseen);
         for (field, (_, steps)) in fields.iter_mut().zip(&self.columns) {
-            match follow(payload, steps) {
-                Some("null") => {}
-                Some(_) => {
-                    let first = field.first_with_value.get_or_insert(sequence);
-                    *first = sequence.min(*first);
-                }
-                None => field.last_without_field = field.last_without_field.max(Some(sequence)),
+            let mut ways = (1..=steps.len()).filter_map(|length| steps.get(..length));
+            if ways.any(|way| follow(payload, way) == Some("null")) {
+                field.last_with_null = field.last_with_null.max(Some(sequence));
+            } else if follow(payload, steps).is_some() {
+                let first = field.first_with_value.get_or_insert(sequence);
+                *first = sequence.min(*first);
+            } else {
+                field.last_without_field = field.last_without_field.max(Some(sequence));
             }
         }
     }
 
-    pub(super) fn finish(self) -> Option<ErasedValues> {
-        let mut columns = Vec::new();
-        let mut sequences = Vec::new();
-        for (index, (name, _)) in self.columns.into_iter().enumerate() {
-            let fields = self.keys.values().filter_map(|fields| fields.get(index));
-            if let Some(sequence) = fields.filter_map(FieldPresence::erased_at).min() {
-                columns.push(name);
-                sequences.push(sequence);
-            }
-        }
+    pub(super) fn erased(&self) -> Option<ErasedValues> {
+        let (columns, sequences): (_, Vec<_>) =
+            self.after_value(|field| field.last_without_field).unzip();
         let sequence = sequences.into_iter().min()?;
         Some(ErasedValues { columns, sequence })
     }
-}
 
-impl FieldPresence {
-    fn erased_at(&self) -> Option<u64> {
-        let first_with_value = self.first_with_value?;
-        self.last_without_field
-            .filter(|sequence| *sequence > first_with_value)
+    pub(super) fn nulled_columns(&self) -> Vec<String> {
+        let columns = self.after_value(|field| field.last_with_null);
+        columns.map(|(name, _)| name).collect()
+    }
+
+    /// Returns each column for which the `last` message of some key follows a value, with the lowest
+    /// sequence of such a message.
+    fn after_value(
+        &self,
+        last: fn(&FieldPresence) -> Option<u64>,
+    ) -> impl Iterator<Item = (String, u64)> {
+        let follows_value = move |field: &FieldPresence| {
+            let first_with_value = field.first_with_value?;
+            last(field).filter(|sequence| *sequence > first_with_value)
+        };
+        let columns = self.columns.iter().enumerate();
+        columns.filter_map(move |(index, (name, _))| {
+            let fields = self.keys.values().filter_map(|fields| fields.get(index));
+            Some((name.clone(), fields.filter_map(follows_value).min()?))
+        })
     }
 }
 
@@ -140,7 +150,7 @@ mod tests {
     use super::*;
 
     /// Each message has its key, its sequence and its payload.
-    fn erased(messages: &[(&str, u64, &str)]) -> Option<(String, u64)> {
+    fn search(messages: &[(&str, u64, &str)]) -> ErasureSearch {
         let columns = [("a", "payload.a"), ("c", "payload.b.c"), ("s", "subject")];
         let columns =
             columns.map(|(name, from)| (name.to_owned(), RowExpression::parse(from).unwrap()));
@@ -148,8 +158,28 @@ mod tests {
         for (key, sequence, payload) in messages {
             search.add(vec![(*key).to_owned()], *sequence, payload);
         }
-        let erased = search.finish()?;
+        search
+    }
+
+    fn erased(messages: &[(&str, u64, &str)]) -> Option<(String, u64)> {
+        let erased = search(messages).erased()?;
         Some((erased.columns.join(" "), erased.sequence))
+    }
+
+    #[test]
+    fn a_null_or_a_null_parent_counts_only_after_a_value_of_its_key() {
+        let whole = r#"{"a":1,"b":{"c":2}}"#;
+        let nulls = r#"{"a":null,"b":null}"#;
+        let nulled = search(&[("x", 2, nulls), ("x", 1, whole)]);
+        assert_eq!(nulled.nulled_columns(), ["a", "c"]);
+        assert_eq!(nulled.erased(), None);
+        for harmless in [
+            [("x", 1, nulls), ("x", 2, whole)],
+            [("x", 1, whole), ("y", 2, nulls)],
+            [("x", 1, whole), ("x", 2, "{}")],
+        ] {
+            assert!(search(&harmless).nulled_columns().is_empty());
+        }
     }
 
     #[test]

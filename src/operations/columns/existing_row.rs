@@ -27,6 +27,15 @@ pub(crate) enum PartialWrite {
     Update,
 }
 
+/// What a field with the value `null` means to [`PartialWrite::Merge`] and [`PartialWrite::Update`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ExplicitNull {
+    /// The column keeps its value, as for an absent field.
+    Keeps,
+    /// The column is cleared, as in JSON Merge Patch.
+    Clears,
+}
+
 /// Why a choice is not possible. Each text follows the flag with its value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ChoiceObstacle {

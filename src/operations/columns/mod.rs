@@ -7,7 +7,7 @@
 //! `misfit` says why such a table would take no row, and `nested_row` finds rows within events.
 //! `payload_column` keeps the whole payload in a new table.
 //! `erasures` finds the values that a mirror would erase. `existing_row` has the alternatives to a
-//! mirror, and `statements` their SQL.
+//! mirror, `statements` their SQL, and `presence` the expressions for `--null-clears`.
 //! `replica` names what the copy of a source table will lack.
 //! `strays` keeps a few odd messages from spoiling the columns.
 //! `column_lines` and `text` hold and format the result, and `types` infers the types for `--column` flags.
@@ -31,6 +31,7 @@ mod lines;
 mod misfit;
 mod nested_row;
 mod payload_column;
+mod presence;
 mod proposal;
 mod replica;
 mod statements;
@@ -47,7 +48,7 @@ pub(crate) use self::addition::{AdditionError, AdditionPlan};
 pub(crate) use self::column_lines::ColumnLines;
 pub(crate) use self::config_edit::ConfigEdit;
 use self::existing::{TableFit, ledger_name, statement_ledger_name};
-pub(crate) use self::existing_row::{ChoiceObstacle, ExistingRow, PartialWrite};
+pub(crate) use self::existing_row::{ChoiceObstacle, ExistingRow, ExplicitNull, PartialWrite};
 pub(crate) use self::export::ExportProposal;
 pub(crate) use self::misfit::TableMisfit;
 use self::proposal::{MAX_DEPTH, MessageSample, SampledField};
@@ -289,9 +290,11 @@ impl ColumnProposer {
         let target = self.table_for_partial_writes(table, &proposal, settings, sample.has_changes);
         proposal.target =
             Some(target.map(|table| self.statement_target(table, &proposal, settings)));
-        if !self.has_row_choice && self.may_erase(&sample, settings) {
-            proposal.erased =
-                Box::pin(self.erased_values(&proposal, connection, settings, messages)).await?;
+        if self.may_erase(&sample, settings) {
+            let search =
+                Box::pin(self.search_erasures(&proposal, connection, settings, messages)).await?;
+            proposal.erased = search.erased().filter(|_| !self.has_row_choice);
+            proposal.nulled_columns = search.nulled_columns();
         }
         Ok(proposal)
     }

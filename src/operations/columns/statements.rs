@@ -5,16 +5,19 @@
 //! column, and in MySQL it changes whichever row conflicts in any unique index.
 
 use super::column_lines::{ColumnLine, ColumnLines};
-use super::existing_row::{ChoiceObstacle, PartialWrite};
+use super::existing_row::{ChoiceObstacle, ExplicitNull, PartialWrite};
+use super::presence::presence_expression;
 use super::text::Proposal;
 use crate::base::value::{ColumnOptions, DataType};
 use crate::message::proposal::column::ProposedColumn;
 use crate::message::proposal::names::{numbered, snake_case};
 use crate::sinks::TableOutline;
 use crate::sinks::catalog::{ColumnFallback, ExistingColumn, ExistingTable};
+use crate::sinks::column_defaults::with_column_values;
 
-const NULL_LIMIT: &str = "A null counts as a missing value, so a message cannot clear a column.";
-const REDRIVE_LIMIT: &str = "A redriven message can overwrite newer values.";
+const NULL_LIMIT: &str = "A null counts as a missing value, so a message cannot clear a column. --null-clears changes that.";
+const PRESENCE_RULE: &str = "A null clears a column, or gives a NOT NULL column its default. The parameter \
+    NAME is true if the message has the field, and must never be false; NAME_value has the value.";
 const INSERT_LIMITS: [&str; 2] = [
     "For a missing row, a message without all the values that the table requires becomes a dead letter.",
     "The INSERT repeats the defaults of the table. If you change a default, change it here too.",
@@ -26,8 +29,11 @@ const WAIT_LIMIT: &str = "A missing row holds the pipeline for delivery.retry.ma
 #[derive(Debug)]
 pub(crate) struct ProposedStatements {
     pub(crate) write: PartialWrite,
+    null: ExplicitNull,
     /// The names of the key's columns in the table.
     pub(crate) key: Vec<String>,
+    /// The value of `merge_key`. Empty if no statement changes an existing row.
+    pub(crate) merge_key: Vec<String>,
     pub(crate) ledger: String,
     /// The value of `sql`, in TOML.
     pub(crate) sql: String,
@@ -49,6 +55,8 @@ pub(super) struct StatementTarget {
 struct Parameter<'a> {
     column: &'a ExistingColumn,
     entry: ProposedColumn,
+    /// With `--null-clears`: the entry that is true if the message has the field.
+    presence: Option<ProposedColumn>,
     is_key: bool,
     is_updated: bool,
 }
@@ -66,19 +74,25 @@ impl PartialWrite {
             }
         }
     }
+}
 
+impl ProposedStatements {
     /// Returns a sentence for each limit.
-    pub(crate) fn limits(self) -> Vec<&'static str> {
-        match self {
-            Self::Merge => [&[NULL_LIMIT, REDRIVE_LIMIT][..], &INSERT_LIMITS].concat(),
-            Self::Keep => {
+    pub(crate) fn limits(&self) -> Vec<&'static str> {
+        let of_null = match self.null {
+            ExplicitNull::Keeps => NULL_LIMIT,
+            ExplicitNull::Clears => PRESENCE_RULE,
+        };
+        match self.write {
+            PartialWrite::Merge => [&[of_null][..], &INSERT_LIMITS].concat(),
+            PartialWrite::Keep => {
                 let own = [
                     "A null counts as a missing value, and gets the column's default.",
                     "A redriven message changes nothing if a newer message has inserted its row.",
                 ];
                 [own, INSERT_LIMITS].concat()
             }
-            Self::Update => vec![NULL_LIMIT, REDRIVE_LIMIT, WAIT_LIMIT],
+            PartialWrite::Update => vec![of_null, WAIT_LIMIT],
         }
     }
 }
@@ -89,10 +103,14 @@ impl StatementTarget {
     pub(super) fn statements(
         &self,
         write: PartialWrite,
+        null: ExplicitNull,
         mirror: &Proposal,
     ) -> Result<ProposedStatements, ChoiceObstacle> {
         let key = self.key(mirror)?;
-        let parameters = self.parameters(mirror, &key)?;
+        let mut parameters = self.parameters(mirror, &key)?;
+        if null == ExplicitNull::Clears {
+            add_presence(&mut parameters);
+        }
         let insert = format!("  {},\n", toml::Value::from(self.insert(&parameters)));
         let update = self.update(&parameters).map(toml::Value::from);
         let statements = match (write, update) {
@@ -107,8 +125,16 @@ impl StatementTarget {
             self.unwritten_columns(&parameters),
             self.bypassed_sequences(write, &parameters),
         ];
+        let merge_key = parameters
+            .iter()
+            .filter(|parameter| parameter.is_key && write != PartialWrite::Keep)
+            .map(|parameter| parameter.entry.name.clone())
+            .collect();
         let mut lines = ColumnLines::default();
         for parameter in parameters {
+            if let Some(presence) = parameter.presence {
+                lines.add(presence);
+            }
             lines.add(parameter.entry);
         }
         for line in mirror.columns.lines() {
@@ -120,6 +146,8 @@ impl StatementTarget {
         }
         Ok(ProposedStatements {
             write,
+            null,
+            merge_key,
             key: key.iter().map(|column| column.name.clone()).collect(),
             ledger: self.ledger.clone(),
             sql: format!("[\n{statements}]"),
@@ -213,6 +241,7 @@ impl StatementTarget {
             parameters.push(Parameter {
                 column,
                 entry: ProposedColumn::new(&name, &entry.from, options),
+                presence: None,
                 is_key,
                 is_updated: !(is_key || entry.options.insert_only || column.sql.is_identity),
             });
@@ -226,11 +255,7 @@ impl StatementTarget {
             Some(parameter.column.sql.quoted_name.clone())
         });
         let values = join(parameters, ", ", |parameter| {
-            let name = &parameter.entry.name;
-            Some(match &parameter.column.sql.default {
-                Some(default) if !parameter.is_key => format!("coalesce(:{name}, ({default}))"),
-                Some(_) | None => format!(":{name}"),
-            })
+            Some(self.value_or_default(parameter, parameters, 0))
         });
         let mut columns = parameters.iter().map(|parameter| parameter.column);
         let overriding = if columns.any(|column| column.sql.is_identity) {
@@ -250,17 +275,79 @@ impl StatementTarget {
         )
     }
 
+    /// Returns the SQL for the value in a new row. `depth` counts the defaults that have led here.
+    fn value_or_default(&self, of: &Parameter<'_>, all: &[Parameter<'_>], depth: usize) -> String {
+        let name = &of.entry.name;
+        match self.default(of.column, all, depth) {
+            Some(default) if !of.is_key => format!("coalesce(:{name}, ({default}))"),
+            Some(_) | None => format!(":{name}"),
+        }
+    }
+
+    fn default(&self, of: &ExistingColumn, all: &[Parameter<'_>], depth: usize) -> Option<String> {
+        let default = of.sql.default.as_ref()?;
+        if !self.table.sql.has_columns_in_defaults {
+            return Some(default.clone());
+        }
+        Some(with_column_values(default, depth, |name, depth| {
+            let column = self.table.column(name)?;
+            Some(match all.iter().find(|other| other.column.name == name) {
+                Some(parameter) => self.value_or_default(parameter, all, depth),
+                None => (self.default(column, all, depth)).unwrap_or_else(|| "NULL".to_owned()),
+            })
+        }))
+    }
+
     /// Returns `None` if no column can change.
     fn update(&self, parameters: &[Parameter<'_>]) -> Option<String> {
         let changes = join(parameters, ",\n      ", |parameter| {
             let column = &parameter.column.sql.quoted_name;
-            let change = format!("{column} = coalesce(:{}, {column})", parameter.entry.name);
-            parameter.is_updated.then_some(change)
+            let name = &parameter.entry.name;
+            let Some(ProposedColumn { name: is_set, .. }) = &parameter.presence else {
+                let change = format!("{column} = coalesce(:{name}, {column})");
+                return parameter.is_updated.then_some(change);
+            };
+            let value = if parameter.column.is_nullable {
+                format!(":{name}")
+            } else {
+                self.value_or_default(parameter, parameters, 0)
+            };
+            Some(format!(
+                "{column} = CASE WHEN :{is_set} THEN {value} ELSE {column} END"
+            ))
         });
         let table = &self.table.sql.quoted_name;
         let has_key = key_condition(parameters);
         (!changes.is_empty())
             .then(|| format!("    UPDATE {table} SET\n      {changes}\n    WHERE {has_key}"))
+    }
+}
+
+/// Gives each updated field of the payload a second parameter, which marks that the field is there.
+///
+/// The marker takes over the plain name. The ledger knows the newest message of a parameter by its
+/// name, so it goes on guarding the column when a user adds or removes `--null-clears`.
+fn add_presence(parameters: &mut [Parameter<'_>]) {
+    let mut names: Vec<_> = parameters
+        .iter()
+        .map(|parameter| parameter.entry.name.clone())
+        .collect();
+    for parameter in parameters
+        .iter_mut()
+        .filter(|parameter| parameter.is_updated)
+    {
+        let entry = &mut parameter.entry;
+        let Some(expression) = presence_expression(&entry.from) else {
+            continue;
+        };
+        let options = ColumnOptions {
+            data_type: Some(DataType::Boolean),
+            ..ColumnOptions::default()
+        };
+        parameter.presence = Some(ProposedColumn::new(&entry.name, &expression, options));
+        let is_taken = |name: &str| names.iter().any(|other| other == name);
+        entry.name = numbered(format!("{}_value", entry.name), is_taken);
+        names.push(entry.name.clone());
     }
 }
 

@@ -1,4 +1,4 @@
-use super::existing_row::{ChoiceObstacle, PartialWrite};
+use super::existing_row::{ChoiceObstacle, ExplicitNull, PartialWrite};
 use super::existing_tests::{FitScenario, table};
 use super::statements::{ProposedStatements, StatementTarget};
 use crate::base::value::ColumnOptions;
@@ -7,6 +7,15 @@ use crate::sinks::TableOutline;
 
 fn statements(
     write: PartialWrite,
+    definitions: &str,
+    outline: TableOutline,
+) -> Result<ProposedStatements, ChoiceObstacle> {
+    statements_with(write, ExplicitNull::Keeps, definitions, outline)
+}
+
+fn statements_with(
+    write: PartialWrite,
+    null: ExplicitNull,
     definitions: &str,
     outline: TableOutline,
 ) -> Result<ProposedStatements, ChoiceObstacle> {
@@ -23,7 +32,7 @@ fn statements(
         outline,
         ledger: "applied".to_owned(),
     };
-    target.statements(write, &mirror)
+    target.statements(write, null, &mirror)
 }
 
 /// The setting `sql`, read as TOML, with each statement on one line.
@@ -58,11 +67,26 @@ fn each_choice_has_its_statements_and_all_have_the_same_parameters() {
             proposed.sql.contains("must_match"),
             write == PartialWrite::Update
         );
+        assert_eq!(proposed.merge_key.is_empty(), write == PartialWrite::Keep);
         let parameters = r#"id = { from = "payload.id", type = "text", required = true }
 state = { from = "payload.state", type = "text" }
 "#;
         assert!(proposed.parameters.to_string().starts_with(parameters));
     }
+}
+
+#[test]
+fn where_a_null_clears_the_marker_of_a_field_has_the_plain_name() {
+    let (write, null) = (PartialWrite::Update, ExplicitNull::Clears);
+    let definitions = "Order-No primary, state";
+    let proposed = statements_with(write, null, definitions, TableOutline::default()).unwrap();
+    assert_eq!(
+        sql_of(&proposed),
+        [
+            "UPDATE [t] SET [state] = CASE WHEN :state THEN :state_value ELSE [state] END WHERE [Order-No] = :order_no"
+        ]
+    );
+    assert_eq!(proposed.merge_key, ["order_no"]);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 
 use super::column_lines::ColumnLines;
 use super::erasures::ErasedValues;
-use super::existing_row::{ChoiceObstacle, PartialWrite};
+use super::existing_row::{ChoiceObstacle, ExplicitNull, PartialWrite};
 use super::misfit::TableMisfit;
 use super::statements::{ProposedStatements, StatementTarget};
 use crate::base::text::on_one_line;
@@ -47,6 +47,8 @@ pub(crate) struct Proposal {
     pub(crate) misfit: Option<TableMisfit>,
     /// The values that the sample's own messages would erase, because of `key`.
     pub(crate) erased: Option<ErasedValues>,
+    /// The columns for which a key of the sample has a value, and later a null.
+    pub(crate) nulled_columns: Vec<String>,
     /// What [`statements`](Self::statements) needs. `None` unless it is the result of a sample.
     pub(super) target: Option<Result<StatementTarget, ChoiceObstacle>>,
 }
@@ -64,9 +66,10 @@ impl Proposal {
     pub(crate) fn statements(
         &self,
         write: PartialWrite,
+        null: ExplicitNull,
     ) -> Result<ProposedStatements, ChoiceObstacle> {
         match &self.target {
-            Some(Ok(target)) => target.statements(write, self),
+            Some(Ok(target)) => target.statements(write, null, self),
             Some(Err(obstacle)) => Err(obstacle.clone()),
             None => Err(ChoiceObstacle::NoTable),
         }

@@ -55,6 +55,7 @@ impl ProposalFlags {
 
 pub(super) fn run(arguments: &Arguments, until: Option<Until>) -> Done {
     let request = &arguments.proposal;
+    request.existing_row.check()?;
     let flags = arguments.format.add_to(&arguments.flags);
     let mut names = flags.stream().into_iter().chain(flags.table());
     if names.any(|name| name.contains('*')) {
@@ -98,7 +99,10 @@ fn continue_with_saved_file(request: &ProposalFlags, draft: &mut Draft) -> Resul
         return Err(fail(EXIT_CONFIG, &text));
     };
     let command = SavedFile::of_text(&draft.for_file());
-    if let Some(difference) = saved.job_difference(&command, request.existing_row.choice) {
+    let difference = saved.job_difference(&command, request.existing_row.choice);
+    if let Some(difference) =
+        difference.or_else(|| saved.null_difference(request.existing_row.null()))
+    {
         let text = format!(
             "{name} exists, and is for {difference}. For a second pipeline, name a new file with --output. To propose \
              again, move the file away, and compare the new columns with its lines: a proposal matches an existing \

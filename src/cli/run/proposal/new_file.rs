@@ -33,7 +33,7 @@ pub(super) fn save(
     let command = flags.require_column_types(draft)?;
     draft.warn_of_destination();
     let proposal_request = ProposalRequest {
-        existing_row: request.existing_row.choice,
+        existing_row: request.existing_row,
         command,
         out: request.path(),
     };

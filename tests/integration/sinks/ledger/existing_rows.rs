@@ -200,8 +200,12 @@ async fn statements_store_each_type_as_a_mirror_does(database: &Database) {
         json!({ "id": 3 }),
     ];
     let mut tables = Vec::new();
-    for (choice, events) in [("replace", &states[..]), ("merge", &events[..])] {
-        let table = format!("kinds_{choice}");
+    for (choice, events) in [
+        ("replace", &states[..]),
+        ("merge", &events[..]),
+        ("merge --null-clears", &events[..]),
+    ] {
+        let table = format!("kinds_{}", tables.len());
         let columns = common.replace('"', database.pick(["\"", "`", "\""]));
         database
             .create(&format!("{table} (id int PRIMARY KEY, {columns}, {own})"))
@@ -226,11 +230,41 @@ async fn statements_store_each_type_as_a_mirror_does(database: &Database) {
         );
     }
     assert_eq!(tables[0], tables[1]);
+    assert_eq!(tables[0], tables[2]);
     assert!(
         tables[1][1].contains("|9007199254740993|19.99|"),
         "{tables:?}"
     );
     assert!(tables[1][2].contains("|it's :a|"), "{tables:?}");
+}
+
+async fn a_default_can_be_empty_or_read_other_columns_in_mysql(database: &Database) {
+    for choice in ["replace", "merge", "keep"] {
+        let table = format!("defaults_{choice}");
+        let columns = "id int PRIMARY KEY, n int DEFAULT 4, unsent int DEFAULT 1, \
+            twice int DEFAULT (n * 2), more int DEFAULT (twice + unsent), note varchar(9) NOT NULL DEFAULT ''";
+        database.create(&format!("{table} ({columns})")).await;
+        let shell = Shell::new(ServerKind::New).await;
+        for event in [
+            json!({ "id": 1, "n": 1, "twice": 7, "more": 9, "note": "a" }),
+            json!({ "id": 2, "n": 3 }),
+            json!({ "id": 3 }),
+        ] {
+            shell.client.publish("orders.a", event.to_string()).await;
+        }
+        let line = format!(
+            "{}; {} && jetsink run --dlq-init --until-end",
+            database.export_password(),
+            init(database, &table, choice)
+        );
+        assert_ended(&shell.run(&line).await, 0, " 0 dead letters");
+        let rows = database.sql(&format!("SELECT * FROM {table}")).await;
+        assert_eq!(
+            rows,
+            ["1|1|1|7|9|a", "2|3|1|6|7|", "3|4|1|8|9|"],
+            "{choice}"
+        );
+    }
 }
 
 async fn run_cases(database: &Database) {
@@ -250,7 +284,12 @@ async fn on_postgres() {
 
 #[tokio::test]
 async fn on_mysql() {
-    Box::pin(run_cases(&Database::Mysql(Mysql::start().await))).await;
+    let database = Database::Mysql(Mysql::start().await);
+    Box::pin(run_cases(&database)).await;
+    Box::pin(a_default_can_be_empty_or_read_other_columns_in_mysql(
+        &database,
+    ))
+    .await;
 }
 
 #[tokio::test]
