@@ -2,12 +2,14 @@
 
 mod application;
 mod backlog;
+mod changed_choices;
 mod commands;
 mod crashes;
 mod existing_rows;
 mod failures;
 mod format;
 mod jobs;
+mod late_messages;
 mod locks;
 mod lost_commits;
 mod missing_parents;
@@ -133,6 +135,7 @@ async fn run_cases(database: &Database) {
     replica::a_view_is_refused_and_a_trigger_is_off_or_named(database).await;
     lost_commits::a_running_sink_notices_once(database).await;
     format::version_1_is_continued(database).await;
+    format::the_writers_of_version_1_are_read_and_written(database).await;
     Box::pin(commands::old_entries_are_pruned_and_their_messages_refused(
         database,
     ))

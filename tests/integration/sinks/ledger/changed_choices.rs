@@ -1,0 +1,148 @@
+//! A user changes `--existing-row`, `--null-clears` or `merge_key`, and follows the printed advice.
+
+use serde_json::json;
+
+use super::Database;
+use crate::support::ServerKind;
+use crate::support::audit::lose_next;
+use crate::support::shell::{Shell, assert_ended};
+
+struct Shop {
+    database: Database,
+    shell: Shell,
+}
+
+impl Shop {
+    /// The table refuses the status `taken` until the row 0 is deleted.
+    async fn with_events(events: &[serde_json::Value]) -> Self {
+        let database = Database::sqlite();
+        let definition = "orders (id integer PRIMARY KEY, status text UNIQUE, note text)";
+        database.create(definition).await;
+        let blocker = "INSERT INTO orders VALUES (0, 'taken', NULL)";
+        database.sql(blocker).await;
+        let shell = Shell::new(ServerKind::New).await;
+        for event in events {
+            shell.client.publish("orders.a", event.to_string()).await;
+        }
+        Self { database, shell }
+    }
+
+    fn command(&self, verb: &str, flags: &str) -> String {
+        let address = self.database.address();
+        format!(
+            "jetsink {verb} --stream ORDERS --to {address} --durable w --propose-columns {flags}"
+        )
+    }
+
+    async fn succeeds(&self, line: &str) -> String {
+        self.shell.run(line).await.assert_success().combined()
+    }
+
+    async fn rows(&self) -> Vec<String> {
+        self.database.sql("SELECT * FROM orders WHERE id > 0").await
+    }
+}
+
+#[tokio::test]
+async fn the_printed_null_clears_keeps_guarding_the_values_of_the_earlier_file() {
+    let shop = Shop::with_events(&[
+        json!({ "id": 1, "status": "taken", "note": "old" }),
+        json!({ "id": 1, "status": "shipped" }),
+        json!({ "id": 2, "note": "open" }),
+        json!({ "id": 2, "note": null }),
+    ])
+    .await;
+    let line = shop.command("run", "--until-end --existing-row merge");
+    let said = shop.succeeds(&line).await;
+    assert!(said.contains("keep their old values: note\n"), "{said}");
+    assert_eq!(shop.rows().await, ["1|shipped|", "2||open"]);
+    let ignored = shop.shell.run(&format!("{line} --null-clears")).await;
+    assert_ended(&ignored, 78, "without --null-clears");
+
+    let cleared = json!({ "id": 2, "note": null }).to_string();
+    shop.shell.client.publish("orders.a", cleared).await;
+    let advice = said.lines().find(|line| line.contains("-nulls.toml"));
+    let said = shop.succeeds(advice.unwrap()).await;
+    assert!(!said.contains("old values"), "{said}");
+    shop.database.sql("DELETE FROM orders WHERE id = 0").await;
+    shop.succeeds("jetsink dlq redrive -c jetsink-nulls.toml --through-pipeline --yes")
+        .await;
+    assert_eq!(shop.rows().await, ["1|shipped|old", "2||"]);
+
+    for choice in ["keep", "replace"] {
+        let line = shop.command("init", &format!("--existing-row {choice} --null-clears"));
+        assert_ended(&shop.shell.run(&line).await, 2, "is for merge and update");
+    }
+}
+
+#[tokio::test]
+async fn each_preview_warns_until_a_file_gets_its_merge_key() {
+    let shop = Shop::with_events(&[json!({ "id": 1, "status": "taken" })]).await;
+    shop.succeeds(&shop.command("init", "--existing-row merge"))
+        .await;
+    shop.succeeds(
+        "grep -v ^merge_key jetsink.toml >old.toml && jetsink run -c old.toml --dlq-init --until-end",
+    )
+    .await;
+    shop.shell.client.publish("orders.a", r#"{"id":2}"#).await;
+    lose_next(&shop.shell.client, "ORDERS").await;
+    shop.succeeds("jetsink run --stream ORDERS --to ./archive --until-end")
+        .await;
+    for (preview, code) in [
+        ("dlq redrive --dry-run", 0),
+        ("dlq redrive", 1),
+        ("restore --from archive --through-pipeline --dry-run", 0),
+        ("audit --repair 2", 1),
+    ] {
+        for (file, warnings) in [("old.toml", 1), ("jetsink.toml", 0)] {
+            let line = format!("jetsink {preview} -c {file}");
+            let ran = shop.shell.run(&line).await;
+            let found = ran.err.matches("a counter must not get it").count();
+            assert_eq!((ran.code, found), (Some(code), warnings), "{}", ran.err);
+        }
+    }
+
+    // The ledger of the earlier file gets its third table, and repeats no message.
+    let check = shop.shell.run("jetsink check --connect").await.combined();
+    assert!(
+        check.contains("_merge for merge_key") && !check.contains("destination_new"),
+        "{check}"
+    );
+    shop.succeeds("jetsink audit --repair 2 --yes").await;
+    assert_eq!(shop.rows().await, ["2||"]);
+}
+
+#[tokio::test]
+async fn an_audit_advises_a_repair_only_from_the_lowest_entry_of_the_ledger() {
+    let shop = Shop::with_events(&[json!({ "id": 1, "status": "pending" })]).await;
+    shop.succeeds(&shop.command("run", "--until-end -o replace.toml"))
+        .await;
+    let merge = shop.command("run", "--until-end --existing-row merge");
+    shop.succeeds(&merge).await;
+    let advice = async |flags: &str| {
+        let audit = shop.shell.run(&format!("jetsink audit {flags}")).await;
+        assert_eq!(audit.code, Some(1), "{}", audit.combined());
+        let text = audit.text();
+        let range = text.split_once("--repair ").map(|(_, range)| range.trim());
+        (
+            range.map(str::to_owned),
+            text.contains("No repair is advised"),
+        )
+    };
+    assert_eq!(advice("").await, (None, true));
+
+    for status in ["paid", "shipped"] {
+        let event = json!({ "id": 1, "status": status }).to_string();
+        shop.shell.client.publish("orders.a", event).await;
+        if status == "paid" {
+            shop.succeeds(&merge).await;
+            assert_eq!(advice("").await, (None, true));
+        }
+    }
+    lose_next(&shop.shell.client, "ORDERS").await;
+    assert_eq!(advice("").await, (Some("3".to_owned()), true));
+    assert_eq!(advice("--sequence 3").await, (Some("3".to_owned()), false));
+
+    shop.succeeds("jetsink audit --repair 1..3 --yes").await;
+    assert_eq!(shop.rows().await, ["1|shipped|"]);
+}
