@@ -3,7 +3,7 @@
 
 use std::io::{self, Read};
 
-use flate2::bufread::MultiGzDecoder;
+use flate2::bufread::GzDecoder;
 
 use super::error::{DecodeCause, DecodeFailure};
 
@@ -13,16 +13,25 @@ const USUAL_WINDOW_LOG: u32 = 23;
 
 pub(super) fn gzip(input: &[u8], limit: usize) -> Result<Vec<u8>, DecodeFailure> {
     let mut rest = input;
-    let body = read_up_to(MultiGzDecoder::new(&mut rest), limit);
-    body.map_err(|cause| cause.at(input.len() - rest.len()))
+    let mut body = Vec::new();
+    loop {
+        let member = append_up_to(GzDecoder::new(&mut rest), limit, &mut body);
+        member.map_err(|cause| cause.at(input.len() - rest.len()))?;
+        // Writers of fixed blocks pad with zeros, which the tool gzip ignores too.
+        if rest.iter().all(|byte| *byte == 0) {
+            return Ok(body);
+        }
+    }
 }
 
 pub(super) fn zstd(input: &[u8], limit: usize) -> Result<Vec<u8>, DecodeFailure> {
     let mut rest = input;
-    let body = zstd_decoder(&mut rest, limit)
+    let mut body = Vec::new();
+    let frames = zstd_decoder(&mut rest, limit)
         .map_err(|error| cause_of(&error))
-        .and_then(|decoder| read_up_to(decoder, limit));
-    body.map_err(|cause| cause.at(input.len() - rest.len()))
+        .and_then(|decoder| append_up_to(decoder, limit, &mut body));
+    frames.map_err(|cause| cause.at(input.len() - rest.len()))?;
+    Ok(body)
 }
 
 fn zstd_decoder(input: impl io::BufRead, limit: usize) -> io::Result<impl Read> {
@@ -32,16 +41,15 @@ fn zstd_decoder(input: impl io::BufRead, limit: usize) -> io::Result<impl Read> 
     Ok(decoder)
 }
 
-/// Reads the decoder's whole output. Fails if the output exceeds `limit` bytes.
-fn read_up_to(decoder: impl Read, limit: usize) -> Result<Vec<u8>, DecodeCause> {
-    let mut body = Vec::new();
-    let mut bounded = decoder.take(limit as u64);
+/// Appends the decoder's whole output. Fails if `body` would exceed `limit` bytes.
+fn append_up_to(decoder: impl Read, limit: usize, body: &mut Vec<u8>) -> Result<(), DecodeCause> {
+    let mut bounded = decoder.take(limit.saturating_sub(body.len()) as u64);
     bounded
-        .read_to_end(&mut body)
+        .read_to_end(body)
         .map_err(|error| cause_of(&error))?;
     // If the body has exactly the size of the limit, this read also verifies the checksum.
     match bounded.into_inner().read(&mut [0]) {
-        Ok(0) => Ok(body),
+        Ok(0) => Ok(()),
         Ok(_) => Err(DecodeCause::TooLarge),
         Err(error) => Err(cause_of(&error)),
     }

@@ -49,6 +49,19 @@ fn damaged_gzip_is_refused() {
 }
 
 #[test]
+fn zeros_after_the_last_gzip_member_are_ignored() {
+    let members = [gzip(b"[1,"), gzip(b"2]")].concat();
+    let padded = [&members[..], &[0; 512]].concat();
+    assert_eq!(outcome(&decoder(Encoding::Gzip, 5), &padded), "[1,2]");
+    let too_large = outcome(&decoder(Encoding::Gzip, 4), &padded);
+    assert!(too_large.starts_with("gzip: "), "{too_large}");
+    for damaged in [[&padded[..], &members].concat(), vec![0; 512]] {
+        let error = outcome(&decoder(Encoding::Gzip, LIMIT), &damaged);
+        assert!(error.contains("invalid gzip header"), "{error}");
+    }
+}
+
+#[test]
 fn damaged_zstd_is_refused() {
     let whole = zstd_with_window(10);
     for (body, expected) in [
