@@ -36,6 +36,9 @@ impl Settings {
         {
             collect(value, &key.kind, &join("sink", name), &mut found);
         }
+        // A table can be in another kind of storage, or get the keys for it from its catalog.
+        let of_storage = format!("sink.{name}.storage.");
+        found.retain(|(key, _)| !key.starts_with(&of_storage));
         found
     }
 }

@@ -138,6 +138,20 @@ async fn a_backfill_in_a_terminal_exits_and_names_the_variable() {
 }
 
 #[tokio::test]
+async fn a_backfill_in_a_terminal_does_not_need_the_keys_for_the_storage_of_iceberg() {
+    let shell = shell_with_order().await;
+    let settings = "catalog = 'http://ADDRESS'; table = 't'; storage.access_key_id = 'MADEUP'";
+    configure(
+        &shell,
+        &("iceberg", settings, "storage.secret_access_key_env"),
+    );
+    let mut terminal = shell.on_terminal(BACKFILL);
+    terminal.shows("refused").await;
+    terminal.signal(Signal::TERM);
+    assert_eq!(terminal.ends().await, Some(1), "{}", terminal.text());
+}
+
+#[tokio::test]
 async fn a_backfill_of_a_script_waits_for_the_variable() {
     let shell = shell_with_order().await;
     for secret in AWAITED {
