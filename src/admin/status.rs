@@ -13,7 +13,7 @@ use super::human;
 use super::partition_status::PartitionRole;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::diagnostics::watcher_remedy::for_watcher;
-use crate::diagnostics::{NotReady, Warning};
+use crate::diagnostics::{NotReady, Warning, row_of};
 use crate::telemetry::{ActiveCondition, Health, Metrics, Role, VERSION};
 
 /// What never changes while the daemon runs.
@@ -197,7 +197,13 @@ impl Status {
             .map(|(warning, why)| Reason::new(warning.as_str(), why, warning.remedy()))
             .collect();
         for problem in reasons.iter_mut().chain(&mut warnings) {
-            if let Some(remedy) = health.setup().remedy_for(&problem.reason) {
+            // The remedy for a known cause outranks the remedy for the set-up.
+            let is_usual = row_of(&problem.reason).is_some_and(|row| row.remedy == problem.remedy);
+            if let Some(remedy) = health
+                .setup()
+                .remedy_for(&problem.reason)
+                .filter(|_| is_usual)
+            {
                 problem.remedy = remedy.into();
             }
             problem.add_redrive_advice(health);

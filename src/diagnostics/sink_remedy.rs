@@ -8,7 +8,7 @@ use crate::base::tls::VERSION_1_REMEDY;
 /// Words or error codes of the operating system, a library or a server, in lower case, and the
 /// remedy for a sink that reports them. The first match applies. jetsink's own words do not belong
 /// here, because anybody may reword them.
-static SINK_CAUSES: [(&[&str], Advice); 11] = [
+static SINK_CAUSES: [(&[&str], Advice); 13] = [
     (
         &[
             "too many connections",
@@ -74,6 +74,16 @@ static SINK_CAUSES: [(&[&str], Advice); 11] = [
         &["authentication failed"],
         Plain("Check the user name and the password that the sink uses."),
     ),
+    (
+        &["status 401"],
+        Plain("Check the credentials that the sink sends, such as its token, password or API key."),
+    ),
+    (
+        &["status 429"],
+        Plain(
+            "The destination asks for fewer requests, and jetsink keeps retrying. To stay below its quota, set delivery.rate_limit.",
+        ),
+    ),
 ];
 
 impl NotReady {
@@ -82,7 +92,10 @@ impl NotReady {
         if connection_limit::is_of_nats(detail) {
             return connection_limit::NATS_REMEDY.to_owned();
         }
-        let is_of_sink = matches!(self, Self::SinkDown | Self::SinkPlaceDown);
+        let is_of_sink = matches!(
+            self,
+            Self::SinkDown | Self::SinkPlaceDown | Self::MessagesWaiting
+        );
         for_sink(detail)
             .filter(|_| is_of_sink)
             .unwrap_or_else(|| self.remedy().to_owned())
@@ -103,6 +116,16 @@ pub(crate) fn for_sink(detail: &str) -> Option<String> {
     advice_for(detail).map(|advice| advice.render(PipelineForm::File(None)))
 }
 
+/// The HTTP status of an error that the detail of a failure names.
+pub(crate) fn error_status_in(detail: &str) -> Option<u16> {
+    let (_, rest) = detail.split_once("status ")?;
+    let digits = rest.split(|sign: char| !sign.is_ascii_digit()).next()?;
+    digits
+        .parse()
+        .ok()
+        .filter(|status| (400..600).contains(status))
+}
+
 /// A remedy in the form in which it follows a semicolon.
 pub(crate) fn as_clause(remedy: &str) -> String {
     let mut characters = remedy.trim_end_matches('.').chars();
@@ -117,7 +140,11 @@ mod tests {
     #[test]
     fn only_a_failure_of_the_sink_gets_a_remedy_for_the_sink() {
         let refused = "Connection refused";
-        for reason in [NotReady::SinkDown, NotReady::SinkPlaceDown] {
+        for reason in [
+            NotReady::SinkDown,
+            NotReady::SinkPlaceDown,
+            NotReady::MessagesWaiting,
+        ] {
             assert!(reason.remedy_for(refused).contains("[sink]"));
             assert_eq!(reason.remedy_for("no such table"), reason.remedy());
         }
@@ -146,6 +173,8 @@ mod tests {
             ("password authentication failed", "the password"),
             ("any words (SQLSTATE 53300)", "pooler"),
             ("any words (error 1040)", "pooler"),
+            ("responds with status 401", "credentials"),
+            ("responds with status 429", "rate_limit"),
         ] {
             let remedy = for_sink(detail).unwrap();
             assert!(remedy.contains(expected), "{detail}: {remedy}");

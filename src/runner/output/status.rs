@@ -9,22 +9,27 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::Output;
+use crate::diagnostics::sink_remedy::error_status_in;
 use crate::disposition::RetryCause;
 use crate::runner::modes::ActiveModes;
 use crate::runner::retry::{HoldReason, describe_parent_wait};
 
 /// Advice for readiness. Messages with unclear errors can fill the memory, and then no good message
 /// can show that the sink works.
-fn unclear_errors_advice(has_retry_limit: bool) -> String {
+fn unclear_errors_advice(error: &str, has_retry_limit: bool) -> String {
     let with_limit = if has_retry_limit {
         ""
     } else {
         "with delivery.retry.limit, "
     };
+    let as_refusal = error_status_in(error).map_or_else(String::new, |status| {
+        format!(
+            " or, for an HTTP endpoint, with their status as a refusal: statuses = {{ {status} = \"refused\" }}"
+        )
+    });
     format!(
         "jetsink waits as in an outage. If the messages are wrong instead, restart it \
-         {with_limit}with a policy that rejects them or, for an HTTP endpoint, with their status \
-         as a refusal: statuses = {{ 500 = \"refused\" }}"
+         {with_limit}with a policy that rejects them{as_refusal}"
     )
 }
 
@@ -221,7 +226,8 @@ impl Output {
             }
             let mut causes = self.queues.failed().map(|retry| retry.history.cause());
             if causes.any(|cause| cause == Some(RetryCause::Unclear)) {
-                let advice = unclear_errors_advice(self.context.settings.retry.limit.is_some());
+                let advice =
+                    unclear_errors_advice(&error, self.context.settings.retry.limit.is_some());
                 return Some(format!("{error}; {advice}").into());
             }
             Some(error)
