@@ -81,7 +81,8 @@ impl Access {
             Self::ReadAndWrite => Finding::info(
                 Code::SinkGuarantee,
                 format!(
-                    "jetsink can put, get and list objects in {url}, so it stores each message once"
+                    "jetsink can put, get and list objects in {url}, so it stores each message once, unless \
+                     several daemons share the durable, and NATS crashes or the durable is reset during an upload"
                 ),
             ),
             Self::WriteOnly => Finding::warning(
