@@ -42,7 +42,7 @@ impl PipelineFlags {
         &self,
         draft: &Draft,
     ) -> Result<CommandLine, ExitCode> {
-        let command = CommandLine::of_process(draft);
+        let command = CommandLine::of_draft(draft);
         let reserved = self.clashing_names(draft);
         // A script can rely on a run that makes dead letters, so only a person is stopped.
         let may_lack_unit = self.column.iter().any(is_time) && output::can_ask();

@@ -1,7 +1,9 @@
 //! The user's own command, to be printed with changes. It can end up in a log, so variables take
 //! the place of its secrets.
 
+use std::ffi::OsString;
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::path::Path;
 
 use clap::ArgMatches;
@@ -19,51 +21,85 @@ const PROPOSE_FLAG: &str = "propose-columns";
 #[derive(Clone, Debug, Default)]
 pub(in crate::cli) struct CommandLine {
     program: String,
+    /// Such as `dlq redrive`.
     subcommand: String,
-    /// The long name of each flag, and its value as a word for a shell.
-    flags: Vec<(String, Option<String>)>,
+    arguments: Vec<Argument>,
     /// What the user must export, such as `PGPASSWORD with the password`.
     variables: Vec<String>,
     durable: String,
 }
 
+/// A flag, or without a name a positional argument.
+#[derive(Clone, Debug)]
+struct Argument {
+    /// The long name, so that no spelling hides a secret.
+    name: Option<String>,
+    /// The value. In a [`CommandLine`], it is a word for a shell.
+    value: Option<String>,
+    needs_equals_sign: bool,
+}
+
 impl CommandLine {
+    /// The command of this process, for a subcommand that reads its pipeline from a file.
+    pub(in crate::cli) fn of_process() -> Self {
+        Self::parse(&Vec::from_iter(std::env::args_os()), None)
+    }
+
     /// The command of this process, whose flags describe `draft`.
-    pub(super) fn of_process(draft: &Draft) -> Self {
-        let program = std::env::args_os().next().unwrap_or_default();
+    pub(super) fn of_draft(draft: &Draft) -> Self {
+        Self {
+            durable: draft.durable().to_owned(),
+            ..Self::parse(&Vec::from_iter(std::env::args_os()), Some(draft))
+        }
+    }
+
+    /// `words` begin with the program.
+    fn parse(words: &[OsString], draft: Option<&Draft>) -> Self {
+        let program = words.first().cloned().unwrap_or_default();
         let mut line = Self {
             program: shell_word(&program.to_string_lossy()),
-            durable: draft.durable().to_owned(),
             ..Self::default()
         };
         let mut root = command();
-        let matches = root
-            .try_get_matches_from_mut(std::env::args_os())
-            .unwrap_or_default();
-        if let Some((name, matches)) = matches.subcommand()
-            && let Some(subcommand) = root.find_subcommand(name)
+        let all_matches = root.try_get_matches_from_mut(words).unwrap_or_default();
+        let (mut definition, mut matches) = (&root, &all_matches);
+        let mut names = Vec::new();
+        while let Some((name, inner_matches)) = matches.subcommand()
+            && let Some(inner) = definition.find_subcommand(name)
         {
-            name.clone_into(&mut line.subcommand);
-            for (flag, value) in written_flags(subcommand, matches) {
-                let word = value.map(|value| line.without_secret(flag, &value, draft));
-                line.flags.push((flag.to_owned(), word));
-            }
+            names.push(name);
+            (definition, matches) = (inner, inner_matches);
+        }
+        line.subcommand = names.join(" ");
+        for mut argument in written_arguments(definition, matches) {
+            let flag = argument.name.as_deref().unwrap_or_default();
+            argument.value = argument
+                .value
+                .map(|value| line.without_secret(flag, &value, draft));
+            line.arguments.push(argument);
         }
         line
     }
 
-    fn without_secret(&mut self, flag: &str, value: &str, draft: &Draft) -> String {
-        match flag {
-            "to" if draft.has_secret_in_destination() => match draft.address_without_password() {
-                Some((address, variable)) => {
-                    self.variables.push(format!("{variable} with the password"));
-                    shell_word(&address)
+    fn without_secret(&mut self, flag: &str, value: &str, draft: Option<&Draft>) -> String {
+        let may_have_login = value.contains(['@', '?']);
+        match (flag, draft) {
+            ("to", Some(draft)) if draft.has_secret_in_destination() => {
+                match draft.address_without_password() {
+                    Some((address, variable)) => {
+                        self.variables.push(format!("{variable} with the password"));
+                        shell_word(&address)
+                    }
+                    None => self.refer_to("DESTINATION", "--to"),
                 }
-                None => self.refer_to("DESTINATION", "--to"),
-            },
-            "server" if value.contains(['@', '?']) => self.refer_to("NATS_URL", "--server"),
-            "header" => self.refer_to("HEADER", "--header"),
-            "set" if is_secret_setting(value) => {
+            }
+            ("server", _) if may_have_login => self.refer_to("NATS_URL", "--server"),
+            ("from", _) if may_have_login && value.contains("://") => {
+                self.refer_to("ARCHIVE", "--from")
+            }
+            // Without a draft, the flag only selects messages.
+            ("header", Some(_)) => self.refer_to("HEADER", "--header"),
+            ("set", _) if is_secret_setting(value) => {
                 let (key, _) = value.split_once('=').unwrap_or_default();
                 let variable = format!("SECRET_{}", self.variables.len() + 1);
                 format!("{}={}", shell_word(key), self.refer_to(&variable, key))
@@ -79,11 +115,43 @@ impl CommandLine {
     }
 
     pub(in crate::cli) fn add(&mut self, flag: &str, value: Option<&str>) {
-        self.flags.push((flag.to_owned(), value.map(shell_word)));
+        self.arguments.push(Argument {
+            name: Some(flag.to_owned()),
+            value: value.map(shell_word),
+            needs_equals_sign: false,
+        });
     }
 
     pub(in crate::cli) fn remove(&mut self, flag: &str) {
-        self.flags.retain(|(name, _)| name != flag);
+        self.arguments
+            .retain(|argument| argument.name.as_deref() != Some(flag));
+    }
+
+    /// Gives the flag this value in place of any earlier value.
+    pub(in crate::cli) fn set(&mut self, flag: &str, value: &str) {
+        self.remove(flag);
+        self.add(flag, Some(value));
+    }
+
+    /// Lets a flag for a range of sequences begin at `first`, and keeps the end that it has
+    /// `written`. Returns false, and changes nothing, if no sequence would be left.
+    pub(in crate::cli) fn begin_range(
+        &mut self,
+        flag: &str,
+        first: u64,
+        written: Option<&RangeInclusive<u64>>,
+    ) -> bool {
+        match written.map(|range| *range.end()) {
+            None | Some(u64::MAX) => self.set(flag, &format!("{first}..")),
+            Some(last) if last < first => return false,
+            Some(last) => self.set(flag, &format!("{first}..{last}")),
+        }
+        true
+    }
+
+    /// Returns a text such as "To continue, run:", and the command on a line of its own.
+    pub(in crate::cli) fn advice(&self, purpose: &str) -> String {
+        format!("{purpose}, {}:\n  {self}", self.instruction())
     }
 
     /// The words that introduce the command.
@@ -99,7 +167,8 @@ impl CommandLine {
     }
 
     pub(super) fn proposes_columns(&self) -> bool {
-        self.flags.iter().any(|(name, _)| name == PROPOSE_FLAG)
+        let mut arguments = self.arguments.iter();
+        arguments.any(|argument| argument.name.as_deref() == Some(PROPOSE_FLAG))
     }
 
     /// The commands that advice can offer in place of this `run`.
@@ -128,42 +197,42 @@ impl CommandLine {
 impl fmt::Display for CommandLine {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{} {}", self.program, self.subcommand)?;
-        for (flag, word) in &self.flags {
-            write!(formatter, " --{flag}")?;
-            if let Some(word) = word {
+        for argument in &self.arguments {
+            if let Some(flag) = &argument.name {
+                write!(formatter, " --{flag}")?;
+            }
+            if let Some(word) = &argument.value {
                 let looks_like_flag = word.trim_start_matches('\'').starts_with('-');
-                let separator = if looks_like_flag { '=' } else { ' ' };
-                write!(formatter, "{separator}{word}")?;
+                let is_joined =
+                    argument.name.is_some() && (looks_like_flag || argument.needs_equals_sign);
+                write!(formatter, "{}{word}", if is_joined { '=' } else { ' ' })?;
             }
         }
         Ok(())
     }
 }
 
-/// The flags in their written order. They have their long names, so no spelling hides a secret.
-fn written_flags<'a>(
-    subcommand: &'a clap::Command,
-    matches: &ArgMatches,
-) -> Vec<(&'a str, Option<String>)> {
-    let mut flags = Vec::new();
-    for argument in subcommand.get_arguments() {
-        let id = argument.get_id().as_str();
-        let is_written = matches.value_source(id) == Some(ValueSource::CommandLine);
-        let Some(name) = argument.get_long().filter(|_| is_written) else {
+/// Returns the arguments of a subcommand in their written order.
+fn written_arguments(subcommand: &clap::Command, matches: &ArgMatches) -> Vec<Argument> {
+    let mut written = Vec::new();
+    for definition in subcommand.get_arguments() {
+        let id = definition.get_id().as_str();
+        if matches.value_source(id) != Some(ValueSource::CommandLine) {
             continue;
-        };
+        }
         let positions = matches.indices_of(id).into_iter().flatten();
         for (position, value) in positions.zip(matches.get_raw(id).into_iter().flatten()) {
-            let has_value = argument.get_action().takes_values();
-            let value = has_value.then(|| value.to_string_lossy().into_owned());
-            flags.push((position, name, value));
+            let has_value = definition.get_action().takes_values();
+            let argument = Argument {
+                name: definition.get_long().map(str::to_owned),
+                value: has_value.then(|| value.to_string_lossy().into_owned()),
+                needs_equals_sign: definition.is_require_equals_set(),
+            };
+            written.push((position, argument));
         }
     }
-    flags.sort();
-    flags
-        .into_iter()
-        .map(|(_, name, value)| (name, value))
-        .collect()
+    written.sort_by_key(|(position, _)| *position);
+    written.into_iter().map(|(_, argument)| argument).collect()
 }
 
 /// Whether `jetsink init` would keep this value of `--set` out of a file.
@@ -172,4 +241,45 @@ fn is_secret_setting(setting: &str) -> bool {
     environment.flags =
         parse_assignments(&[Secret::new(setting.to_owned())], None).unwrap_or_default();
     environment.overrides().iter().any(|set| set.is_secret)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parsed(line: &str) -> CommandLine {
+        CommandLine::parse(&Vec::from_iter(line.split(' ').map(OsString::from)), None)
+    }
+
+    #[test]
+    fn subcommands_positional_arguments_and_paths_stay() {
+        for line in [
+            "./jetsink dlq redrive 7 9 --config ../a.toml --wait=5s --yes",
+            "jetsink dlq ls --header Tenant=a",
+            "jetsink restore --from ./me@home --through-pipeline",
+        ] {
+            let printed = parsed(line).to_string().replace('\'', "");
+            assert_eq!(printed, line);
+        }
+    }
+
+    #[test]
+    fn a_variable_takes_the_place_of_a_login() {
+        let advice = parsed("jetsink dlq redrive --server nats://a:secret@b").advice("To go on");
+        assert!(
+            advice.ends_with(r#"--server "$NATS_URL""#) && !advice.contains("secret"),
+            "{advice}"
+        );
+    }
+
+    #[test]
+    fn a_range_gets_a_new_start_and_keeps_its_end() {
+        for (last, expected) in [(u64::MAX, Some("7..")), (9, Some("7..9")), (6, None)] {
+            let mut line = parsed("jetsink dlq redrive --sequence=1..2 --yes");
+            let has_rest = line.begin_range("sequence", 7, Some(&(1..=last)));
+            let expected =
+                expected.map(|range| format!("jetsink dlq redrive --yes --sequence {range}"));
+            assert_eq!(has_rest.then(|| line.to_string()), expected);
+        }
+    }
 }

@@ -110,7 +110,7 @@ impl ProposalRequest<'_> {
         let text = format!(
             "{}.\n{}\nOtherwise name the key's value yourself, as in --column id=payload.id, or choose another --key.",
             on_one_line(&misfit.to_string()),
-            advice("To store that object", &command)
+            command.advice("To store that object")
         );
         Err(fail(EXIT_CONFIG, &text))
     }
@@ -122,15 +122,15 @@ impl ProposalRequest<'_> {
         if let Some(erased) = proposal.erased.as_ref().filter(|_| self.command.is_run()) {
             let mut lines = vec![on_one_line(&erased.to_string())];
             if can_merge {
-                lines.push(advice(
-                    "To keep these values",
-                    &self.choosing(ExistingRow::Partial(PartialWrite::Merge)),
-                ));
+                lines.push(
+                    self.choosing(ExistingRow::Partial(PartialWrite::Merge))
+                        .advice("To keep these values"),
+                );
             }
-            lines.push(advice(
-                "To replace the rows anyway",
-                &self.choosing(ExistingRow::Replace),
-            ));
+            lines.push(
+                self.choosing(ExistingRow::Replace)
+                    .advice("To replace the rows anyway"),
+            );
             return Err(fail(EXIT_CONFIG, &lines.join("\n")));
         }
         for setting in proposal.settings() {
@@ -195,10 +195,8 @@ impl ProposalRequest<'_> {
             "Warning: some messages have null where an earlier message of their key has a value. A null counts as \
              a missing value, so these columns keep their old values: {}\n{}\n",
             on_one_line(&columns.join(", ")),
-            advice(
-                "To let a null clear them",
-                &self.with_other_file(command, "nulls")
-            )
+            self.with_other_file(command, "nulls")
+                .advice("To let a null clear them")
         ));
     }
 
@@ -210,14 +208,14 @@ impl ProposalRequest<'_> {
         let problem = format!("{misfit}; add --column NAME=EXPRESSION, or choose another --table");
         let mut lines = vec![on_one_line(&problem)];
         if let Some(command) = self.with_probable_fields(misfit) {
-            lines.push(advice("If you mean that", &command));
+            lines.push(command.advice("If you mean that"));
         }
         if self.can_write(proposal, PartialWrite::Update) {
             let purpose = "To change only rows that exist, which needs no further value";
-            lines.push(advice(
-                purpose,
-                &self.choosing(ExistingRow::Partial(PartialWrite::Update)),
-            ));
+            lines.push(
+                self.choosing(ExistingRow::Partial(PartialWrite::Update))
+                    .advice(purpose),
+            );
         }
         Err(fail(EXIT_CONFIG, &lines.join("\n")))
     }
@@ -238,26 +236,23 @@ impl ProposalRequest<'_> {
 
     fn merge_advice(&self) -> String {
         let command = self.choosing(ExistingRow::Partial(PartialWrite::Merge));
-        advice(
-            "To keep these values",
-            &self.with_other_file(command, "merge"),
-        ) + "\n"
+        self.with_other_file(command, "merge")
+            .advice("To keep these values")
+            + "\n"
     }
 
     /// The file of this command will exist, and no proposal replaces a file.
     fn with_other_file(&self, mut command: CommandLine, suffix: &str) -> CommandLine {
         if self.out.as_os_str() != "-" {
             let stem = self.out.with_extension("");
-            command.remove("output");
-            command.add("output", Some(&format!("{}-{suffix}.toml", stem.display())));
+            command.set("output", &format!("{}-{suffix}.toml", stem.display()));
         }
         command
     }
 
     fn choosing(&self, choice: ExistingRow) -> CommandLine {
         let mut command = self.command.clone();
-        command.remove(FLAG);
-        command.add(FLAG, Some(choice.as_str()));
+        command.set(FLAG, choice.as_str());
         command
     }
 }
@@ -289,10 +284,6 @@ fn add_column(command: &mut CommandLine, column: &ProposedColumn) {
     for (flag, value) in column.print(ColumnSyntax::Flags { key: "" }) {
         command.add(&flag, Some(&value));
     }
-}
-
-fn advice(purpose: &str, command: &CommandLine) -> String {
-    format!("{purpose}, {}:\n  {command}", command.instruction())
 }
 
 fn refuse(choice: ExistingRow, obstacle: &ChoiceObstacle) -> ExitCode {
