@@ -22,6 +22,7 @@ mod flags;
 mod heading;
 mod help;
 mod init;
+mod interrupt;
 mod keygen;
 mod man_pages;
 mod message;

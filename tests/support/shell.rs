@@ -129,3 +129,11 @@ pub(crate) fn durable(ran: &CommandOutput) -> String {
     let (_, rest) = ran.err.split_once("Durable ").expect(&ran.err);
     rest.split(' ').next().unwrap().to_owned()
 }
+
+/// The first command of jetsink that a command has printed on a line of its own.
+#[track_caller]
+pub(crate) fn printed_command(ran: &CommandOutput) -> &str {
+    let mut lines = ran.err.lines();
+    let command = lines.find(|line| line.starts_with("  jetsink "));
+    command.unwrap_or_else(|| panic!("no command is in: {}", ran.err))
+}

@@ -7,8 +7,7 @@
 //! | `source_stream` | the advice for a `--stream` that names a source stream |
 //! | `print` | formats dead letters as a table or as JSON |
 //! | `terminal` | writes results, notes and progress |
-//! | `interrupt` | lets a redrive finish its writes after Ctrl-C |
-//! | `resume` | the command that continues a redrive behind its failing letters |
+//! | `resume` | the commands that continue a redrive after failures |
 //!
 //! The other files are one command each: its flags and its output. The work is done in
 //! `operations::dead_letters`.
@@ -17,7 +16,6 @@ mod discard;
 mod export;
 mod import;
 mod init;
-mod interrupt;
 mod ls;
 mod print;
 mod redrive;

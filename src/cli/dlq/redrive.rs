@@ -7,7 +7,6 @@ use clap::Args;
 use serde::Serialize;
 use serde_json::json;
 
-use super::interrupt::Interrupts;
 use super::print::json_line;
 use super::selection::{Change, ask};
 use super::target::Target;
@@ -15,6 +14,7 @@ use super::{Failure, Terminal, close, resume};
 use crate::base::input::Input;
 use crate::base::text::on_one_line;
 use crate::cli::decrypt::Keys;
+use crate::cli::interrupt::Interrupts;
 use crate::cli::output::Format;
 use crate::cli::partition::PartitionFlag;
 use crate::config::parse_duration;
@@ -24,7 +24,7 @@ use crate::operations::dead_letters::KeepReason;
 use crate::operations::dead_letters::letter::Letter;
 use crate::operations::dead_letters::redrive::{
     DEFAULT_MAX_REDRIVES, FailedLetters, Locking, PayloadEdit, PublishOptions, RedriveCounts,
-    RedriveDestination, RedrivePlan, RedriveReport, RedriveRequest, RedriveRoute, ResumePoint,
+    RedriveDestination, RedrivePlan, RedriveReport, RedriveRequest, RedriveRoute, RemainingLetters,
     Safety, VerdictCounts,
 };
 use crate::operations::dead_letters::selection::ChosenLetters;
@@ -253,12 +253,10 @@ async fn run_plan(
     durables.report(&session);
     session.say_all(&tally.remarks(session.pages.stream()));
     session.say_all(&failures.remarks());
-    if !failures.is_empty() && sends_requests(&session) {
+    if failures.may_need_new_key {
         session.reporter.say(NEW_KEY_HINT);
     }
-    if let Some(point) = failures.resume {
-        advise_resuming(arguments, &session, point);
-    }
+    advise_continuing(arguments, &mut session, &failures).await;
     close(session).await;
     ended?;
     if arguments.dry_run {
@@ -272,22 +270,25 @@ async fn run_plan(
     )
 }
 
-fn sends_requests(session: &DlqSession) -> bool {
-    let mut pipelines = session.pipelines.all().iter();
-    pipelines.any(|pipeline| pipeline.settings().sink.chosen().has_request_per_message())
-}
-
-/// Prints the command that begins at `point`, unless the operator has named each letter.
-fn advise_resuming(arguments: &Arguments, session: &DlqSession, point: ResumePoint) {
-    let Ok(ChosenLetters::Selected(selection)) = arguments.change.chosen.chosen() else {
+/// Says what a signal has left undone, or how to continue after failures. If the operator has named
+/// each letter, the command is of no use, because it names letters that are gone.
+async fn advise_continuing(
+    arguments: &Arguments,
+    session: &mut DlqSession,
+    failures: &FailedLetters,
+) {
+    let Ok(chosen) = arguments.change.chosen.chosen() else {
         return;
     };
-    let words = std::env::args_os().skip(1);
-    let words: Vec<_> = words
-        .map(|word| word.to_string_lossy().into_owned())
-        .collect();
-    if let Some(advice) = resume::advice(&words, session.pages.stream(), &selection, point) {
-        session.reporter.say(&advice);
+    if session.stop.is_cancelled() {
+        if let Some(remaining) = RemainingLetters::count(&chosen, session).await {
+            let text = format!("interrupted, with {remaining} of this selection left");
+            session.reporter.say(&text);
+        }
+    } else if let ChosenLetters::Selected(selection) = chosen {
+        for advice in resume::advice(session, &selection, failures) {
+            session.reporter.say(&advice);
+        }
     }
 }
 

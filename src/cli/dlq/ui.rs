@@ -9,10 +9,10 @@ use futures_util::future::try_join_all;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::interrupt::SAME_SIGNAL_WINDOW;
 use super::target::Target;
 use super::{Failure, Terminal, close};
 use crate::cli::decrypt::Keys;
+use crate::cli::interrupt::SAME_SIGNAL_WINDOW;
 use crate::cli::output::to_stderr;
 use crate::console::{Options, Server};
 use crate::operations::dead_letters::discard::open_audit_file;

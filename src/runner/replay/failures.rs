@@ -30,6 +30,17 @@ pub(super) struct LoneFailure {
 }
 
 impl LoneFailure {
+    /// Whether the destination has said that it takes no record now, so that this record is not to
+    /// blame.
+    pub(super) fn is_outage(self) -> bool {
+        matches!(self.cause, RetryCause::Throttled | RetryCause::SinkDown)
+    }
+
+    /// Whether the destination has responded, but not said whether the record is to blame.
+    pub(super) fn is_unclear_response(self) -> bool {
+        self.cause == RetryCause::Unclear && !self.has_timed_out
+    }
+
     fn shows_destination_down(self) -> bool {
         match self.cause {
             RetryCause::Unclear => self.has_timed_out,

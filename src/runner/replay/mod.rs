@@ -73,6 +73,8 @@ pub(crate) struct Flushed {
     pub(crate) refused: Vec<Rejected>,
     /// The records that have failed alone too, with their errors.
     pub(crate) failed: Vec<(Identity, Arc<str>)>,
+    /// Whether one of them got a response that names no cause, such as HTTP's 500.
+    pub(crate) has_unclear_response: bool,
     /// How many records were left out, because another record of their destination has failed.
     pub(crate) left_out: u64,
     /// Why the rest was given up after the last of `failed`.
@@ -86,6 +88,20 @@ pub(crate) struct WriteError {
     sink: &'static str,
     detail: Arc<str>,
     cause: EndCause,
+    is_outage: bool,
+}
+
+impl WriteError {
+    /// Whether the same records can succeed once the destination is back.
+    pub(crate) const fn is_outage(&self) -> bool {
+        self.is_outage
+    }
+
+    /// Whether later records can succeed without the failed records. If many destinations are down,
+    /// that is not known.
+    pub(crate) fn may_spare_later_records(&self) -> bool {
+        !self.is_outage || self.cause != EndCause::Sink
+    }
 }
 
 /// The sink does not say in time whether it has a message.
@@ -218,12 +234,14 @@ impl Replay {
                 continue;
             };
             flushed.failed.push((identity, Arc::clone(&detail)));
+            flushed.has_unclear_response |= failure.is_unclear_response();
             if let Err(cause) = self.failures.note(failure) {
                 let sink = self.sink.name();
                 flushed.error = Some(WriteError {
                     sink,
                     detail,
                     cause,
+                    is_outage: failure.is_outage(),
                 });
                 break;
             }

@@ -15,7 +15,13 @@ pub(crate) struct FailedLetters {
     /// The letters that were passed over, because another letter of their destination has failed.
     passed_over: u64,
     first_failures: Vec<FailedLetter>,
-    /// Set if the failures have ended the redrive of a pipeline.
+    /// An outage has ended the redrive of a pipeline, so its letters need no more than another try.
+    #[serde(skip)]
+    pub(crate) has_met_outage: bool,
+    /// A request for a single message got a response such as 500, which an API can repeat for its key.
+    #[serde(skip)]
+    pub(crate) may_need_new_key: bool,
+    /// Set if failures for which their letters may be to blame have ended the redrive of a pipeline.
     #[serde(skip)]
     pub(crate) resume: Option<ResumePoint>,
 }

@@ -290,7 +290,14 @@ impl PipelineRedrive {
                 last = Some(&pending.letter);
             }
         }
-        if let Some(letter) = last.filter(|_| flushed.error.is_some()) {
+        let sink = self.pipeline.settings().sink.chosen();
+        pass.failures.may_need_new_key |=
+            flushed.has_unclear_response && sink.has_request_per_message();
+        let Some(error) = &flushed.error else {
+            return;
+        };
+        pass.failures.has_met_outage |= error.is_outage();
+        if let Some(letter) = last.filter(|_| error.may_spare_later_records()) {
             pass.failures.end_at(letter, pass.overwrites.needs_order());
         }
     }

@@ -83,28 +83,3 @@ async fn a_destination_that_is_down_gets_no_request_in_later_batches() {
     assert!(requests.lock()[&Bytes::from("[0]")] <= 5);
     assert_eq!(rig.dead_letters().await, Vec::from_iter(1..=40));
 }
-
-#[tokio::test]
-async fn an_ordered_run_ends_at_a_failure_and_its_advice_begins_behind_it() {
-    let (rig, endpoint) = (Rig::start().await, Endpoint::start());
-    let mut settings = reject_posts(&rig, &endpoint, 3).await;
-    settings.set("delivery.order", "stream");
-    fail_first(&endpoint, 1, 500);
-    let said = redrive(&settings, "").await.err;
-    assert!(endpoint.accepted().is_empty());
-
-    let advised = said
-        .lines()
-        .find_map(|line| line.strip_prefix("  jetsink "));
-    let flags = advised
-        .and_then(|line| line.split_once(" --stream "))
-        .unwrap()
-        .1;
-    let command = format!("dlq redrive --through-pipeline --yes --stream {flags}");
-    Jetsink::line(&command)
-        .run_with(&settings)
-        .await
-        .assert_success();
-    assert_eq!(endpoint.accepted().len(), 2);
-    assert_eq!(rig.dead_letters().await, [1]);
-}

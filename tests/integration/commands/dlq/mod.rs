@@ -15,6 +15,7 @@ mod manage;
 mod newer_version;
 mod pacing;
 mod parts;
+mod pasted_advice;
 mod redrive_from_source;
 mod redrive_refusals;
 mod reverts;

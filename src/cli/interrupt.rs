@@ -1,5 +1,5 @@
-//! Lets an interrupted redrive finish its writes and release its lock. The process then still ends
-//! by the signal, which shells and service managers tell from a failure.
+//! Lets an interrupted redrive or restore finish its writes and say what is left. The process then
+//! still ends by the signal, which shells and service managers tell from a failure.
 
 use std::fs::read_to_string;
 use std::future::pending;
