@@ -137,8 +137,12 @@ pub(crate) fn order_warning(settings: &Settings, command: &str) -> Option<String
 fn replay_rules(settings: &Settings, purpose: ReplayPurpose) -> (DeliverySettings, FailurePolicy) {
     let mut delivery = settings.delivery.clone();
     if settings.sink.chosen().has_request_per_message() {
-        // The destination sees no batches, so a small one would only lower the concurrency.
-        delivery.batch_size = usize::MAX;
+        delivery.batch_size = match purpose {
+            // No request may pass a failed request, or the continued restore would repeat it.
+            ReplayPurpose::Restore(_) => 1,
+            // The destination sees no batches, so a small one would only lower the concurrency.
+            ReplayPurpose::Redrive | ReplayPurpose::Repair => usize::MAX,
+        };
     }
     // Concurrent requests could reorder two messages for the same URL. Only a redrive keeps such
     // messages in separate batches, so only a redrive may write in any order.

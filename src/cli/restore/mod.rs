@@ -12,7 +12,8 @@ use clap::{ArgGroup, Args};
 
 use super::connection::{ConnectionFlags, ConnectionFlagsError};
 use super::decrypt::Keys;
-use super::flags::EXIT_USAGE;
+use super::flags::{CommandLine, EXIT_USAGE};
+use super::interrupt::Interrupts;
 use super::output::{self, on_one_line};
 use super::progress::TerminalProgress;
 use super::{
@@ -29,8 +30,8 @@ use crate::nats::Connection;
 use crate::operations::arguments::{parse_range, parse_time};
 use crate::operations::replay::ReplayError;
 use crate::operations::restore::{
-    Archives, PipelinePlan, PipelineRequest, RestoreError, RestoreSelection, RestoreSource,
-    StreamPlan, StreamRequest, is_stream_name,
+    Archives, PipelinePlan, PipelineRequest, RestoreCounts, RestoreError, RestoreSelection,
+    RestoreSource, StreamPlan, StreamRequest, is_stream_name,
 };
 use crate::sinks::ReadBackError;
 
@@ -128,6 +129,8 @@ enum CommandError {
     /// The operator has not confirmed.
     #[error("{0}")]
     Declined(String),
+    #[error("cannot handle signals: {0}")]
+    Signals(io::Error),
 }
 
 impl CommandError {
@@ -135,7 +138,7 @@ impl CommandError {
         let code = match self {
             Self::Restore(error) => exit_code(error),
             Self::Flags(_) => EXIT_CONFIG,
-            Self::Declined(_) => 1,
+            Self::Declined(_) | Self::Signals(_) => 1,
         };
         fail(
             code,
@@ -151,7 +154,8 @@ const fn exit_code(error: &RestoreError) -> u8 {
         | RestoreError::Archive(ReadBackError::Unavailable(_))
         | RestoreError::Sink(ReplayError::Unavailable(_))
         | RestoreError::Empty { .. }
-        | RestoreError::Stopped { .. } => EXIT_UNAVAILABLE,
+        | RestoreError::Stopped { .. }
+        | RestoreError::Unfinished { .. } => EXIT_UNAVAILABLE,
         RestoreError::Archive(_)
         | RestoreError::Gate(_)
         | RestoreError::Sink(ReplayError::Refused(_)) => EXIT_CONFIG,
@@ -315,15 +319,42 @@ async fn write(
     }
     let question = format!("Write {messages} {destination}");
     output::confirm(&question, arguments.yes).map_err(CommandError::Declined)?;
-    let written = plan.run(&connection, &progress).await?;
-    let result = preview::of_written(written, &destination);
+    let interrupts = Interrupts::listen().map_err(CommandError::Signals)?;
+    // After a signal, the process ends with this work, which must therefore print its own result.
+    let work = Box::pin(async {
+        match plan.run(&connection, &progress, &interrupts.stop).await {
+            Ok(written) => report_written(written, &plan, &settings),
+            Err(error) => report_unfinished(error, arguments),
+        }
+    });
+    Ok(interrupts.with_grace(plan.write_timeout(), work).await)
+}
+
+fn report_written(written: RestoreCounts, plan: &PipelinePlan, settings: &Settings) -> ExitCode {
+    let is_complete = plan.summary().problems.is_none();
+    let result = preview::of_written(written, &plan.destination());
     let printed = if settings.sink.chosen().writes_to_stdout() {
         output::to_stderr(&result);
         ExitCode::SUCCESS
     } else {
         output::to_stdout(&result)
     };
-    Ok(conclude(printed, is_complete && written.rejected == 0))
+    conclude(printed, is_complete && written.rejected == 0)
+}
+
+/// Reports the error. If the restore has begun to write, also prints the command that continues.
+fn report_unfinished(error: RestoreError, arguments: &Arguments) -> ExitCode {
+    let mut advice = String::new();
+    if let RestoreError::Unfinished { continue_at, .. } = &error {
+        let mut command = CommandLine::of_process();
+        if let Some(first) = continue_at {
+            command.begin_range("sequence", *first, arguments.sequence.as_ref());
+        }
+        advice = command.advice("To continue") + "\n";
+    }
+    let code = CommandError::from(error).report();
+    output::to_stderr(&advice);
+    code
 }
 
 const fn conclude(printed: ExitCode, is_complete: bool) -> ExitCode {

@@ -20,6 +20,8 @@ pub(super) struct AlreadyStoredMessages {
     stored: RoaringTreemap,
     /// The destination is a directory, whose memory of its records is limited.
     is_directory: bool,
+    /// The destination was asked, and could not say what it has.
+    pub(super) is_unknown: bool,
 }
 
 impl AlreadyStoredMessages {
@@ -55,7 +57,10 @@ impl AlreadyStoredMessages {
                     "jetsink cannot ask the destination what it has{cause}, so it may get messages a second time; \
                      --sequence N.. begins with the first message that it lacks"
                 ));
-                return Ok(Self::default());
+                return Ok(Self {
+                    is_unknown: true,
+                    ..Self::default()
+                });
             }
         };
         let Some(newest) = stored.max() else {
@@ -80,6 +85,7 @@ impl AlreadyStoredMessages {
         Ok(Self {
             stored,
             is_directory: matches!(past, DestinationHistory::FedBy { .. }),
+            is_unknown: false,
         })
     }
 

@@ -43,6 +43,9 @@ pub(super) struct SelectedMessages {
     /// The number of files and directories that were skipped because they are not named like
     /// archive files.
     pub(super) unread: u64,
+    /// The first few streams whose records are left out because another stream is chosen.
+    pub(super) other_streams: Vec<String>,
+    pub(super) records_of_other_streams: u64,
 }
 
 /// The selected messages in numbers.
@@ -190,6 +193,14 @@ impl SelectedMessages {
         let mut warnings = Vec::new();
         if let Some(problems) = &summary.problems {
             warnings.push(format!("the restore is partial: {problems}"));
+        }
+        if self.records_of_other_streams > 0 {
+            warnings.push(format!(
+                "the restore is of stream {}, so it leaves out {} of other streams: {}",
+                summary.stream,
+                counted(self.records_of_other_streams, "record"),
+                self.other_streams.join(", ")
+            ));
         }
         if self.unread > 0 {
             warnings.push(format!(

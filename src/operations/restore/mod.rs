@@ -141,6 +141,15 @@ pub(crate) enum RestoreError {
         total: u64,
         cause: String,
     },
+    /// As `Stopped`, for a restore into a sink.
+    #[error("stopped after {done} of {total} messages: {cause}")]
+    Unfinished {
+        done: u64,
+        total: u64,
+        cause: String,
+        /// The first message that is not stored, if the destination cannot say which it has.
+        continue_at: Option<u64>,
+    },
 }
 
 impl From<ApiError> for RestoreError {

@@ -83,7 +83,9 @@ struct ArchiveScan<'a> {
     progress: &'a dyn ProgressReporter,
     /// The stream and durable names for the restored messages; `None` until the stream is known.
     names: Option<Arc<SourceNames>>,
+    /// The first few streams whose records the choice of a stream leaves out.
     other_streams: BTreeSet<String>,
+    records_of_other_streams: u64,
     sorter: ExternalSorter,
     /// The subject and headers of the current record, encoded for the sorter.
     prefix: Vec<u8>,
@@ -126,6 +128,7 @@ pub(super) async fn scan(
         progress,
         names: stream.map(|stream| SourceNames::shared(stream, requirements.durable)),
         other_streams: BTreeSet::new(),
+        records_of_other_streams: 0,
         sorter: ExternalSorter::new(MEMORY_BYTES),
         prefix: Vec::new(),
         captured: FxHashSet::default(),
@@ -168,6 +171,8 @@ pub(super) async fn scan(
         redriven: scan.redriven,
         with_ttl: scan.with_ttl,
         unread: scan.unread,
+        other_streams: scan.other_streams.into_iter().collect(),
+        records_of_other_streams: scan.records_of_other_streams,
         has_transform: source.archives.has_transform,
         decryptor: source.decryptor,
     })
@@ -211,6 +216,7 @@ impl ArchiveScan<'_> {
             let first = names.stream.clone();
             return Err(RestoreObstacle::SeveralStreams(first, stream.to_owned()));
         }
+        self.records_of_other_streams += 1;
         if self.other_streams.len() < MAX_NAMED && !self.other_streams.contains(stream) {
             self.other_streams.insert(stream.to_owned());
         }

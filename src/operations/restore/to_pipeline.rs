@@ -3,7 +3,11 @@
 //! The messages keep their identity, so a sink that recognizes duplicates stores each once, however
 //! often the restore runs. Nothing is published, not even a dead letter.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
 
 use super::catch_up::AlreadyStoredMessages;
 use super::contents::SelectedMessages;
@@ -21,10 +25,12 @@ use crate::operations::pacer::Pacer;
 use crate::operations::progress::{PhaseGuard, ProgressReporter};
 use crate::operations::replay::{OpenReplay, ReplayPurpose, order_warning};
 use crate::runner::{Added, Replay};
+use crate::sinks::ReadBackError;
 use crate::stages::authenticity::Authenticity;
 
 /// The most rejected messages that are named.
 const MAX_NAMED_REJECTIONS: u64 = 100;
+const INTERRUPTED: &str = "the restore was interrupted";
 
 /// The operator's options for a restore into a sink.
 #[derive(Clone, Copy, Debug)]
@@ -168,11 +174,23 @@ impl PipelinePlan {
         self.settings.sink.chosen().destination()
     }
 
-    /// Writes all messages.
+    /// How long the writes in flight can take after a stop.
+    pub(crate) fn write_timeout(&self) -> Duration {
+        Replay::write_timeout(&self.settings.delivery)
+    }
+
+    /// Whether a second restore can find out which messages the destination has.
+    fn can_read_back(&self) -> bool {
+        let reader = self.settings.sink.chosen().read_back(&self.contents.names);
+        !(self.catch_up.is_unknown || matches!(reader, Err(ReadBackError::Unsupported)))
+    }
+
+    /// Writes all messages, but begins no write once `stop` is cancelled.
     pub(crate) async fn run(
         &self,
         connection: &Connection,
         progress: &dyn ProgressReporter,
+        stop: &CancellationToken,
     ) -> Result<RestoreCounts, RestoreError> {
         let purpose = ReplayPurpose::Restore(self.age);
         let gate = Arc::clone(&self.gate);
@@ -181,12 +199,15 @@ impl PipelinePlan {
             .catch_up
             .check_deduplication(sink.sink(), &self.contents)
             .await;
+        sink.replay.stop_on(stop.clone());
         let mut run = SinkRestoreRun {
+            stop,
+            can_read_back: self.can_read_back(),
             replay: &mut sink.replay,
             progress,
             total: self.summary().messages,
             written: RestoreCounts::default(),
-            batched: 0,
+            batched: BTreeSet::new(),
             pacer: Pacer::new(self.rate),
         };
         let written = match recognizes {
@@ -208,10 +229,15 @@ impl PipelinePlan {
             if !run.replay.has_room_for(&message) {
                 run.flush().await?;
             }
+            let sequence = head.identity.sequence;
+            if run.stop.is_cancelled() {
+                run.batched.insert(sequence);
+                return Err(run.unfinished(INTERRUPTED));
+            }
             self.gate
                 .announce(treatment(head.flags, self.is_transformed));
             match run.replay.add_missing(replayed(message)).await {
-                Added::Batched => run.batched += 1,
+                Added::Batched => drop(run.batched.insert(sequence)),
                 Added::AlreadyStored(_) => run.written.stored += 1,
                 Added::Skipped => run.written.skipped += 1,
                 Added::Rejected(rejected) => run.reject(&rejected),
@@ -228,8 +254,10 @@ struct SinkRestoreRun<'a> {
     progress: &'a dyn ProgressReporter,
     total: u64,
     written: RestoreCounts,
-    /// How many messages the next flush writes.
-    batched: u32,
+    /// The sequences of the messages that the next flush writes, or that the last has left.
+    batched: BTreeSet<u64>,
+    stop: &'a CancellationToken,
+    can_read_back: bool,
     pacer: Pacer,
 }
 
@@ -240,23 +268,40 @@ impl SinkRestoreRun<'_> {
 
     /// Writes the current batch once the rate allows it, and counts the results.
     async fn flush(&mut self) -> Result<(), RestoreError> {
-        if self.batched == 0 {
+        if self.batched.is_empty() {
             return Ok(());
         }
-        self.pacer.wait().await;
-        self.pacer.note_sent(std::mem::take(&mut self.batched));
+        self.stop.run_until_cancelled(self.pacer.wait()).await;
+        let count = u32::try_from(self.batched.len()).unwrap_or(u32::MAX);
+        self.pacer.note_sent(count);
         let flushed = self.replay.flush().await;
         self.written.stored += as_u64(flushed.stored.len());
+        for proof in &flushed.stored {
+            self.batched.remove(&proof.identity().sequence);
+        }
         for rejected in &flushed.refused {
+            self.batched.remove(&rejected.identity().sequence);
             self.reject(rejected);
         }
-        flushed.error.map_or(Ok(()), |error| {
-            Err(RestoreError::Stopped {
-                done: self.done(),
-                total: self.total,
-                cause: error.to_string(),
-            })
-        })
+        match flushed.error {
+            Some(error) => Err(self.unfinished(&error.to_string())),
+            // Only a stop leaves messages without an error.
+            None if !self.batched.is_empty() => Err(self.unfinished(INTERRUPTED)),
+            None => Ok(()),
+        }
+    }
+
+    fn unfinished(&self, cause: &str) -> RestoreError {
+        RestoreError::Unfinished {
+            done: self.done(),
+            total: self.total,
+            cause: cause.to_owned(),
+            continue_at: self
+                .batched
+                .first()
+                .copied()
+                .filter(|_| !self.can_read_back),
+        }
     }
 
     fn reject(&mut self, rejected: &Rejected) {

@@ -1,5 +1,6 @@
 //! `jetsink restore`.
 
+mod continued;
 mod guide;
 mod interrupted;
 mod lost_cluster;
