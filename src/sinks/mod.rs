@@ -61,6 +61,7 @@ pub(crate) mod table_repair;
 pub(crate) use self::nats::{RestoreTarget, StreamCopy};
 pub(crate) use absent::NO_SINK;
 pub use copy_route::CopyRoute;
+pub(crate) use exec::shell_syntax::ShellSyntax;
 pub(crate) use exec::tester as plugin_tester;
 pub use fill::{ColumnFill, Filled};
 pub use kit::disk::Partition;

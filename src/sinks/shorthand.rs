@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 
 use percent_encoding::percent_decode_str;
 
-use super::SinkTable;
 use super::kit::disk::holds_objects;
 use super::setting_flags::has_directories;
+use super::{ShellSyntax, SinkTable};
 use crate::base::input::expand_home;
 use crate::base::secret::Secret;
 use crate::base::value::{InvalidValue, PostgresUrl};
@@ -50,6 +50,8 @@ pub struct Destination {
     values: Vec<(&'static str, toml::Value)>,
     secret: Option<UrlSecret>,
     warning: Option<String>,
+    /// What the command of the address has that only a shell could do.
+    pub(crate) shell_syntax: Option<ShellSyntax>,
 }
 
 /// How a generated configuration file refers to the secret in `url`: by an environment variable for
@@ -77,6 +79,7 @@ impl Destination {
             values: Vec::new(),
             secret: None,
             warning: None,
+            shell_syntax: None,
         }
     }
 

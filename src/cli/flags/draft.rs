@@ -17,7 +17,7 @@ use crate::cli::{EXIT_CONFIG, fail};
 use crate::config::{Assignment, Environment, Override, variable_of};
 use crate::operations::arguments::WrittenTime;
 use crate::sinks::setting_flags::own_part_keys;
-use crate::sinks::{Address, Destination};
+use crate::sinks::{Address, Destination, ShellSyntax};
 
 /// Where a new durable starts, if not at the first message.
 #[derive(Clone, Copy, Debug)]
@@ -141,6 +141,19 @@ impl Draft {
         {
             to_stderr(&format!("Warning: {warning}\n"));
         }
+        self.warn_of_shell_syntax();
+    }
+
+    /// The survey refuses such a command for a new durable. An existing job must keep running.
+    pub(in crate::cli) fn warn_of_shell_syntax(&self) {
+        if let Some(syntax) = self.shell_syntax() {
+            let advice = syntax.advice(Some(&self.durable));
+            to_stderr(&format!("Warning: --to {advice}\n"));
+        }
+    }
+
+    pub(super) fn shell_syntax(&self) -> Option<ShellSyntax> {
+        self.sink.as_ref()?.1.shell_syntax
     }
 
     pub(super) fn durable(&self) -> &str {

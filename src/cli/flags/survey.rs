@@ -14,12 +14,14 @@ use crate::base::error::chain;
 use crate::cli::{EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail};
 use crate::config::Settings;
 use crate::jetstream::api::{ConsumerConfig, ConsumerInfo, StreamConfig, nanoseconds};
+use crate::jetstream::preflight::FetchResult;
 use crate::nats::{
     BindMode, Connection, ConsumerSettings, FactsReader, NatsError, StreamPages,
     find_capturing_stream, stream_configuration, unknown_stream,
 };
 use crate::operations::arguments::WrittenTime;
 use crate::pipeline::plan;
+use crate::sinks::ShellSyntax;
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -29,6 +31,8 @@ pub(in crate::cli) struct Survey {
     pub(in crate::cli) stream: StreamConfig,
     /// `None` if the durable does not exist yet.
     pub(in crate::cli) durable: Option<ConsumerInfo>,
+    /// Empty unless they were asked for, a derived durable is missing, and the user may list them.
+    pub(in crate::cli) other_consumers: Vec<ConsumerInfo>,
     pub(in crate::cli) dead_letter_subject: String,
     /// The stream that captures that subject.
     pub(in crate::cli) dead_letter_stream: Option<String>,
@@ -60,6 +64,8 @@ pub(in crate::cli) enum SurveyError {
          well, leave --since out"
     )]
     UnsettledBeforeStart { durable: String, sequence: u64 },
+    #[error("--to {}", .0.advice(None))]
+    NeedsShell(ShellSyntax),
 }
 
 impl SurveyError {
@@ -70,6 +76,7 @@ impl SurveyError {
             Self::Server(_)
             | Self::WorkQueue(_)
             | Self::OtherStart(_)
+            | Self::NeedsShell(_)
             | Self::UnsettledBeforeStart { .. } => EXIT_CONFIG,
         };
         let hint = if matches!(self, Self::Server(NatsError::Connect(_))) {
@@ -85,6 +92,7 @@ impl Draft {
     /// The pipeline that `jetsink run` makes of the same flags.
     pub(in crate::cli) fn settings(mut self) -> Result<Settings, ExitCode> {
         let survey = self.survey()?.map_err(|error| error.report())?;
+        self.warn_of_shell_syntax();
         let mut settings = self.for_run().load()?.settings;
         survey.await_missing_dead_letter_stream(&mut settings);
         Ok(settings)
@@ -102,11 +110,20 @@ impl Draft {
     /// # Errors
     /// The flags are not valid. The problems have been reported.
     pub(in crate::cli) fn survey(&mut self) -> Result<Result<Survey, SurveyError>, ExitCode> {
+        self.survey_listing(|_| false)
+    }
+
+    /// As [`survey`](Self::survey). `needs_consumers` decides about [`Survey::other_consumers`].
+    pub(in crate::cli) fn survey_listing(
+        &mut self,
+        needs_consumers: fn(&Settings) -> bool,
+    ) -> Result<Result<Survey, SurveyError>, ExitCode> {
         let mut settings = self.for_run().load()?.settings;
+        let lists_consumers = self.is_durable_derived && needs_consumers(&settings);
         let exact_start = self.exact_start();
         let survey = block_on(Box::pin(async {
             let connection = connect(&mut settings, "setup", Arc::new(())).await?;
-            let survey = Survey::read(&connection, &settings, exact_start).await;
+            let survey = Survey::read(&connection, &settings, exact_start, lists_consumers).await;
             connection.close(CLOSE_TIMEOUT).await;
             survey
         }))?;
@@ -128,6 +145,9 @@ impl Draft {
     fn adapt(&mut self, survey: &Survey, consumer: &ConsumerSettings) -> Result<(), SurveyError> {
         if survey.stream.is_work_queue() && self.is_durable_derived {
             return Err(SurveyError::WorkQueue(consumer.stream.clone()));
+        }
+        if let Some(syntax) = self.shell_syntax().filter(|_| survey.durable.is_none()) {
+            return Err(SurveyError::NeedsShell(syntax));
         }
         if let (Some(durable), Some(start)) = (&survey.durable, self.start) {
             if !has_start(&durable.config, start) {
@@ -197,6 +217,7 @@ impl Survey {
         connection: &Connection,
         settings: &Settings,
         exact_start: Option<Timestamp>,
+        lists_consumers: bool,
     ) -> Result<Self, NatsError> {
         let name = &settings.consumer.stream;
         let only_bind = ConsumerSettings {
@@ -225,8 +246,16 @@ impl Survey {
             }
             None => None,
         };
+        let mut other_consumers = Vec::new();
+        if lists_consumers
+            && facts.durable.found().is_none()
+            && let FetchResult::Found(consumers) = reader.consumers(name).await
+        {
+            other_consumers = consumers;
+        }
         Ok(Self {
             stream,
+            other_consumers,
             durable: facts.durable.found().cloned(),
             dead_letter_subject: subject,
             dead_letter_stream: capturing?.filter(|capturing| capturing != name),

@@ -12,6 +12,7 @@ mod backfill;
 mod directory;
 mod display;
 mod dlq_init;
+mod earlier_durables;
 mod proposal;
 mod without_file;
 

@@ -4,6 +4,7 @@ use std::io;
 use std::process::ExitStatus;
 use std::time::Duration;
 
+use super::script_flaw::ScriptFlaw;
 use crate::base::error::chain;
 use crate::base::secret::SecretError;
 use crate::base::value::duration;
@@ -25,6 +26,8 @@ pub(super) enum StartError {
     Unsplit,
     #[error("cannot start the program {program}: {cause}{}", spawn_remedy(cause))]
     Spawn { program: String, cause: io::Error },
+    #[error("cannot start the program {program}: {flaw}")]
+    Script { program: String, flaw: ScriptFlaw },
     #[error(
         "cannot start the program without its variable {variable}: {}",
         chain(cause)

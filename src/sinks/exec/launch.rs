@@ -8,11 +8,13 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use rustix::fs::{Access, access};
+use rustix::io::Errno;
 use tokio::process::{ChildStderr, ChildStdin, ChildStdout, Command};
 
 use super::error::StartError;
 use super::group::Group;
 use super::redaction::Redaction;
+use super::script_flaw::ScriptFlaw;
 use super::settings::ExecSettings;
 use crate::base::input::expand_home;
 use crate::base::secret::{Secret, names_credential};
@@ -116,11 +118,23 @@ pub(super) fn check_program(settings: &ExecSettings) -> Result<(), StartError> {
     checked.map_err(|cause| spawn_error(settings, cause))
 }
 
+/// Fails if the program is a script whose first line keeps it from starting.
+pub(super) fn check_script(settings: &ExecSettings) -> Result<(), StartError> {
+    let path = find_program(settings, &Environment::read(settings)?)?;
+    ScriptFlaw::of_file(&path).map_or(Ok(()), |flaw| {
+        let program = settings.shown_program();
+        Err(StartError::Script { program, flaw })
+    })
+}
+
 pub(super) fn spawn_error(settings: &ExecSettings, cause: io::Error) -> StartError {
-    StartError::Spawn {
-        program: settings.program().to_owned(),
-        cause,
+    let may_be_flawed = cause.kind() == io::ErrorKind::NotFound
+        || cause.raw_os_error() == Some(Errno::NOEXEC.raw_os_error());
+    if may_be_flawed && let Err(flaw @ StartError::Script { .. }) = check_script(settings) {
+        return flaw;
     }
+    let program = settings.shown_program();
+    StartError::Spawn { program, cause }
 }
 
 fn find_program(settings: &ExecSettings, environment: &Environment) -> Result<PathBuf, StartError> {
@@ -136,5 +150,5 @@ fn find_program(settings: &ExecSettings, environment: &Environment) -> Result<Pa
         .filter(|directory| !directory.as_os_str().is_empty())
         .map(|directory| directory.join(program))
         .find(|path| path.is_file() && access(path, Access::EXEC_OK).is_ok())
-        .ok_or_else(|| StartError::NotInPath(program.to_owned()))
+        .ok_or_else(|| StartError::NotInPath(settings.shown_program()))
 }

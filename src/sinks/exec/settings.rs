@@ -12,6 +12,7 @@ use tokio::time::timeout;
 use super::ExecSink;
 use super::each_message::{CommandSink, check_message};
 use super::launch;
+use super::shell_syntax::assigned_variable;
 use super::supervisor::Supervisor;
 use crate::base::value::secret::secret_setting;
 use crate::base::value::{Checks, ConfigDuration, Form, duration};
@@ -98,6 +99,12 @@ impl ExecSettings {
         self.command.first().map_or("", String::as_str)
     }
 
+    /// The program for a message. A mistaken `NAME=value` in its place can have a secret.
+    pub(super) fn shown_program(&self) -> String {
+        let program = self.program();
+        assigned_variable(program).map_or_else(|| program.to_owned(), |name| format!("{name}=…"))
+    }
+
     fn check_variables(&self, checks: &mut Checks<'_>) {
         let written = self.environment.keys().map(|name| ("environment", name));
         let passed = self.pass_environment.iter();
@@ -159,7 +166,8 @@ impl SinkSettings for ExecSettings {
 
     /// Without the arguments, where somebody may have put a password.
     fn destination(&self) -> String {
-        let program = self.program().split(' ').next().unwrap_or_default();
+        let program = self.shown_program();
+        let program = program.split(' ').next().unwrap_or_default();
         if self.each_message {
             format!("to the command {program}")
         } else {
@@ -200,7 +208,8 @@ impl SinkSettings for ExecSettings {
     ) -> BoxFuture<'a, DestinationCheck> {
         Box::pin(async move {
             let checked = if self.each_message {
-                launch::check_program(self).map_err(Fault::from)
+                let checked = launch::check_program(self).and_then(|()| launch::check_script(self));
+                checked.map_err(Fault::from)
             } else {
                 self.try_plugin().await
             };

@@ -1,6 +1,7 @@
 //! `--to 'exec:PROGRAM ARGUMENT…'` for a plug-in, and `--to 'command:PROGRAM ARGUMENT…'` for a
 //! command that runs once for each message.
 
+use super::shell_syntax::ShellSyntax;
 use crate::base::value::InvalidValue;
 use crate::sinks::{Address, Destination, Shorthand};
 
@@ -33,10 +34,11 @@ fn read(address: &Address<'_>) -> Result<Destination, InvalidValue> {
             "write it like 'command:./handle.sh', or for a plug-in like 'exec:python3 plugin.py'",
         ));
     }
-    let destination = Destination::new(command.join("\n")).with_value("command", command);
-    Ok(if is_for_each_message {
-        destination.with_value("each_message", true)
-    } else {
-        destination
-    })
+    let shell_syntax = ShellSyntax::find(&command);
+    let mut destination = Destination::new(command.join("\n")).with_value("command", command);
+    if is_for_each_message {
+        destination = destination.with_value("each_message", true);
+        destination.shell_syntax = shell_syntax;
+    }
+    Ok(destination)
 }

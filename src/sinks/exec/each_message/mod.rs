@@ -22,6 +22,8 @@ use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
 
 /// `EX_DATAERR` of sysexits.h: the input was wrong.
 const EXIT_REFUSED: i32 = 65;
+/// `env` exits with this code if it does not find the interpreter of a `#!` line.
+const EXIT_NOT_FOUND: i32 = 127;
 
 pub(super) struct CommandSink {
     settings: ExecSettings,
@@ -86,7 +88,11 @@ impl Writer for CommandSink {
         Box::pin(async move {
             let mut launcher = self.launcher.lock().await;
             for message in call.messages() {
-                result_of(launcher.run(&self.settings, message).await?)?;
+                let status = launcher.run(&self.settings, message).await?;
+                if status.code() == Some(EXIT_NOT_FOUND) {
+                    launch::check_script(&self.settings)?;
+                }
+                result_of(status)?;
             }
             Ok(())
         })

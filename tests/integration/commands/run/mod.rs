@@ -2,6 +2,7 @@
 
 mod advice;
 mod backfill;
+mod changed_lines;
 mod closed_sink;
 mod destinations;
 mod directory;

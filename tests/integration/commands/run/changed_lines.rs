@@ -1,0 +1,162 @@
+//! Lines for HTTP and `command:` that have changed, or that would not do what they say.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use crate::support::shell::{Shell, assert_ended, durable};
+use crate::support::{Endpoint, ServerKind};
+
+const RUN: &str = "jetsink run --stream ORDERS --until-end";
+
+async fn shell_with_orders() -> Shell {
+    let shell = Shell::new(ServerKind::New).await;
+    shell.publish("orders.new", 3).await;
+    shell
+}
+
+async fn durables(shell: &Shell) -> Value {
+    shell.client.stream_info("ORDERS").await["state"]["consumer_count"].clone()
+}
+
+#[tokio::test]
+async fn a_terminal_waits_before_a_changed_url_and_the_printed_durable_continues() {
+    let (shell, endpoint) = (shell_with_orders().await, Endpoint::start());
+    let line = |path: &str| format!("{RUN} --to {}/{path}", endpoint.url());
+    let first = shell.run(&line("v1")).await.assert_success();
+    assert!(!first.err.contains("Warning"), "{}", first.err);
+
+    let mut terminal = shell.on_terminal(&format!("exec {}", line("v2")));
+    terminal.shows("Ctrl-C stops it").await;
+    terminal.signal(Signal::INT);
+    terminal.ends().await;
+    assert_eq!(durables(&shell).await, 1);
+
+    shell.publish("orders.new", 1).await;
+    let text = terminal.text();
+    let advice = text.lines().find(|line| line.starts_with("  --durable"));
+    let continued = format!("{} {}", line("v2"), advice.unwrap());
+    assert_ended(&shell.run(&continued).await, 0, "complete: 1 stored");
+    assert_eq!(endpoint.accepted().len(), 4);
+}
+
+#[tokio::test]
+async fn a_script_adds_a_second_webhook_and_is_warned_only_at_its_first_run() {
+    let (shell, endpoint) = (shell_with_orders().await, Endpoint::start());
+    let line = |rest: &str| format!("{RUN} --to {}/{rest}", endpoint.url());
+    let earlier = durable(&shell.run(&line("a")).await);
+    for (line, is_warned, stored) in [
+        (line("b"), true, 3),
+        (line("b"), false, 0),
+        (line("c --durable own"), false, 3),
+        (line("d --subject orders.new"), false, 3),
+        (format!("{RUN} --to command:true"), false, 3),
+    ] {
+        let ran = shell.run(&line).await;
+        assert_ended(&ran, 0, &format!("complete: {stored} stored"));
+        assert_eq!(ran.err.contains(&earlier), is_warned, "{}", ran.err);
+    }
+}
+
+#[tokio::test]
+async fn a_user_who_may_not_list_consumers_runs_as_before() {
+    let (mut shell, endpoint) = (shell_with_orders().await, Endpoint::start());
+    shell.server.stop().await;
+    shell.server.configure(
+        "no_auth_user: a\nauthorization { users = [{ user: a, password: b, \
+         permissions: { publish: { deny: ['$JS.API.CONSUMER.LIST.>'] } } }] }",
+    );
+    shell.server.restart().await;
+    for path in ["v1", "v2"] {
+        let ran = shell
+            .run(&format!("{RUN} --to {}/{path}", endpoint.url()))
+            .await;
+        assert_ended(&ran, 0, "complete: 3 stored");
+        assert!(!ran.err.contains("Warning"), "{}", ran.err);
+    }
+}
+
+#[tokio::test]
+async fn shell_syntax_is_refused_for_a_new_durable_and_its_advice_keeps_an_old_position() {
+    let shell = shell_with_orders().await;
+    for command in [
+        "true && touch b",
+        "TOKEN=hunter2 true",
+        "touch $MESSAGE_SEQUENCE",
+    ] {
+        for verb in [
+            RUN,
+            "jetsink init --stream ORDERS",
+            "jetsink check --connect --stream ORDERS",
+        ] {
+            let ran = shell.run(&format!("{verb} --to 'command:{command}'")).await;
+            assert_ended(&ran, 78, "'command:sh handle.sh'");
+            assert!(!ran.combined().contains("hunter2"), "{}", ran.err);
+        }
+    }
+    assert_eq!(durables(&shell).await, 0);
+
+    let old = json!({ "durable_name": "old", "ack_policy": "explicit" });
+    shell.client.create_consumer("ORDERS", &old).await;
+    let secret =
+        "jetsink check --connect --stream ORDERS --durable old --to 'command:TOKEN=hunter2 true'";
+    let said = shell.run(secret).await.combined();
+    assert!(
+        said.contains("TOKEN=…") && !said.contains("hunter2"),
+        "{said}"
+    );
+    let ran = shell
+        .run(&format!(
+            "{RUN} --durable old --to 'command:true && touch b'"
+        ))
+        .await;
+    assert_ended(&ran, 0, "complete: 3 stored");
+
+    shell.publish("orders.new", 1).await;
+    fs::write(shell.path("handle.sh"), "true && touch b\n").unwrap();
+    let advice = ran
+        .err
+        .split_once("and use ")
+        .unwrap()
+        .1
+        .split_once(',')
+        .unwrap()
+        .0;
+    assert_ended(
+        &shell.run(&format!("{RUN} {advice}")).await,
+        0,
+        "complete: 1 stored",
+    );
+    assert!(shell.path("b").exists());
+}
+
+#[tokio::test]
+async fn a_script_that_cannot_start_gets_its_cause_and_its_messages_wait() {
+    let shell = shell_with_orders().await;
+    for (number, (script, cause)) in [
+        ("#!/bin/sh\r\ntrue\r\n", "CRLF"),
+        ("#!/usr/bin/env python3\r\npass\r\n", "CRLF"),
+        ("\u{feff}#!/bin/sh\ntrue\n", "byte order mark"),
+        ("true\n", "has no #! line"),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let path = shell.path(&format!("{number}.sh"));
+        fs::write(&path, script).unwrap();
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
+        let flags = format!("--stream ORDERS --durable d{number} --to command:./{number}.sh");
+        let said = shell
+            .run(&format!("jetsink check --connect {flags}"))
+            .await
+            .combined();
+        assert!(said.contains(cause), "{said}");
+
+        let job = shell.start(&format!("exec jetsink run --until-end {flags}"));
+        job.logs(cause).await;
+        fs::write(&path, "#!/bin/sh\n").unwrap();
+        assert_ended(&job.ends().await, 0, "complete: 3 stored");
+    }
+}
