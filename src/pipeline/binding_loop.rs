@@ -226,13 +226,32 @@ impl BindingLoop<'_> {
                 return ControlFlow::Continue(());
             }
             Some(Err(error)) => return ControlFlow::Break(BindingEnd::NotBound(error)),
-            Some(Ok(None)) => backfill.note_end(BackfillEnd::Settled, 0),
+            Some(Ok(None)) => {
+                // The range can be empty because its messages have expired.
+                let mut watch = self.stream_watch(consumer);
+                let reading = Box::pin(watch.read_before_first_pull(self.binder.sink()));
+                if self.stop.run_until_cancelled(reading).await.is_some() {
+                    backfill.note_end(BackfillEnd::Settled, 0);
+                }
+            }
             None => {}
         }
         ControlFlow::Break(BindingEnd::Stopped(Ended {
             drained: true,
             unfinished: 0,
         }))
+    }
+
+    fn stream_watch(&self, consumer: &BoundConsumer) -> StreamWatch {
+        StreamWatch::new(
+            consumer.clone(),
+            self.settings.delivery.watch_interval,
+            Arc::clone(self.metrics),
+            self.health.clone(),
+            self.binder.comparison(),
+            self.runner.unstored(),
+            self.backfill.cloned(),
+        )
     }
 
     async fn run_bound(&mut self, bound: NewBinding) -> Result<Ended, RunError> {
@@ -242,14 +261,7 @@ impl BindingLoop<'_> {
             pull_bytes,
             mut tasks,
         } = bound;
-        let mut watch = StreamWatch::new(
-            consumer.clone(),
-            self.settings.delivery.watch_interval,
-            Arc::clone(self.metrics),
-            self.health.clone(),
-            self.binder.comparison(),
-            self.runner.unstored(),
-        );
+        let mut watch = self.stream_watch(&consumer);
         // A watcher does not monitor the stream: its state and losses concern the watched
         // application.
         let reads_stream = !self.settings.consumer.watches();
@@ -284,7 +296,6 @@ impl BindingLoop<'_> {
             }
         });
         if reads_stream {
-            tasks.spawn(Box::pin(watch.run()));
             if let Some(watch) =
                 InterestWatch::new(&consumer, self.settings, self.metrics, self.health)
             {
@@ -300,10 +311,33 @@ impl BindingLoop<'_> {
         }
         self.binder.note_bound(consumer);
         self.runner.bind_with_pull_bytes(binding, pull_bytes);
-        let ended = self.runner.run(self.stop).await;
+        let ended = if self.backfill.is_some() {
+            Box::pin(self.run_backfill(watch)).await
+        } else {
+            if reads_stream {
+                tasks.spawn(Box::pin(async move { match watch.run().await {} }));
+            }
+            self.runner.run(self.stop).await
+        };
         // A reload must not undo a deletion that came after it.
         self.reloads.mark_unchanged();
         ended
+    }
+
+    /// Runs the runner beside the watch, which then looks for losses a last time.
+    async fn run_backfill(&mut self, mut watch: StreamWatch) -> Result<Ended, RunError> {
+        let ended = tokio::select! {
+            biased;
+            never = watch.run() => match never {},
+            ended = self.runner.run(self.stop) => ended?,
+        };
+        // After a signal, nobody wants to wait for a server that may be down.
+        let seconds = if self.stop.is_cancelled() { 1 } else { 10 };
+        let is_settled = self.runner.backfill_end() == Some(BackfillEnd::Settled);
+        watch
+            .read_after_last_pull(is_settled, Duration::from_secs(seconds))
+            .await;
+        Ok(ended)
     }
 
     /// Reports the end of a binding in the log and in readiness. Breaks if the pipeline must end.

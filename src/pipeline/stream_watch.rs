@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tracing::{info, warn};
 
+use super::backfill::Backfill;
 use super::burst_memory::BurstMemory;
 use super::comparison::Comparison;
 use crate::base::activity::QuietSleep;
@@ -51,6 +52,8 @@ pub(super) struct StreamWatch {
     /// Compares each snapshot with the previous one, and reports losses and other changes.
     watch: Watch,
     began: Instant,
+    /// Its summary counts the losses.
+    backfill: Option<Backfill>,
 }
 
 impl StreamWatch {
@@ -61,6 +64,7 @@ impl StreamWatch {
         health: Health,
         comparison: Arc<Comparison>,
         unstored: Unstored,
+        backfill: Option<Backfill>,
     ) -> Self {
         Self {
             bound,
@@ -71,6 +75,7 @@ impl StreamWatch {
             unstored,
             watch: Watch::default(),
             began: Instant::now(),
+            backfill,
         }
     }
 
@@ -114,8 +119,34 @@ impl StreamWatch {
         self.publish_report(&report);
     }
 
+    /// Compares once more at the end of a backfill, which can be over before the next regular read.
+    pub(super) async fn read_after_last_pull(&mut self, is_settled: bool, limit: Duration) {
+        if self.watch.last().is_none() {
+            return;
+        }
+        let Ok(Ok((stream, durable))) = timeout(limit, self.bound.read_state()).await else {
+            warn!(
+                "jetsink cannot check whether the stream removed unread messages in the last seconds of the backfill"
+            );
+            return;
+        };
+        if let Some(backfill) = self.backfill.as_ref().filter(|_| is_settled) {
+            backfill.check_settled_range(&stream);
+        }
+        let report = self.watch.take(StreamSnapshot {
+            delivered_before: durable.delivered.consumer_seq,
+            stream,
+            durable,
+            at: self.began.elapsed(),
+            ..StreamSnapshot::default()
+        });
+        if report.may_have_lost {
+            self.publish_report(&report);
+        }
+    }
+
     /// Runs until it is dropped.
-    pub(super) async fn run(mut self) {
+    pub(super) async fn run(&mut self) -> Infallible {
         let mut is_failing = false;
         // Whether the last snapshot showed no change and no problem.
         let mut is_steady = false;
@@ -269,6 +300,9 @@ impl StreamWatch {
     }
 
     fn publish_report(&self, report: &Report) {
+        if let Some(backfill) = self.backfill.as_ref().filter(|_| report.may_have_lost) {
+            backfill.note_loss(self.watch.certain_loss(report));
+        }
         let metrics = &self.metrics;
         let limits = [
             StreamLimit::Messages,

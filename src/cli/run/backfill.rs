@@ -47,12 +47,26 @@ impl EndFlags {
     }
 }
 
+#[derive(Clone, Copy, Debug, Args)]
+pub(super) struct LossFlag {
+    /// Exit with 1 if the stream has certainly removed messages before jetsink read them
+    #[arg(long, requires = "EndFlags", help_heading = heading::BACKFILL)]
+    pub(super) fail_on_loss: bool,
+}
+
+impl LossFlag {
+    pub(super) const fn fails(self, report: &Report) -> bool {
+        self.fail_on_loss && report.lost > 0
+    }
+}
+
 /// Runs the daemon as a backfill.
 pub(super) fn run(
     file: Option<PathBuf>,
     loaded: Loaded,
     preparation: Preparation,
     until: Until,
+    on_loss: LossFlag,
     display: &RunDisplay,
 ) -> ExitCode {
     let backfill = Backfill::new(until, StreamEnds::default(), display.is_attended());
@@ -67,12 +81,13 @@ pub(super) fn run(
         // It could not start, and the last line of the log says why.
         None => return code,
     };
-    let state = state(report.outcome == Outcome::Complete);
+    let state = state(report.outcome == Outcome::Complete, report.lost);
     let mut lines = vec![format!(
         "Backfill {state}: {}, in {}.",
         report.totals,
         display.elapsed()
     )];
+    lines.extend(describe_loss(&report));
     lines.extend(report.totals.remark());
     match (why_incomplete(&backfill, has_file), report.last) {
         (Some(sentences), _) => lines.extend(sentences),
@@ -101,7 +116,7 @@ pub(super) fn run(
     output::to_stderr(&(lines.join("\n") + "\n"));
     display.print_warnings(None, &backfill);
     display.point_to_dead_letters();
-    if code == ExitCode::SUCCESS && !has_succeeded(&report) {
+    if code == ExitCode::SUCCESS && (!has_succeeded(&report) || on_loss.fails(&report)) {
         return ExitCode::FAILURE;
     }
     code
@@ -112,12 +127,25 @@ pub(super) fn has_succeeded(report: &Report) -> bool {
     report.outcome == Outcome::Complete && !report.has_given_up
 }
 
-pub(super) const fn state(is_complete: bool) -> &'static str {
-    if is_complete {
-        "complete"
-    } else {
-        "incomplete"
+pub(super) const fn state(is_complete: bool, lost: u64) -> &'static str {
+    match (is_complete, lost) {
+        (true, 0) => "complete",
+        (true, _) => "ended with a loss",
+        (false, _) => "incomplete",
     }
+}
+
+/// Says what the stream has removed, if that is or may be a loss.
+pub(super) fn describe_loss(report: &Report) -> Option<String> {
+    if report.lost == 0 {
+        let text = "The stream may have removed messages that jetsink had not read; if the destination lacks some, \
+                    raise the stream's limits.";
+        return report.may_have_lost.then(|| text.to_owned());
+    }
+    Some(format!(
+        "The stream removed {} that jetsink had not read. Raise the stream's limits, or run jetsink more often.",
+        counted(report.lost, "message")
+    ))
 }
 
 /// What has happened, and what to do. `None` for a complete backfill.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::ExitCode;
 
-use super::backfill::{has_succeeded, state, why_incomplete};
+use super::backfill::{LossFlag, describe_loss, has_succeeded, state, why_incomplete};
 use super::display::{RunDisplay, list_command};
 use super::{Arguments, dlq_init};
 use crate::base::text::{counted, on_one_line};
@@ -44,7 +44,14 @@ pub(super) fn run(arguments: &Arguments, until: Option<Until>) -> Done {
             code
         }));
     };
-    Ok(run_backfills(path, directory, preparation, until, &display))
+    Ok(run_backfills(
+        path,
+        directory,
+        preparation,
+        until,
+        arguments.on_loss,
+        &display,
+    ))
 }
 
 fn check_flags(arguments: &Arguments, until: Option<Until>) -> Result<(), ExitCode> {
@@ -77,6 +84,7 @@ fn run_backfills(
     mut directory: ConfigDirectory,
     preparation: Preparation,
     until: Until,
+    on_loss: LossFlag,
     display: &RunDisplay,
 ) -> ExitCode {
     let mut summaries = remove_unfit(&mut directory);
@@ -107,14 +115,15 @@ fn run_backfills(
     let totals: MessageTotals = reports.iter().map(|report| report.totals).sum();
     output::to_stderr(&format!(
         "Backfill {}: {totals}, in {}.\n",
-        state(highest == 0),
+        state(highest == 0, reports.iter().map(|report| report.lost).sum()),
         display.elapsed()
     ));
     if let Some(remark) = totals.remark() {
         output::to_stderr(&format!("{remark}\n"));
     }
     display.point_to_dead_letters();
-    ExitCode::from(highest)
+    let fails_on_loss = reports.iter().any(|report| on_loss.fails(report));
+    ExitCode::from(highest.max(fails_on_loss.into()))
 }
 
 /// The backfill of each pipeline. Pipelines with the same servers share the ends of their streams.
@@ -159,12 +168,15 @@ fn summarize(backfill: &Backfill, failure: Option<&PipelineFailure>) -> Pipeline
     let report = backfill.report().unwrap_or_default();
     let totals = report.totals;
     let has_file = true;
-    let text = match (failure, why_incomplete(backfill, has_file)) {
+    let mut text = match (failure, why_incomplete(backfill, has_file)) {
         (Some(failure), _) => format!("failed: {}", failure.cause),
         (None, Some([cause, remedy])) => format!("incomplete: {totals}. {cause} {remedy}"),
         (None, None) if report.has_given_up => format!("gave up on its sink: {totals}"),
-        (None, None) => format!("complete: {totals}"),
+        (None, None) => format!("{}: {totals}", state(true, report.lost)),
     };
+    if let Some(loss) = describe_loss(&report) {
+        text = format!("{}. {loss}", text.trim_end_matches('.'));
+    }
     let code = failure.map_or_else(|| u8::from(!has_succeeded(&report)), |failure| failure.code);
     PipelineSummary { code, text }
 }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `without_file`, `directory` | prepare the pipeline of `--to`, and run those of a directory |
 //! | `proposal/` | `--propose-columns`: saves a file with proposed columns, and runs it |
+//! | `earlier_durables` | warns before a changed line sends the stream again |
 //! | `dlq_init` | creates the missing streams for dead letters |
 //! | `backfill` | the flags, the summary and the exit code of a backfill |
 //! | `display` | chooses between the log and the view for a terminal, and keeps the progress current |
@@ -18,7 +19,7 @@ mod without_file;
 
 use clap::{ArgGroup, Args};
 
-use self::backfill::EndFlags;
+use self::backfill::{EndFlags, LossFlag};
 use self::display::RunDisplay;
 use self::proposal::ProposalFlags;
 use super::flags::{EXIT_USAGE, FormatFlag, PipelineFlags};
@@ -50,6 +51,8 @@ pub(super) struct Arguments {
     format: FormatFlag,
     #[command(flatten)]
     end: EndFlags,
+    #[command(flatten)]
+    on_loss: LossFlag,
     #[command(flatten)]
     partition: PartitionFlag,
 }
@@ -116,7 +119,14 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         display.introduce(&display::describe_job(&loaded.settings), until.is_some());
     }
     Ok(match until {
-        Some(until) => backfill::run(file, loaded, preparation, until, &display),
+        Some(until) => backfill::run(
+            file,
+            loaded,
+            preparation,
+            until,
+            arguments.on_loss,
+            &display,
+        ),
         None => display.follow_daemon(|view| run_pipeline(file, loaded, preparation, None, view)),
     })
 }

@@ -19,6 +19,7 @@ const MAX_NAMED: usize = 10;
 const MAX_EXAMINED: usize = 100_000;
 /// From this percentage of a limit on, the limit can be what removes messages.
 const NEAR_LIMIT_PERCENT: u64 = 90;
+const KEYS_OVERWRITTEN: &str = "keys_overwritten";
 
 /// What the search for losses remembers between two snapshots.
 #[derive(Debug, Default)]
@@ -143,10 +144,20 @@ fn warn_of_removed(warning: Warning, text: String, latest: &StreamSnapshot, repo
             "stream {} has replaced values of keys with newer ones before jetsink stored them",
             config.name
         );
-        report.notices.push(Notice::fact("keys_overwritten", text));
+        report.notices.push(Notice::fact(KEYS_OVERWRITTEN, text));
     } else {
+        report.may_have_lost |= warning == Warning::RemovedUnread;
         report.warn(warning, text, true);
     }
+}
+
+/// Whether each removed sequence is a message that the sink should have. Otherwise it can be of
+/// another subject, a gap of the origin, or an old value of a key.
+pub(super) fn can_prove_loss(latest: &StreamSnapshot) -> bool {
+    let config = &latest.stream.config;
+    latest.durable.config.filters().is_empty()
+        && config.mirror.is_none()
+        && !config.keeps_last_values()
 }
 
 /// Whether each sequence that the durable passes over in the middle of the stream is a message that
@@ -427,6 +438,31 @@ pub(super) fn removed_while_away(latest: &StreamSnapshot, in_sink: u64, report: 
     {
         warn_of_possible_loss(delivered.stream_seq, latest, report);
     }
+    let mut notices = report.notices.iter();
+    let overwritten = notices.position(|notice| notice.code == KEYS_OVERWRITTEN);
+    if let Some(index) = overwritten.filter(|_| was_away_beyond_max_age(latest)) {
+        report.notices.remove(index);
+        report.may_have_lost = true;
+        let text = format!(
+            "messages of stream {} may be lost: it removed sequences {} to {} before they were delivered, and the last \
+             delivery is older than its max_age. They have expired, unless newer values have replaced them",
+            latest.stream.config.name,
+            delivered.stream_seq + 1,
+            first.saturating_sub(1)
+        );
+        report.warn(Warning::RemovedUnread, text, true);
+    }
+}
+
+/// Whether a message can have come and expired since the durable's last delivery.
+fn was_away_beyond_max_age(latest: &StreamSnapshot) -> bool {
+    let stream = &latest.stream;
+    // Older servers do not say their time.
+    let now = nanoseconds(&stream.ts).max(nanoseconds(&stream.state.last_ts));
+    let last_delivery = latest.durable.delivered.last_active.as_deref();
+    let away =
+        last_delivery.and_then(|time| u64::try_from(now.saturating_sub(nanoseconds(time))).ok());
+    stream.config.max_age > 0 && away.is_some_and(|away| away > stream.config.max_age)
 }
 
 fn report_removed(

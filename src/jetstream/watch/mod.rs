@@ -69,6 +69,9 @@ pub struct Report {
     pub deleted_in_flight: u64,
     /// Messages that were removed before they were delivered.
     pub removed_unread: u64,
+    /// Messages were or may have been removed before their delivery, other than by newer values of
+    /// their keys. It is also set if the removals raise no alarm because the durable is new.
+    pub may_have_lost: bool,
     /// How many of the two, stream and durable, have a new leader.
     pub leader_changes: u64,
     /// How long the ack floor has not moved although messages were open.
@@ -139,6 +142,12 @@ impl Watch {
     /// removals from later ones.
     pub(crate) fn grace_end(&self) -> Option<Duration> {
         self.grace.as_ref().map(|grace| grace.end)
+    }
+
+    /// How many messages the report of the last snapshot proves to be lost.
+    pub(crate) fn certain_loss(&self, report: &Report) -> u64 {
+        let is_certain = report.may_have_lost && self.last().is_some_and(lost::can_prove_loss);
+        if is_certain { report.removed_unread } else { 0 }
     }
 
     /// The last snapshot.

@@ -570,3 +570,34 @@ fn only_messages_that_are_still_unstored_count_as_deleted_in_flight() {
         assert_eq!(report.deleted_in_flight, deleted, "{unstored:?}");
     }
 }
+
+#[test]
+fn removed_values_may_be_lost_only_after_a_stop_that_outlasted_max_age() {
+    const MINUTE: u64 = 60_000_000_000;
+    for (max_age, last_delivery, expected) in [
+        (10 * MINUTE, Some("2027-01-01T00:00:00Z"), "removed_unread"),
+        (
+            10 * MINUTE,
+            Some("2027-01-01T00:55:00Z"),
+            "keys_overwritten",
+        ),
+        (10 * MINUTE, None, "keys_overwritten"),
+        (0, Some("2027-01-01T00:00:00Z"), "keys_overwritten"),
+    ] {
+        let mut start = look("limits");
+        start.stream.config.max_msgs_per_subject = 1;
+        start.stream.config.max_age = max_age;
+        start.stream.ts = "2027-01-01T01:00:00Z".into();
+        let state = &mut start.stream.state;
+        (state.messages, state.first_seq, state.last_seq) = (1, 52, 52);
+        state.first_ts = "2027-01-01T00:59:00Z".into();
+        let delivered = &mut start.durable.delivered;
+        (delivered.consumer_seq, delivered.stream_seq) = (1, 1);
+        delivered.last_active = last_delivery.map(str::to_owned);
+        let mut watch = Watch::default();
+        let report = watch.take_first(start, 0);
+        assert_eq!(codes(&report), [expected], "{max_age} {last_delivery:?}");
+        assert_eq!(report.may_have_lost, expected == "removed_unread");
+        assert_eq!(watch.certain_loss(&report), 0);
+    }
+}

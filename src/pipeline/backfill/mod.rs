@@ -11,6 +11,7 @@ use tracing::info;
 use self::range::Range;
 pub(crate) use self::stream_ends::StreamEnds;
 use crate::base::clock::Timestamp;
+use crate::jetstream::api::StreamInfo;
 use crate::message::envelope::Identity;
 use crate::nats::{BoundConsumer, NatsError};
 use crate::runner::BackfillEnd;
@@ -59,6 +60,10 @@ pub(crate) struct Report {
     pub(crate) given_back: usize,
     /// The sink has refused messages beyond `delivery.give_up_after`, and stored none since.
     pub(crate) has_given_up: bool,
+    /// The messages that the stream has certainly removed before jetsink read them.
+    pub(crate) lost: u64,
+    /// Whether the stream has removed unread messages that the sink may have needed.
+    pub(crate) may_have_lost: bool,
 }
 
 /// A backfill. The pipeline has one clone, and whoever shows the progress has another.
@@ -77,6 +82,8 @@ struct Shared {
     outcome: Outcome,
     given_back: usize,
     has_given_up: bool,
+    /// The certain losses. `None` unless a loss is at least possible.
+    lost: Option<u64>,
     warnings: Vec<String>,
     hint: Option<String>,
     closed_sink: Option<String>,
@@ -117,6 +124,8 @@ impl Backfill {
             totals: MessageTotals::of(metrics),
             given_back: shared.given_back,
             has_given_up: shared.has_given_up,
+            lost: shared.lost.unwrap_or(0),
+            may_have_lost: shared.lost.is_some(),
         })
     }
 
@@ -181,6 +190,31 @@ impl Backfill {
         let mut shared = self.shared.lock();
         shared.has_given_up = true;
         shared.warnings.push(warning.to_owned());
+    }
+
+    /// Notes that messages may be lost, and how many of them certainly are.
+    pub(super) fn note_loss(&self, certain: u64) {
+        *self.shared.lock().lost.get_or_insert(0) += certain;
+    }
+
+    /// Notes a possible loss if the settled range had fewer messages than expected, and a limit has
+    /// moved the start of the stream into it. Positions cannot show that behind a filter.
+    pub(super) fn check_settled_range(&self, stream: &StreamInfo) {
+        let has_shortfall = |(range, metrics): &(Range, Arc<Metrics>)| {
+            range.messages > Some(MessageTotals::of(metrics).settled())
+                && stream.state.first_seq > range.first
+        };
+        let keeps_all = stream.config.keeps_what_is_settled() && !stream.config.keeps_last_values();
+        let may_have_lost = keeps_all
+            && self
+                .shared
+                .lock()
+                .progress
+                .as_ref()
+                .is_some_and(has_shortfall);
+        if may_have_lost {
+            self.note_loss(0);
+        }
     }
 
     /// Whether only closing the sink remains.

@@ -7,6 +7,8 @@ use crate::nats::{ApiError, BoundConsumer, NatsError, StreamReader};
 /// What a durable has not settled of the messages up to the end of a backfill.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Range {
+    /// The sequence from which the durable has work.
+    pub(super) first: u64,
     /// The last of these messages. `None` if there is none.
     pub(super) last: Option<Identity>,
     /// Their number, or a little more. `None` if only reading them would tell.
@@ -65,7 +67,11 @@ impl Range {
         let sequences = last.map_or(0, |last| (last.sequence + 1).saturating_sub(first));
         let is_countable = filters.is_empty() || until == Until::End || last.is_none();
         let messages = is_countable.then(|| sequences.min(bound.info.open()));
-        Ok(Self { last, messages })
+        Ok(Self {
+            first,
+            last,
+            messages,
+        })
     }
 }
 

@@ -9,7 +9,7 @@ use std::process::{Command, ExitCode};
 
 use crate::cli::fail;
 use crate::cli::flags::Draft;
-use crate::cli::partition::PartitionFlag;
+use crate::cli::run::Arguments;
 use crate::pipeline::Until;
 
 /// Returns only if that fails, which has been reported.
@@ -17,14 +17,17 @@ pub(super) fn run_file(
     path: &Path,
     draft: &Draft,
     until: Option<Until>,
-    partition: PartitionFlag,
+    arguments: &Arguments,
 ) -> ExitCode {
     let error = match std::env::current_exe() {
         Ok(program) => {
             let mut command = Command::new(program);
             command.arg0(std::env::args_os().next().unwrap_or_default());
             command.args(["run", "--dlq-init", "--config"]).arg(path);
-            command.args(until.map(end_flag)).args(partition.word());
+            command
+                .args(until.map(end_flag))
+                .args(arguments.partition.word());
+            command.args(arguments.on_loss.fail_on_loss.then_some("--fail-on-loss"));
             for (name, secret) in draft.variables_for_file() {
                 match secret {
                     Some(secret) => command.env(name, secret.expose()),

@@ -84,7 +84,7 @@ pub(super) fn run(arguments: &Arguments, until: Option<Until>) -> Done {
     } else {
         new_file::save(request, &flags, &mut draft)?;
     }
-    Err(launch::run_file(path, &draft, until, arguments.partition))
+    Err(launch::run_file(path, &draft, until, arguments))
 }
 
 /// Refuses the file if it is that of another job. Otherwise says that the file decides.

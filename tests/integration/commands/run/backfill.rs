@@ -42,8 +42,9 @@ async fn ranges_follow_each_other_without_a_gap_or_a_repeat() {
         let message = shell.client.api("STREAM.MSG.GET.ORDERS", &request).await;
         let time = message["message"]["time"].as_str().unwrap();
         let before_201 = run(&format!("--until-time {time}")).await;
-        assert_ended(&before_201, 0, "complete: 100 stored");
-        assert_ended(&run("--until-end").await, 0, "complete: 99 stored");
+        // Message 100 was deleted after the first run had created the durable.
+        assert_ended(&before_201, 0, "ended with a loss: 100 stored");
+        assert_ended(&run("--until-end").await, 0, ": 99 stored");
         assert_eq!(stored(), Vec::from_iter((1..100).chain(101..300)));
         let files = shell.run("ls archive").await.text();
         assert!(

@@ -8,6 +8,7 @@ mod destinations;
 mod directory;
 mod first_try;
 mod flags;
+mod losses;
 mod missing_dead_letters;
 mod near_misses;
 mod proposals;

@@ -1,0 +1,105 @@
+//! The summary and the exit code of a backfill whose stream has removed unread messages.
+
+use serde_json::{Value, json};
+
+use crate::support::shell::{Shell, assert_ended};
+use crate::support::{Endpoint, ServerKind, ensure, eventually, on_both};
+
+const BACKFILL: &str = "jetsink run --stream ORDERS --to - --until-end";
+
+async fn limit_stream(shell: &Shell, mut limits: Value) {
+    limits["name"] = "ORDERS".into();
+    limits["subjects"] = json!(["orders.>"]);
+    shell.client.update_stream(&limits).await;
+}
+
+#[tokio::test]
+async fn a_loss_between_two_runs_is_counted_and_fails_only_on_request() {
+    on_both(async |kind| {
+        let shell = Shell::new(kind).await;
+        limit_stream(&shell, json!({ "max_msgs": 10 })).await;
+        let strict = format!("{BACKFILL} --fail-on-loss");
+        // Messages that were gone before the durable began, or after it read them, are no loss.
+        for count in [25, 10] {
+            shell.publish("orders.new", count).await;
+            assert_ended(&shell.run(&strict).await, 0, "complete: 10 stored");
+        }
+        for (line, code) in [(BACKFILL, 0), (&strict, 1)] {
+            shell.publish("orders.new", 17).await;
+            let ran = shell.run(line).await;
+            assert_ended(&ran, code, "Backfill ended with a loss: 10 stored");
+            assert_ended(&ran, code, "removed 7 messages");
+        }
+        let daemon = "jetsink run --stream ORDERS --to - --fail-on-loss";
+        assert_ended(&shell.run(daemon).await, 2, "--until-end");
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_range_that_has_expired_completely_is_a_loss_in_a_directory_too() {
+    let shell = Shell::new(ServerKind::New).await;
+    shell.publish("orders.new", 1).await;
+    let first = "mkdir all && jetsink init --stream ORDERS --to archive -o all/orders.toml && \
+        jetsink run -c all --dlq-init --until-end";
+    assert_ended(&shell.run(first).await, 0, "Backfill complete");
+    let second = 1_000_000_000;
+    let limits = json!({ "max_age": second, "duplicate_window": second });
+    limit_stream(&shell, limits).await;
+    shell.publish("orders.new", 5).await;
+    eventually("the messages have expired", async || {
+        let state = shell.client.stream_info("ORDERS").await["state"].clone();
+        ensure(state["messages"] == 0, state.to_string())
+    })
+    .await;
+    for (flag, code) in [("", 0), ("--fail-on-loss", 1)] {
+        let line = format!("jetsink run -c all --until-end {flag}");
+        let ran = shell.run(&line).await;
+        assert_ended(&ran, code, "orders: ended with a loss: 0 stored");
+        assert_ended(&ran, code, "removed 5 messages");
+        assert_ended(&ran, code, "Backfill ended with a loss");
+    }
+}
+
+#[tokio::test]
+async fn a_small_burst_under_a_new_durable_is_a_loss_and_with_a_filter_a_possible_loss() {
+    for (filter, code, closing) in [
+        ("", 1, "removed 15 messages"),
+        ("--subject orders.new", 0, "may have removed"),
+    ] {
+        let (shell, endpoint) = (Shell::new(ServerKind::New).await, Endpoint::start());
+        limit_stream(&shell, json!({ "max_msgs": 300 })).await;
+        shell.publish("orders.new", 300).await;
+        let held = endpoint.hold_next();
+        let job = shell.start(&format!(
+            "jetsink run --stream ORDERS --to {} --until-end --fail-on-loss {filter} \
+             --set consumer.max_ack_pending=1",
+            endpoint.url()
+        ));
+        held.has_arrived().await;
+        shell.publish("orders.new", 16).await;
+        held.release();
+        assert_ended(&job.ends().await, code, closing);
+        assert_eq!(endpoint.accepted().len(), 285);
+    }
+}
+
+#[tokio::test]
+async fn overwritten_values_and_a_drained_work_queue_are_no_loss() {
+    for stream in [
+        json!({ "name": "OTHER", "subjects": ["other.>"], "max_msgs_per_subject": 1 }),
+        json!({ "name": "OTHER", "subjects": ["other.>"], "retention": "workqueue" }),
+        json!({ "name": "OTHER", "subjects": ["other.>"], "retention": "interest" }),
+    ] {
+        let shell = Shell::new(ServerKind::New).await;
+        shell.client.create_stream(&stream).await;
+        let line =
+            "jetsink run --stream OTHER --durable w --to - --until-end --fail-on-loss --dlq-init";
+        for count in [0, 20, 20, 0] {
+            shell.publish("other.key", count).await;
+            let ran = shell.run(line).await;
+            assert_ended(&ran, 0, "Backfill complete");
+            assert!(!ran.err.contains("removed"), "{stream}: {}", ran.err);
+        }
+    }
+}
