@@ -78,15 +78,15 @@ state = { from = "payload.state", type = "text" }
 #[test]
 fn where_a_null_clears_the_marker_of_a_field_has_the_plain_name() {
     let (write, null) = (PartialWrite::Update, ExplicitNull::Clears);
-    let definitions = "Order-No primary, state";
+    let definitions = "id primary, state";
     let proposed = statements_with(write, null, definitions, TableOutline::default()).unwrap();
     assert_eq!(
         sql_of(&proposed),
         [
-            "UPDATE [t] SET [state] = CASE WHEN :state THEN :state_value ELSE [state] END WHERE [Order-No] = :order_no"
+            "UPDATE [t] SET [state] = CASE WHEN :state THEN :state_value ELSE [state] END WHERE [id] = :id"
         ]
     );
-    assert_eq!(proposed.merge_key, ["order_no"]);
+    assert_eq!(proposed.merge_key, ["id"]);
 }
 
 #[test]
