@@ -130,6 +130,9 @@ pub(crate) enum Origin {
     Lock,
     /// The record cannot be encoded, whatever the state of the destination.
     Encoding,
+    /// The record only changes a row that the destination lacks. No repair of the destination helps,
+    /// but a later record can bring that row.
+    MissingRow,
     /// The record was not sent, and must wait.
     HeldBack(DeferReason),
 }

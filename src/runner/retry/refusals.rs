@@ -182,11 +182,15 @@ impl Refusals {
     }
 
     /// False if `dead_letter.breaker` decides instead, or if no repair of the destination would
-    /// help: the sink cannot encode the record, although its settings fit other messages.
+    /// help: the sink cannot encode the record although its settings fit other messages, or the
+    /// record's row can only come behind it.
     fn may_wait(&self, record: &Admitted) -> bool {
-        let is_unencodable =
-            record.failure_origin() == Origin::Encoding && self.has_stored.load(Ordering::Relaxed);
-        self.context.settings.breaker.is_none() && !is_unencodable
+        let is_beyond_repair = match record.failure_origin() {
+            Origin::Encoding => self.has_stored.load(Ordering::Relaxed),
+            Origin::MissingRow => true,
+            Origin::Response | Origin::Lock | Origin::HeldBack(_) => false,
+        };
+        self.context.settings.breaker.is_none() && !is_beyond_repair
     }
 
     /// Converts a refusal into an outage of the sink, so that its record waits and is tried again.

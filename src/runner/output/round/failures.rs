@@ -121,9 +121,12 @@ impl Round<'_> {
         let refusals = &self.executor.refusals;
         let attribution = &self.executor.attribution;
         let limits = attribution.rules().limits;
-        let has_response = failed
-            .iter()
-            .any(|(record, _)| record.failure_origin() == Origin::Response);
+        let has_response = failed.iter().any(|(record, _)| {
+            matches!(
+                record.failure_origin(),
+                Origin::Response | Origin::MissingRow
+            )
+        });
         let parent_limit = self.parent_limit();
         let parent_waits = &self.executor.parent_waits;
         let failed = parent_waits.sort_out(

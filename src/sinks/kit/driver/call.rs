@@ -4,7 +4,7 @@
 //! The driver (the write loop that all sinks share) encodes messages into a request, and calls the
 //! sink for a range of them. A message's *position* is its index in the request.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use parking_lot::Mutex;
@@ -37,6 +37,8 @@ pub(super) struct CallResults {
     pub(super) quotes: BTreeMap<usize, Quote>,
     /// Whether the call failed because of a lock at the destination.
     pub(super) has_lock_conflict: bool,
+    /// The positions of the messages whose refusal has [`Origin::MissingRow`].
+    without_row: BTreeSet<usize>,
     pub(super) continuation: Option<Continuation>,
 }
 
@@ -79,7 +81,11 @@ impl CallResults {
                 FaultContext {
                     is_individual,
                     quote,
-                    origin,
+                    origin: if self.without_row.contains(&position) {
+                        Origin::MissingRow
+                    } else {
+                        origin
+                    },
                 },
             )
         })
@@ -141,6 +147,12 @@ impl<'a> Call<'a> {
     /// jetsink then searches for the locked messages at once, and keeps its rate.
     pub(in crate::sinks) fn note_lock_conflict(&self) {
         self.results.lock().has_lock_conflict = true;
+    }
+
+    /// Notes that the message at this position is refused only because its row is missing, which says
+    /// nothing about the destination.
+    pub(in crate::sinks) fn note_missing_row(&self, position: usize) {
+        self.results.lock().without_row.insert(position);
     }
 
     /// Hands the rest of this call to a future, which the driver can move to the background if it

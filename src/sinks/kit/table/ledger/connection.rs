@@ -70,6 +70,8 @@ pub(in crate::sinks) enum FailureCause {
     Unchanged,
     /// With `follow_source`: the message does not fit the table until the table is migrated.
     AwaitsMigration,
+    /// With `follow_source`: an update omits a long value, and the table lacks its row.
+    MissingRow,
     Other,
 }
 

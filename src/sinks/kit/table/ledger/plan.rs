@@ -225,8 +225,8 @@ fn statements_of(mapping: &FieldMapping, table: &TargetTable) -> Vec<Statement> 
         layout: &mapping.layout,
         omitted: &mapping.omitted,
     };
-    match mapping.without_row.clone() {
-        Some(misfit) => generator.for_existing_rows(misfit.into_failure()),
+    match mapping.failure_without_row() {
+        Some(failure) => generator.for_existing_rows(failure),
         None => generator.for_rows(),
     }
 }
