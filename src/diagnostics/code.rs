@@ -233,6 +233,10 @@ codes! {
     /// statement in `sql`. The finding names the parameter, and the casts that settle the result.
     /// The daemon logs it as a warning.
     ParameterType = "parameter_type", "info";
+    /// With its present replica identity, a [replica's](docs/guides/replica.md#long-values) table in
+    /// PostgreSQL can lose long values or deletes. The finding has the `ALTER TABLE`. The daemon
+    /// logs it as a warning.
+    ReplicaIdentity = "replica_identity", "info";
     /// The [index](docs/guides/elasticsearch-sink.md#indices) is missing or unreadable, does not
     /// sync its writes, or has an unsuitable mapping.
     SinkIndex = "sink_index", "warning or info";

@@ -336,8 +336,10 @@ fn log(finding: &Finding) {
         Level::Info if matches!(finding.code, Code::StreamState | Code::DurableState) => {
             debug!(code, "{text}");
         }
-        // As a finding it is only for information, so that `check --connect` keeps its exit code.
-        Level::Info if finding.code == Code::ParameterType => warn!(code, "{text}"),
+        // As findings they are only for information, so that `check --connect` keeps its exit code.
+        Level::Info if matches!(finding.code, Code::ParameterType | Code::ReplicaIdentity) => {
+            warn!(code, "{text}")
+        }
         Level::Info => info!(code, "{text}"),
         Level::Warning => warn!(code, "{text}"),
         Level::Refusal => error!(code, "{text}"),

@@ -151,6 +151,8 @@ impl ColumnContent {
 pub(crate) enum SpecialType {
     Bits,
     Hstore,
+    /// `sparsevec` of pgvector.
+    SparseVector,
     /// A geometric type of PostgreSQL, PostGIS or MySQL.
     Spatial,
 }
@@ -163,6 +165,7 @@ impl SpecialType {
         match qualified.rsplit('.').next()? {
             "bit" => Some(Self::Bits),
             "hstore" => Some(Self::Hstore),
+            "sparsevec" => Some(Self::SparseVector),
             "box" | "circle" | "geography" | "geomcollection" | "geometry"
             | "geometrycollection" | "line" | "linestring" | "lseg" | "multilinestring"
             | "multipoint" | "multipolygon" | "path" | "point" | "polygon" => Some(Self::Spatial),

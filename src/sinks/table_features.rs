@@ -25,6 +25,8 @@ closed_set! {
         Unavoidable = "unavoidable",
         Filling = "filling",
         Required = "required",
+        Erased = "erased",
+        IdentityIndex = "identity_index",
     }
 }
 
@@ -55,9 +57,14 @@ pub(crate) struct TableFeatures {
     filling_triggers: TableObjects,
     /// The `NOT NULL` columns that neither a default nor a trigger fills for a replica.
     pub(super) required_columns: Vec<String>,
+    /// PostgreSQL: the columns whose unchanged long values Debezium sends as null, if the source has
+    /// this table's replica identity. The statements set the identity `FULL`.
+    erased_columns: TableObjects,
+    /// PostgreSQL: the index that is the replica identity, if it lacks a part of the primary key.
+    identity_index: TableObjects,
 }
 
-/// Triggers or rules, and a statement for each.
+/// Triggers, rules, columns or indexes, and a statement for each.
 #[derive(Debug, Default)]
 struct TableObjects {
     names: Vec<String>,
@@ -114,6 +121,8 @@ impl TableFeatures {
                 TableFeature::Unavoidable => features.unavoidable_triggers.add(name, sql),
                 TableFeature::Filling => features.filling_triggers.add(name, sql),
                 TableFeature::Required => features.required_columns.push(name),
+                TableFeature::Erased => features.erased_columns.add(name, sql),
+                TableFeature::IdentityIndex => features.identity_index.add(name, sql),
             }
         }
         features
@@ -159,6 +168,33 @@ impl TableFeatures {
             columns: unfilled.join(", "),
             remedy,
         })
+    }
+
+    /// Names what goes wrong without an error if the source has the replica identity of this copy.
+    /// `pg_dump` copies that setting, and the events do not show it.
+    pub(crate) fn identity_findings(&self, table: &str) -> Vec<Finding> {
+        let erased = format!(
+            "an update that leaves a long value of {} unchanged sets it to NULL in table {table}, because \
+             Debezium sends null for it",
+            self.erased_columns.names.join(", ")
+        );
+        let without_key = format!(
+            "table {table} has REPLICA IDENTITY USING INDEX {}, so Debezium's deletes lack the primary key, \
+             and delete no row or a wrong row",
+            self.identity_index.names.join(", ")
+        );
+        let finding = |(objects, description): (&TableObjects, String)| {
+            let sql = objects.statements.first()?;
+            Some(Finding {
+                remedy: format!("in the source, and in the copy to end this warning, run: {sql}"),
+                ..Finding::info(Code::ReplicaIdentity, description)
+            })
+        };
+        let problems = [
+            (&self.erased_columns, erased),
+            (&self.identity_index, without_key),
+        ];
+        problems.into_iter().filter_map(finding).collect()
     }
 
     /// Warns of the triggers that fire despite `replica`.

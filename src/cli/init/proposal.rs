@@ -88,7 +88,7 @@ impl ProposalRequest<'_> {
                 self.add_statements(&mut text, sink, write, &proposal)?
             }
             Some(choice @ ExistingRow::Replace) if !has_key && proposal.key.is_empty() => {
-                return Err(refuse(choice, &ChoiceObstacle::NoKey));
+                return Err(refuse(choice, &proposal.missing_key()));
             }
             Some(ExistingRow::Replace) | None => self.add_mirror(&mut text, sink, &proposal)?,
         }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cli::init::directory::report;
+use crate::diagnostics::Finding;
 use crate::operations::subject_tables::SubjectTable;
 use crate::sinks::ReadBackError;
 use crate::sinks::catalog::TableCatalog;
@@ -20,6 +21,10 @@ pub(super) async fn report_differences(
     for table in copies {
         let triggers = table.features.unavoidable_trigger_warning(&table.name);
         warnings.extend(triggers.map(|finding| finding.text()));
+        if is_replica && table.debezium.is_some() && !table.origin.is_mysql {
+            let findings = table.features.identity_findings(&table.name);
+            warnings.extend(findings.iter().map(Finding::text));
+        }
         if table.origin.is_mysql {
             for key in catalog.cascades(&table.name).await? {
                 warnings.push(format!(

@@ -13,7 +13,7 @@ The copy equals its source only if Debezium Server has these settings (docs/guid
 const MYSQL: &str = "  debezium.source.bigint.unsigned.handling.mode=precise\n";
 const POSTGRES: &str = "  debezium.source.interval.handling.mode=string
 In the source, run ALTER TABLE ... REPLICA IDENTITY FULL for each table with values above 2 kB. Otherwise an
-update omits such a value, which the copy then lacks if the event that had it was refused.
+update omits such a value: vectors and most arrays then become NULL in the copy, and a reload can miss rows.
 ";
 
 /// `copies` are the tables that have just got a replica's pipeline.

@@ -12,8 +12,8 @@ use crate::sinks::kit::table::{TableLayout, qualified};
 use crate::sinks::postgres::copy_text::text_literal;
 use crate::sinks::postgres::query::{Responses, rows};
 use crate::sinks::table_features::TableFeature::{
-    Ancestor, Deferrable, Filling, Grant, Inheritable, Name, Reference, Required, Router, Trigger,
-    View,
+    Ancestor, Deferrable, Erased, Filling, Grant, IdentityIndex, Inheritable, Name, Reference,
+    Required, Router, Trigger, View,
 };
 
 /// Sets the role until the transaction ends, so a pooler passes it on to nobody. A user who has the
@@ -27,6 +27,10 @@ const SELECT_REMEDY: &str = "SELECT CASE WHEN current_setting('server_version_nu
 
 /// The bits of `tgtype` for `BEFORE INSERT … FOR EACH ROW`.
 const BEFORE_INSERT: u8 = 0b111;
+
+/// For unchanged long arrays of these types, Debezium 3.6.1 sends its placeholder. For other arrays,
+/// and for the types of pgvector, it sends null.
+const ARRAYS_WITH_PLACEHOLDER: &str = "'_bpchar', '_bytea', '_date', '_int4', '_int8', '_json', '_jsonb', '_text', '_uuid', '_varchar'";
 
 /// Tries to set the role. The catalog cannot tell whether that works, since hosted servers allow it
 /// by rules of their own.
@@ -106,8 +110,20 @@ pub(in crate::sinks::postgres) fn select_features(name: &str) -> String {
     let table = select_oid(name);
     let triggers = format!("FROM pg_trigger WHERE tgrelid = {table} AND NOT tgisinternal");
     let before_insert = format!("{triggers} AND tgtype & {BEFORE_INSERT} = {BEFORE_INSERT}");
+    let full_identity = "format('ALTER TABLE %s REPLICA IDENTITY FULL;', c.oid::regclass)";
     format!(
         "SELECT '{Name}', oid::regclass FROM pg_class WHERE oid = {table};
+         SELECT '{Erased}', format('%s (%s)', attname, format_type(atttypid, atttypmod)), {full_identity}
+            FROM pg_class c JOIN pg_attribute ON attrelid = c.oid JOIN pg_type own ON own.oid = atttypid
+            JOIN pg_type base ON base.oid = coalesce(nullif(own.typbasetype, 0), own.oid)
+            WHERE c.oid = {table} AND relreplident <> 'f' AND attnum > 0 AND attstorage <> 'p'
+            AND (base.typname IN ('vector', 'halfvec')
+                OR base.typcategory = 'A' AND base.typname NOT IN ({ARRAYS_WITH_PLACEHOLDER}))
+            ORDER BY attnum;
+         SELECT '{IdentityIndex}', chosen.indexrelid::regclass, {full_identity}
+            FROM pg_class c JOIN pg_index chosen ON chosen.indrelid = c.oid AND chosen.indisreplident
+            JOIN pg_index of_key ON of_key.indrelid = c.oid AND of_key.indisprimary
+            WHERE c.oid = {table} AND relreplident = 'i' AND NOT of_key.indkey::int2[] <@ chosen.indkey::int2[];
          SELECT '{View}' FROM pg_class WHERE oid = {table} AND relkind = 'v';
          SELECT '{Inheritable}' FROM pg_class WHERE oid = {table} AND relkind = 'r';
          SELECT '{Grant}', '', format('GRANT USAGE, CREATE ON SCHEMA %s TO %I;', relnamespace::regnamespace, current_user)

@@ -246,6 +246,7 @@ impl LedgerSession {
         let features = TableFeatures::from_rows(rows);
         self.findings
             .extend(features.unavoidable_trigger_warning(name));
+        self.findings.extend(features.identity_findings(name));
         let checked = if context.layout.follows_source {
             features.check_stores_rows(name)
         } else {

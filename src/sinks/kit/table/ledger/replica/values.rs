@@ -50,6 +50,7 @@ pub(in crate::sinks::kit::table::ledger) fn source_value<'a>(
         Some(SpecialType::Spatial) if is_object && json::field(json, "wkb").is_some() => {
             refuse("a geometry as an object")
         }
+        Some(SpecialType::SparseVector) if is_object => refuse("a sparse vector as an object"),
         // Some values in base64 also look like a number, or like a string of bits.
         Some(SpecialType::Bits) if declared == Some(&DataType::Bytes) => refuse("bits as bytes"),
         // PostgreSQL's `bit(1)` does not read a boolean.
