@@ -16,7 +16,7 @@ use super::connection::{ConnectionPurpose, FailureCause, TextRows};
 use super::parameters::RunMode;
 use super::plan::BoundMessage;
 use super::prune::Pruning;
-use super::replica::Misfit;
+use super::replica::{Misfit, warn_of_own_defaults, with_varying_default};
 use super::session::{LedgerContext, LedgerSession};
 use super::tables::integers;
 use super::target::TargetTable;
@@ -29,7 +29,7 @@ use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::locks::LockContention;
 use crate::sinks::kit::table::{
     BatchRows, Database, IntegerRows, Literals, RefusalSearch, RowVersion, SessionSlot,
-    TakenSession, TestRow,
+    TakenSession, TestRow, quoted,
 };
 
 /// After this time a call leaves its other messages to the next call, so that slow statements never
@@ -247,11 +247,32 @@ impl Ledger {
         );
         let (taken, table) = reading.await?;
         taken.put_back_if(table.is_ok());
-        if table? == unmigrated {
+        let table = table?;
+        if table == unmigrated {
             return Err(fault);
         }
+        self.check_added_columns(&unmigrated, &table).await;
         *self.unmigrated.lock() = None;
         Ok(())
+    }
+
+    /// Warns if the migration from `old` to `new` has given existing rows values of the copy's own.
+    async fn check_added_columns(&self, old: &TargetTable, new: &TargetTable) {
+        let mut filled = Vec::new();
+        for column in with_varying_default(&old.schema, &new.schema) {
+            // A default that is set after its column was added fills no row, so one row tells.
+            let sql = format!(
+                "SELECT 1 FROM (SELECT {} AS added FROM {} LIMIT 1) AS one_row WHERE added IS NOT NULL",
+                quoted(column),
+                new.name_in_sql
+            );
+            if !self.select(&sql).await.is_ok_and(|rows| rows.is_empty()) {
+                filled.push(column);
+            }
+        }
+        if !filled.is_empty() {
+            warn_of_own_defaults(&self.context, new, &filled);
+        }
     }
 
     /// Notes the result of a message, and reports a failure to the call.
@@ -267,6 +288,9 @@ impl Ledger {
         let Some((fault, cause)) = failure else {
             return waiting.note_applied(sequence, Instant::now());
         };
+        if cause == FailureCause::MissingRow {
+            call.note_missing_row(position);
+        }
         let fault = waiting.note_failure(sequence, fault, cause, rows.is_strict, Instant::now());
         call.report(position, Err(fault));
     }
@@ -393,8 +417,10 @@ impl Ledger {
                 Ok(()) => Some(TestRow::Accepted),
                 // The first run can have removed the row that the message needs.
                 Err(failure)
-                    if failure.cause == FailureCause::Conflict
-                        || failure.fault.is_missing_reference() =>
+                    if matches!(
+                        failure.cause,
+                        FailureCause::Conflict | FailureCause::MissingRow
+                    ) || failure.fault.is_missing_reference() =>
                 {
                     Some(TestRow::Duplicate)
                 }

@@ -1,5 +1,5 @@
-//! Warns of two ways in which a replica comes to differ from its source without any error: a field
-//! that no column reads, and a second snapshot.
+//! Warns of three ways in which a replica comes to differ from its source without any error: a field
+//! that no column reads, a second snapshot, and a new column whose default is not constant.
 
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -112,6 +112,24 @@ fn is_unread(field: &str, context: &LedgerContext, table: &TargetTable) -> bool 
     });
     let mut computed = table.schema.generated_columns.iter();
     !is_read && !computed.any(|column| letters_of(column) == letters_of(field))
+}
+
+/// Warns that a migration has filled these columns of the existing rows with the copy's own values.
+pub(in crate::sinks::kit::table::ledger) fn warn_of_own_defaults(
+    context: &LedgerContext,
+    table: &TargetTable,
+    columns: &[&str],
+) {
+    let detail = format!(
+        "table {} has got {} with a default that is not constant, so its earlier rows have other values \
+         there than in the source. To correct them, reload the table (docs/guides/replica.md#reloading-a-table)",
+        table.name,
+        named("the column", columns)
+    );
+    context
+        .commits
+        .notices
+        .add(SinkNotice::NeedsAttention { detail });
 }
 
 fn warn_of_snapshot(context: &LedgerContext, table: &TargetTable, sequence: u64) {
