@@ -79,6 +79,25 @@ pub(crate) fn letters_of(name: &str) -> String {
     snake_case(name).replace('_', "")
 }
 
+/// Returns the column of each field in a replica. An exact name wins over another spelling, and no
+/// two fields share a column.
+pub(crate) fn columns_of_fields<'a>(fields: &[&str], columns: &[&'a str]) -> Vec<Option<&'a str>> {
+    let exact = |field: &&str| columns.iter().copied().find(|name| name == field);
+    let mut found: Vec<_> = fields.iter().map(exact).collect();
+    let mut free: Vec<_> = columns
+        .iter()
+        .filter(|name| !found.contains(&Some(name)))
+        .map(|name| (letters_of(name), *name))
+        .collect();
+    let unpaired = found.iter_mut().zip(fields);
+    for (column, field) in unpaired.filter(|(column, _)| column.is_none()) {
+        let letters = letters_of(field);
+        let similar = free.iter().position(|(other, _)| *other == letters);
+        *column = similar.map(|index| free.remove(index).1);
+    }
+    found
+}
+
 /// The combining marks of many scripts are not alphanumeric. MySQL allows no character beyond U+FFFF
 /// in a name.
 fn is_part_of_word(sign: char) -> bool {

@@ -65,6 +65,7 @@ impl<'a> TableFit<'a> {
             key,
             ledger: self.needs_ledger().then_some(ledger),
             misfit: nested_row.or_else(|| self.misfit(&supplied_columns, &values)),
+            has_too_many_fields: self.sample.body.has_too_many_fields,
             completed: self.completed_columns(),
             lacks_own_columns: !self.uses_ledger() && !self.has_columns_of_jetsink(),
             follows_source: self.may_follow_source && self.needs_ledger(),
@@ -336,7 +337,12 @@ impl<'a> TableFit<'a> {
             .collect();
         let table = self.table.name.clone();
         let has_hint = columns.iter().any(|column| column.hint.is_some());
-        if supplied_columns.is_empty() && self.outline.values.is_empty() && !has_hint {
+        let has_no_column =
+            supplied_columns.is_empty() && self.outline.values.is_empty() && !has_hint;
+        if self.sample.body.has_too_many_fields && (has_no_column || !columns.is_empty()) {
+            return Some(TableMisfit::TooManyFields(table));
+        }
+        if has_no_column {
             return Some(TableMisfit::NoColumn(table));
         }
         (!columns.is_empty()).then_some(TableMisfit::Unsupplied { table, columns })

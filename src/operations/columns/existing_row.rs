@@ -1,6 +1,7 @@
 //! What a message does to the row that has its key (`jetsink init --existing-row`), and the
 //! pipelines for which the user has that choice.
 
+use super::proposal::MAX_FIELDS;
 use super::text::Proposal;
 use super::{ColumnProposer, has_builtin_columns};
 use crate::config::Settings;
@@ -60,6 +61,11 @@ pub(crate) enum ChoiceObstacle {
          unique indexes; name the columns with --key, and their fields with --column"
     )]
     NoKey,
+    #[error(
+        "finds no key, because a proposal matches at most {MAX_FIELDS} top-level fields, and the messages have \
+         more; name the key with --key, and each column with --column"
+    )]
+    TooManyFields,
     #[error("finds no column {0} in the table; correct --column or --key")]
     UnknownColumn(String),
     #[error("finds no value for column {0} of the key; name its field with --column")]

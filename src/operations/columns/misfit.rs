@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use super::proposal::MAX_FIELDS;
 use crate::message::proposal::column::ProposedColumn;
 
 /// Why no working configuration can be proposed for a table.
@@ -11,6 +12,10 @@ pub(crate) enum TableMisfit {
         "no column of table {0} is named like the whole path of a field, as buyer_name is for payload.buyer.name"
     )]
     NoColumn(String),
+    #[error(
+        "a proposal matches at most {MAX_FIELDS} top-level fields with table {0}, and the messages have more"
+    )]
+    TooManyFields(String),
     #[error(
         "table {table} needs a value for {}, which the messages do not supply{}",
         names_of(columns),

@@ -72,6 +72,8 @@ pub(super) struct SampledField {
     /// Whether the field gets one column, because some value was not an object that can be
     /// flattened.
     is_leaf: bool,
+    /// Whether that is because of [`MAX_FIELDS`] or [`MAX_INNER_FIELDS`].
+    pub(super) has_too_many_fields: bool,
 }
 
 impl MessageSample {
@@ -333,7 +335,8 @@ impl SampledField {
         for (name, value) in fields {
             if !self.children.iter().any(|(known, _)| *known == name) {
                 // A field path cannot contain a control character, such as a line break.
-                if self.children.len() == limit || name.contains(char::is_control) {
+                self.has_too_many_fields = self.children.len() == limit;
+                if self.has_too_many_fields || name.contains(char::is_control) {
                     return self.make_leaf();
                 }
                 self.children.push((name.to_string(), Self::default()));
@@ -350,7 +353,10 @@ impl SampledField {
             Declared::Object(fields) if !self.is_leaf && fields.len() <= max_fields => {
                 return self.declare_fields(fields);
             }
-            Declared::Object(_) => DataType::Json,
+            Declared::Object(fields) => {
+                self.has_too_many_fields |= fields.len() > max_fields;
+                DataType::Json
+            }
             Declared::Value(data_type) => data_type,
         };
         // The schemas of two rules can disagree.

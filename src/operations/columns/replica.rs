@@ -4,7 +4,7 @@
 use super::proposal::{MessageSample, SampledField};
 use crate::base::text::on_one_line;
 use crate::base::value::DataType;
-use crate::message::proposal::names::letters_of;
+use crate::message::proposal::names::columns_of_fields;
 use crate::sinks::TableOutline;
 use crate::sinks::catalog::{ColumnFallback, ExistingColumn, ExistingTable, SpecialType};
 
@@ -15,20 +15,26 @@ pub(super) fn differences(
     outline: &TableOutline,
 ) -> Vec<String> {
     let fields = &sample.body.children;
-    let are_paired =
-        |field: &str, column: &ExistingColumn| letters_of(field) == letters_of(&column.name);
+    let names: Vec<_> = fields.iter().map(|(name, _)| name.as_str()).collect();
+    let columns: Vec<_> = table
+        .columns
+        .iter()
+        .map(|column| column.name.as_str())
+        .collect();
+    let pairs: Vec<_> = fields
+        .iter()
+        .zip(columns_of_fields(&names, &columns))
+        .collect();
     let is_read = |field: &str| {
         outline
             .values
             .iter()
             .any(|(_, value)| value.reads(|path| path.enclosing_field() == Some(field)))
     };
-    let without_column: Vec<_> = fields
+    let without_column: Vec<_> = pairs
         .iter()
-        .map(|(name, _)| name.clone())
-        .filter(|name| {
-            !is_read(name) && !table.columns.iter().any(|column| are_paired(name, column))
-        })
+        .filter(|((name, _), column)| column.is_none() && !is_read(name))
+        .map(|((name, _), _)| name.clone())
         .collect();
     let mut without_field = Vec::new();
     let mut unreadable = Vec::new();
@@ -39,9 +45,12 @@ pub(super) fn differences(
             continue;
         }
         let described = || format!("{} ({})", column.name, column.type_name);
-        match fields.iter().find(|(name, _)| are_paired(name, column)) {
+        match pairs
+            .iter()
+            .find(|(_, paired)| *paired == Some(&column.name))
+        {
             None => without_field.push(described()),
-            Some((_, field)) if !can_read(column, field) => unreadable.push(described()),
+            Some(((_, field), _)) if !can_read(column, field) => unreadable.push(described()),
             Some(_) => {}
         }
     }
@@ -70,7 +79,7 @@ fn can_read(column: &ExistingColumn, field: &SampledField) -> bool {
     match SpecialType::of(&column.type_name) {
         Some(SpecialType::Bits) => field.declared != Some(DataType::Bytes),
         Some(SpecialType::Hstore) => !column.type_name.ends_with("[]"),
-        Some(SpecialType::Spatial) => false,
+        Some(SpecialType::SparseVector | SpecialType::Spatial) => false,
         None => true,
     }
 }

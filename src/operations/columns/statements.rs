@@ -205,7 +205,7 @@ impl StatementTarget {
 
     fn key(&self, mirror: &Proposal) -> Result<Vec<&ExistingColumn>, ChoiceObstacle> {
         if mirror.key.is_empty() && self.outline.key.is_empty() {
-            return Err(ChoiceObstacle::NoKey);
+            return Err(mirror.missing_key());
         }
         let names = mirror.key.iter().chain(&self.outline.key);
         names.map(|name| self.column(name)).collect()

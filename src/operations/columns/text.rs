@@ -45,6 +45,8 @@ pub(crate) struct Proposal {
     /// Whether SQL must give the table the columns by which jetsink recognizes messages.
     pub(crate) lacks_own_columns: bool,
     pub(crate) misfit: Option<TableMisfit>,
+    /// Whether the payloads have so many fields that none is matched with an existing table.
+    pub(super) has_too_many_fields: bool,
     /// The values that the sample's own messages would erase, because of `key`.
     pub(crate) erased: Option<ErasedValues>,
     /// The columns for which a key of the sample has a value, and later a null.
@@ -72,6 +74,15 @@ impl Proposal {
             Some(Ok(target)) => target.statements(write, null, self),
             Some(Err(obstacle)) => Err(obstacle.clone()),
             None => Err(ChoiceObstacle::NoTable),
+        }
+    }
+
+    /// Returns why the proposal has no key.
+    pub(crate) const fn missing_key(&self) -> ChoiceObstacle {
+        if self.has_too_many_fields {
+            ChoiceObstacle::TooManyFields
+        } else {
+            ChoiceObstacle::NoKey
         }
     }
 

@@ -10,7 +10,8 @@ use crate::cli::{EXIT_CONFIG, fail};
 use crate::config::Settings;
 use crate::nats::Connection;
 use crate::operations::columns::{
-    ColumnProposer, DEFAULT_SAMPLE_SIZE, Proposal, SampleError, has_builtin_columns,
+    ChoiceObstacle, ColumnProposer, DEFAULT_SAMPLE_SIZE, Proposal, SampleError, TableMisfit,
+    has_builtin_columns,
 };
 use crate::operations::subject_tables::SubjectTable;
 use crate::sinks::table_features::ReplicaObstacle;
@@ -95,10 +96,12 @@ impl SubjectPipeline {
         }
         let has_key = !proposal.key.is_empty() || settings.sink.chosen().record_key().is_some();
         if table.debezium.is_some() && !has_key {
-            return leave_out(format!(
-                "its events do not supply the primary key of table {}",
-                table.name
-            ));
+            let name = table.name.clone();
+            return leave_out(if proposal.missing_key() == ChoiceObstacle::TooManyFields {
+                TableMisfit::TooManyFields(name).to_string()
+            } else {
+                format!("its events do not supply the primary key of table {name}")
+            });
         }
         text.add_proposal(settings.sink.name(), &proposal);
         let proposed = text.load()?.settings;

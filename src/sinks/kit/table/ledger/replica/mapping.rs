@@ -4,19 +4,20 @@
 use super::events::{EventShape, FieldKind};
 use crate::base::value::DataType;
 use crate::disposition::{Fault, Refusal};
-use crate::message::proposal::names::letters_of;
+use crate::message::proposal::names::columns_of_fields;
 use crate::message::record::{FieldName, unavailable};
 use crate::sinks::catalog::ColumnContent;
 use crate::sinks::kit::table::layout::{ColumnSource, LayoutColumn};
 use crate::sinks::kit::table::ledger::connection::FailureCause;
 use crate::sinks::kit::table::ledger::target::TargetTable;
-use crate::sinks::kit::table::{ColumnOptions, TableColumn, TableLayout, TableSchema};
+use crate::sinks::kit::table::{ColumnOptions, TableColumn, TableLayout};
 
 /// An error names at most this many fields.
 const MAX_NAMED_FIELDS: usize = 10;
-const MIGRATION_REMEDY: &str = "run the source's migration on this table. If the table was migrated too \
-    early, undo that, or adapt the event with set and remove in the transform and restart jetsink; \
-    see docs/guides/replica.md#migrations";
+const MIGRATION_REMEDY: &str = "run only the schema statements of the source's migration on this table, \
+    without the migration tool. Drop a column's NOT NULL now, and the column when the pipeline has caught up. \
+    If the table was migrated too early, undo that, or adapt the event with set and remove in the transform and \
+    restart jetsink; see docs/guides/replica.md#migrations";
 
 /// How the events of one shape are written.
 #[derive(Debug)]
@@ -28,7 +29,7 @@ pub(in crate::sinks::kit::table::ledger) struct FieldMapping {
     /// The positions of the configured columns for which the event has no value.
     pub(in crate::sinks::kit::table::ledger) omitted: Vec<usize>,
     /// Why the event cannot insert its row, if it can only change an existing row.
-    pub(in crate::sinks::kit::table::ledger) without_row: Option<Misfit>,
+    pub(super) without_row: Option<Misfit>,
 }
 
 /// Why a message cannot be written into the table as it is now.
@@ -79,6 +80,16 @@ impl FieldMapping {
         Ok(mapping)
     }
 
+    /// Returns how the event fails if its row is missing, unless it can insert that row.
+    pub(in crate::sinks::kit::table::ledger) fn failure_without_row(
+        &self,
+    ) -> Option<(Fault, FailureCause)> {
+        Some(match self.without_row.clone()? {
+            Misfit::Refused(refusal) => (Fault::Refused(refusal), FailureCause::MissingRow),
+            unfilled @ Misfit::AwaitsMigration(_) => unfilled.into_failure(),
+        })
+    }
+
     /// Adds the column of each field. Fails if a field has none, and no setting reads that field.
     fn add_fields(
         &mut self,
@@ -95,7 +106,13 @@ impl FieldMapping {
             })
         };
         let mut without_column = Vec::new();
-        let columns = columns_of_fields(shape, schema);
+        let fields: Vec<_> = shape.0.iter().map(|(field, _)| field.as_str()).collect();
+        let names = schema.columns.iter().map(|column| &column.name);
+        let names: Vec<_> = names
+            .chain(&schema.generated_columns)
+            .map(String::as_str)
+            .collect();
+        let columns = columns_of_fields(&fields, &names);
         for (index, ((field, kind), name)) in shape.0.iter().zip(columns).enumerate() {
             let Some(name) = name else {
                 if !configured.names_field(field) {
@@ -196,30 +213,6 @@ impl FieldMapping {
             ))
         })
     }
-}
-
-/// Returns the name of each field's column. An exact name wins over another spelling, and no two
-/// fields share a column.
-fn columns_of_fields<'a>(shape: &EventShape, table: &'a TableSchema) -> Vec<Option<&'a str>> {
-    let names = table.columns.iter().map(|column| &column.name);
-    let names = names.chain(&table.generated_columns).map(String::as_str);
-    let exact = |(field, _): &(String, FieldKind)| names.clone().find(|name| name == field);
-    let mut found: Vec<_> = shape.0.iter().map(exact).collect();
-    let mut free: Vec<_> = names
-        .clone()
-        .filter(|name| !found.contains(&Some(name)))
-        .map(|name| (letters_of(name), name))
-        .collect();
-    for (column, (field, _)) in found
-        .iter_mut()
-        .zip(&shape.0)
-        .filter(|(column, _)| column.is_none())
-    {
-        let letters = letters_of(field);
-        let similar = free.iter().position(|(other, _)| *other == letters);
-        *column = similar.map(|index| free.remove(index).1);
-    }
-    found
 }
 
 fn options(column: &TableColumn, kind: FieldKind) -> ColumnOptions {
