@@ -133,15 +133,19 @@ impl Mysql {
     /// Runs SQL as `root`. Returns the rows of its first statement, their values joined by `|`.
     pub(crate) async fn sql(&self, sql: &str) -> Vec<String> {
         let rows = self.root().await.query::<Row, _>(sql).await;
-        let line = |row: Row| {
-            let values = row.unwrap().into_iter().map(|value| {
-                let text = mysql_async::from_value::<Option<String>>(value);
-                text.unwrap_or_else(|| "NULL".to_owned())
-            });
-            values.collect::<Vec<_>>().join("|")
-        };
         let rows = rows.unwrap_or_else(|error| panic!("{sql}: {error}"));
-        rows.into_iter().map(line).collect()
+        rows.into_iter().map(line_of).collect()
+    }
+
+    /// Runs several statements in one session, and returns the rows of the last as `sql` does.
+    pub(crate) async fn last_result(&self, script: &str) -> Vec<String> {
+        let (preparation, last) = script.trim().rsplit_once(";\n").unwrap();
+        let mut session = self.root().await;
+        for statement in preparation.split(";\n") {
+            session.query_drop(statement).await.unwrap();
+        }
+        let rows = session.query::<Row, _>(last).await.unwrap();
+        rows.into_iter().map(line_of).collect()
     }
 
     /// Ends the connections of the user `sink`.
@@ -186,4 +190,12 @@ impl Drop for Mysql {
     fn drop(&mut self) {
         self.kill();
     }
+}
+
+fn line_of(row: Row) -> String {
+    let values = row.unwrap().into_iter().map(|value| {
+        let text = mysql_async::from_value::<Option<String>>(value);
+        text.unwrap_or_else(|| "NULL".to_owned())
+    });
+    values.collect::<Vec<_>>().join("|")
 }

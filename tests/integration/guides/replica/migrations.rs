@@ -35,7 +35,7 @@ impl Replica {
         names.await.remove(0)
     }
 
-    async fn status_says(&self, words: &str) {
+    pub(super) async fn status_says(&self, words: &str) {
         eventually(words, async || {
             let status = self.status().await;
             ensure(status.contains(words), status)

@@ -8,6 +8,7 @@ mod listed_columns;
 mod made_up;
 mod migrations;
 mod nightly;
+mod reloads;
 mod truncates;
 mod values;
 

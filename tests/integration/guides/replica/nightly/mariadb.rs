@@ -1,6 +1,6 @@
 //! The source and the copy are MariaDB.
 
-use super::{Replica, SOURCE_PASSWORD, setup_guide};
+use super::{Replica, SOURCE_PASSWORD, checksums, setup_guide};
 use crate::guides::blocks;
 use crate::guides::table_recipes::database::Database;
 use crate::servers::Mysql;
@@ -84,7 +84,16 @@ async fn a_copy_equals_its_source_after_snapshot_changes_and_reload() {
         .replace("gen_random_uuid", "uuid");
     let truncate = blocks(&reload, "sh")[0];
     replica.shell.run(truncate).await.assert_success();
-    source.sql(blocks(&reload, "sql")[0]).await;
+    source.sql(blocks(&reload, "sql")[1]).await;
     replica.newest_event_has(SUBJECT, "newest").await;
     assert_equal_after_backfill(&replica, &source).await;
+
+    let source = Database::Mysql(source);
+    let expected = checksums(&source, 1).await;
+    assert!(expected[0].starts_with("customers|3|"), "{expected:?}");
+    assert_eq!(checksums(&replica.database, 1).await, expected);
+    replica
+        .sql("UPDATE customers SET name = 'NULL' WHERE id = 3")
+        .await;
+    assert_ne!(checksums(&replica.database, 1).await, expected);
 }

@@ -7,6 +7,7 @@ mod postgres;
 use super::Replica;
 use crate::guides::blocks;
 use crate::guides::examples::guide;
+use crate::guides::table_recipes::database::Database;
 use crate::servers::Debezium;
 use crate::support::{ensure, eventually};
 
@@ -15,6 +16,16 @@ const SOURCE_PASSWORD: &str = "of-debezium";
 
 fn setup_guide() -> String {
     guide("replica#Set up Debezium")
+}
+
+/// Returns the result of the guide's checksum query with this index.
+async fn checksums(database: &Database, index: usize) -> Vec<String> {
+    let section = guide("replica#Comparing the copy");
+    let query = blocks(&section, "sql")[index];
+    match database {
+        Database::Mysql(server) => server.last_result(query).await,
+        _ => database.sql(query).await,
+    }
 }
 
 impl Replica {

@@ -1,9 +1,10 @@
 //! The source and the copy are PostgreSQL.
 
 use jetsink::disposition::Rng;
+use rustix::process::Signal;
 use tokio_postgres::SimpleQueryMessage;
 
-use super::{Replica, SOURCE_PASSWORD, setup_guide};
+use super::{Replica, SOURCE_PASSWORD, checksums, setup_guide};
 use crate::guides::all_tables::SHOWN_DATABASE;
 use crate::guides::blocks;
 use crate::guides::replica::articles::{self, Articles};
@@ -12,10 +13,13 @@ use crate::guides::table_recipes::database::Database;
 use crate::servers::Postgres;
 use crate::servers::postgres::connect;
 use crate::support::shell::assert_ended;
+use crate::support::{ensure, eventually_promptly};
 
 /// The number of statements that change rows.
 const CHANGES: usize = 20_000;
 const KILLS: usize = 3;
+/// More rows than one chunk of an incremental snapshot has.
+const NOTES: u64 = 2500;
 const TABLES: [&str; 10] = [
     "teams",
     "users",
@@ -47,14 +51,9 @@ impl Source {
         // The guide's last statement would keep the placeholders away, so it runs later.
         let guide = setup_guide();
         let (preparation, _) = blocks(&guide, "sql")[0].rsplit_once('\n').unwrap();
-        server.sql(preparation).await;
-        let user = format!(
-            "CREATE ROLE debezium LOGIN REPLICATION PASSWORD '{SOURCE_PASSWORD}';
-             GRANT USAGE ON SCHEMA audit TO debezium;
-             GRANT SELECT ON ALL TABLES IN SCHEMA public, audit TO debezium;
-             GRANT INSERT ON debezium_signal TO debezium"
-        );
+        let user = format!("CREATE ROLE debezium LOGIN REPLICATION PASSWORD '{SOURCE_PASSWORD}'");
         server.sql(&user).await;
+        server.sql(preparation).await;
         Self {
             server,
             random: Rng::seeded(1),
@@ -92,6 +91,74 @@ impl Source {
             .await;
     }
 
+    /// Returns the problems that the guide's query finds before the reload of a table.
+    async fn reload_problems(&self, replica: &Replica, table: &str) -> String {
+        let reload = replica
+            .section("Reloading a table")
+            .replace("customers", table);
+        self.server.sql(blocks(&reload, "sql")[0]).await.join("; ")
+    }
+
+    async fn reload(&self, replica: &Replica, table: &str) {
+        assert_eq!(self.reload_problems(replica, table).await, "");
+        let reload = replica
+            .section("Reloading a table")
+            .replace("customers", table);
+        let truncate = blocks(&reload, "sh")[0];
+        replica.shell.run(truncate).await.assert_success();
+        self.server.sql(blocks(&reload, "sql")[1]).await;
+    }
+
+    /// Waits until Debezium has published all earlier changes.
+    async fn mark(&self, replica: &Replica) {
+        let sql = "INSERT INTO marks DEFAULT VALUES RETURNING id";
+        let row = format!(r#""after":{{"id":{}}}"#, self.server.sql(sql).await[0]);
+        replica.newest_event_has("shop.public.marks", &row).await;
+    }
+
+    /// A migration creates a table with long values, which is then reloaded while its rows change.
+    async fn reload_new_table_under_traffic(&self, replica: &Replica, init: &str, run: &str) {
+        let migration = "CREATE TABLE notes (id int PRIMARY KEY, seen int, price numeric, body text, vector float8[]);
+            ALTER TABLE notes ALTER body SET STORAGE EXTERNAL, ALTER vector SET STORAGE EXTERNAL";
+        let rows = format!(
+            "INSERT INTO notes SELECT n, 0, 1.500, repeat(md5(n::text), 70), array_fill(n / 8.0::float8, ARRAY[280])
+             FROM generate_series(1, {NOTES}) n"
+        );
+        self.server.sql(&format!("{migration}; {rows}")).await;
+        replica.sql(&format!("SET ROLE jetsink; {migration}")).await;
+        self.mark(replica).await;
+        let advice = replica.shell.run(init).await.assert_success().err;
+        let problems = self.reload_problems(replica, "notes").await;
+        assert_eq!(problems, "long values need REPLICA IDENTITY FULL");
+        let warning = advice
+            .lines()
+            .find(|line| line.contains("long value of vector"));
+        let (_, full_identity) = warning.expect(&advice).split_once("run: ").unwrap();
+        self.server.sql(full_identity).await;
+        replica.sql(full_identity).await;
+
+        let daemon = replica.shell.start(&format!("exec {run}"));
+        self.reload(replica, "notes").await;
+        let mut random = Rng::seeded(2);
+        eventually_promptly("the snapshot has ended", async || {
+            let id = random.below(NOTES) + 1;
+            let update = format!("UPDATE notes SET seen = seen + 1 WHERE id = {id}");
+            self.server.sql(&update).await;
+            // The updates come behind the `TRUNCATE`, so a changed row shows that the old rows are gone.
+            let copied = replica
+                .sql("SELECT count(*), max(seen) > 0 FROM notes")
+                .await;
+            ensure(
+                copied == [format!("{NOTES}|t")],
+                format!("{copied:?} {}", daemon.log()),
+            )
+        })
+        .await;
+        self.mark(replica).await;
+        daemon.signal(Signal::TERM);
+        daemon.ends().await.assert_success();
+    }
+
     async fn publish_changes(&mut self, replica: &Replica, mut count: usize) {
         let client = connect(self.server.port()).await.unwrap();
         for sql in self.articles.next_round(&mut self.random) {
@@ -119,12 +186,7 @@ impl Source {
                 Err(error) => assert!(error.code().unwrap().code().starts_with("23"), "{error:?}"),
             }
         }
-        let mark = self
-            .server
-            .sql("INSERT INTO marks DEFAULT VALUES RETURNING id")
-            .await;
-        let row = format!(r#""after":{{"id":{}}}"#, mark[0]);
-        replica.newest_event_has("shop.public.marks", &row).await;
+        self.mark(replica).await;
     }
 }
 
@@ -155,17 +217,10 @@ async fn a_copy_from_real_debezium_equals_its_source() {
     Box::pin(replica.run_with_faults(&format!("exec {run}"), KILLS, publish)).await;
     source.end_placeholders(&replica).await;
 
+    Box::pin(source.reload_new_table_under_traffic(&replica, init, run)).await;
     // The source has deleted this row while Debezium missed its changes.
     replica.sql("INSERT INTO slots VALUES (100, 100)").await;
-    let reload = replica
-        .section("Reloading a table")
-        .replace("customers", "slots");
-    replica
-        .shell
-        .run(blocks(&reload, "sh")[0])
-        .await
-        .assert_success();
-    source.server.sql(blocks(&reload, "sql")[0]).await;
+    source.reload(&replica, "slots").await;
     replica
         .newest_event_has("shop.public.slots", r#""after":{"id":9,"position""#)
         .await;
@@ -187,4 +242,18 @@ async fn a_copy_from_real_debezium_equals_its_source() {
         .run("jetsink audit -c pipelines")
         .await
         .assert_success();
+
+    let expected = checksums(&Database::Postgres(source.server), 0).await;
+    let of_notes = format!("public.notes|{NOTES} ");
+    assert!(
+        expected.iter().any(|row| row.starts_with(&of_notes)),
+        "{expected:?}"
+    );
+    assert_eq!(checksums(&replica.database, 0).await, expected);
+    replica
+        .sql("UPDATE notes SET vector[200] = 0 WHERE id = 7")
+        .await;
+    let changed = checksums(&replica.database, 0).await;
+    let differences = changed.iter().filter(|row| !expected.contains(row));
+    assert_eq!(differences.count(), 1, "{changed:?}");
 }
