@@ -114,6 +114,9 @@ impl StreamWatch {
                 u64::MAX
             })
         };
+        if let Some(backfill) = &self.backfill {
+            backfill.note_start(&snapshot, in_sink);
+        }
         let report = self.watch.take_first(snapshot, in_sink);
         self.watch.begin_grace(self.bound.created_now);
         self.publish_report(&report);
@@ -130,8 +133,10 @@ impl StreamWatch {
             );
             return;
         };
-        if let Some(backfill) = self.backfill.as_ref().filter(|_| is_settled) {
-            backfill.check_settled_range(&stream);
+        match &self.backfill {
+            Some(backfill) if is_settled => backfill.check_settled_range(&stream),
+            Some(backfill) => backfill.note_unsettled(&stream, durable.num_ack_pending),
+            None => {}
         }
         let report = self.watch.take(StreamSnapshot {
             delivered_before: durable.delivered.consumer_seq,

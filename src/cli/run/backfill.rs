@@ -87,7 +87,7 @@ pub(super) fn run(
         report.totals,
         display.elapsed()
     )];
-    lines.extend(describe_loss(&report));
+    lines.extend(describe_losses(&report, on_loss));
     lines.extend(report.totals.remark());
     match (why_incomplete(&backfill, has_file), report.last) {
         (Some(sentences), _) => lines.extend(sentences),
@@ -135,17 +135,38 @@ pub(super) const fn state(is_complete: bool, lost: u64) -> &'static str {
     }
 }
 
-/// Says what the stream has removed, if that is or may be a loss.
-pub(super) fn describe_loss(report: &Report) -> Option<String> {
-    if report.lost == 0 {
+/// Says what the stream has removed, if that is or may be a loss, and which losses will stay unseen.
+pub(super) fn describe_losses(report: &Report, on_loss: LossFlag) -> Vec<String> {
+    let mut sentences = Vec::new();
+    if report.lost > 0 {
+        sentences.push(format!(
+            "The stream removed {} that jetsink had not read. Raise the stream's limits, or run jetsink more often.",
+            counted(report.lost, "message")
+        ));
+    } else if report.may_have_lost {
         let text = "The stream may have removed messages that jetsink had not read; if the destination lacks some, \
                     raise the stream's limits.";
-        return report.may_have_lost.then(|| text.to_owned());
+        sentences.push(text.to_owned());
     }
-    Some(format!(
-        "The stream removed {} that jetsink had not read. Raise the stream's limits, or run jetsink more often.",
-        counted(report.lost, "message")
-    ))
+    if report.lost_in_flight > 0 {
+        sentences.push(format!(
+            "The stream removed {} that jetsink had read and could not store; the log has the sequences.",
+            counted(report.lost_in_flight, "message")
+        ));
+    }
+    if report.at_risk > 0 {
+        sentences.push(format!(
+            "Warning: jetsink has read and not stored {}. Run it again before a limit of the stream removes such a message, \
+             because no later run can notice that loss.",
+            counted(report.at_risk, "message")
+        ));
+    }
+    if on_loss.fail_on_loss && report.cannot_prove_loss {
+        let text = "Warning: --fail-on-loss has no effect here, because jetsink cannot prove a loss with a subject \
+                    filter, or in a stream that mirrors another or keeps only last values.";
+        sentences.push(text.to_owned());
+    }
+    sentences
 }
 
 /// What has happened, and what to do. `None` for a complete backfill.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::ExitCode;
 
-use super::backfill::{LossFlag, describe_loss, has_succeeded, state, why_incomplete};
+use super::backfill::{LossFlag, describe_losses, has_succeeded, state, why_incomplete};
 use super::display::{RunDisplay, list_command};
 use super::{Arguments, dlq_init};
 use crate::base::text::{counted, on_one_line};
@@ -101,7 +101,10 @@ fn run_backfills(
     }
     for (name, backfill) in &backfills {
         display.print_warnings(Some(name), backfill);
-        summaries.insert(name.clone(), summarize(backfill, failures.get(name)));
+        summaries.insert(
+            name.clone(),
+            summarize(backfill, failures.get(name), on_loss),
+        );
     }
     for (name, summary) in &summaries {
         let lines: Vec<_> = summary.text.lines().map(str::trim).collect();
@@ -164,7 +167,11 @@ fn remove_unfit(directory: &mut ConfigDirectory) -> BTreeMap<String, PipelineSum
     summaries
 }
 
-fn summarize(backfill: &Backfill, failure: Option<&PipelineFailure>) -> PipelineSummary {
+fn summarize(
+    backfill: &Backfill,
+    failure: Option<&PipelineFailure>,
+    on_loss: LossFlag,
+) -> PipelineSummary {
     let report = backfill.report().unwrap_or_default();
     let totals = report.totals;
     let has_file = true;
@@ -174,7 +181,7 @@ fn summarize(backfill: &Backfill, failure: Option<&PipelineFailure>) -> Pipeline
         (None, None) if report.has_given_up => format!("gave up on its sink: {totals}"),
         (None, None) => format!("{}: {totals}", state(true, report.lost)),
     };
-    if let Some(loss) = describe_loss(&report) {
+    for loss in describe_losses(&report, on_loss) {
         text = format!("{}. {loss}", text.trim_end_matches('.'));
     }
     let code = failure.map_or_else(|| u8::from(!has_succeeded(&report)), |failure| failure.code);

@@ -153,7 +153,7 @@ fn warn_of_removed(warning: Warning, text: String, latest: &StreamSnapshot, repo
 
 /// Whether each removed sequence is a message that the sink should have. Otherwise it can be of
 /// another subject, a gap of the origin, or an old value of a key.
-pub(super) fn can_prove_loss(latest: &StreamSnapshot) -> bool {
+pub(crate) fn can_prove_loss(latest: &StreamSnapshot) -> bool {
     let config = &latest.stream.config;
     latest.durable.config.filters().is_empty()
         && config.mirror.is_none()
@@ -418,8 +418,7 @@ fn warn_of_possible_loss(position: u64, latest: &StreamSnapshot, report: &mut Re
     warn_of_removed(Warning::RemovedUnread, text, latest, report);
 }
 
-/// Finds messages that were removed while no daemon ran: the stream begins after the position of the durable. A durable that has
-/// never delivered has no position.
+/// Finds messages that were removed while no daemon ran: the stream begins after the position of the durable.
 pub(super) fn removed_while_away(latest: &StreamSnapshot, in_sink: u64, report: &mut Report) {
     let (first, delivered) = (latest.stream.state.first_seq, &latest.durable.delivered);
     if delivered.consumer_seq == 0 {
@@ -452,6 +451,19 @@ pub(super) fn removed_while_away(latest: &StreamSnapshot, in_sink: u64, report: 
         );
         report.warn(Warning::RemovedUnread, text, true);
     }
+}
+
+/// Counts the messages that the stream has removed since the creation of a durable that has never
+/// delivered. They raise no alarm, because a durable can be created long before its first use.
+pub(crate) fn removed_before_first_delivery(latest: &StreamSnapshot) -> u64 {
+    let durable = &latest.durable;
+    let wants_each = can_prove_loss(latest)
+        && latest.stream.config.keeps_what_is_settled()
+        && durable.config.deliver_policy != "last_per_subject";
+    if durable.delivered.consumer_seq > 0 || !wants_each {
+        return 0;
+    }
+    position(latest) - durable.delivered.stream_seq
 }
 
 /// Whether a message can have come and expired since the durable's last delivery.

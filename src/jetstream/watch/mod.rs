@@ -18,7 +18,7 @@ pub(crate) use self::changes::account_fill;
 use self::grace::Grace;
 pub(crate) use self::interest::Census;
 use self::lost::Losses;
-pub(crate) use self::lost::needs_next_message;
+pub(crate) use self::lost::{can_prove_loss, needs_next_message, removed_before_first_delivery};
 // Hidden, like the re-exports in `old_paths`; it is here because this file uses the name too.
 use crate::diagnostics::Warning;
 #[doc(hidden)]

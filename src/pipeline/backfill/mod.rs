@@ -11,7 +11,8 @@ use tracing::info;
 use self::range::Range;
 pub(crate) use self::stream_ends::StreamEnds;
 use crate::base::clock::Timestamp;
-use crate::jetstream::api::StreamInfo;
+use crate::jetstream::api::{StreamInfo, StreamSnapshot};
+use crate::jetstream::watch::{can_prove_loss, removed_before_first_delivery};
 use crate::message::envelope::Identity;
 use crate::nats::{BoundConsumer, NatsError};
 use crate::runner::BackfillEnd;
@@ -64,6 +65,12 @@ pub(crate) struct Report {
     pub(crate) lost: u64,
     /// Whether the stream has removed unread messages that the sink may have needed.
     pub(crate) may_have_lost: bool,
+    /// A filter or the kind of the stream makes each loss only a possible loss.
+    pub(crate) cannot_prove_loss: bool,
+    /// The messages that the stream has removed after jetsink read them, and before they were stored.
+    pub(crate) lost_in_flight: u64,
+    /// The delivered messages that stay unsettled in a stream whose limits can remove them.
+    pub(crate) at_risk: u64,
 }
 
 /// A backfill. The pipeline has one clone, and whoever shows the progress has another.
@@ -84,6 +91,8 @@ struct Shared {
     has_given_up: bool,
     /// The certain losses. `None` unless a loss is at least possible.
     lost: Option<u64>,
+    cannot_prove_loss: bool,
+    at_risk: u64,
     warnings: Vec<String>,
     hint: Option<String>,
     closed_sink: Option<String>,
@@ -126,6 +135,9 @@ impl Backfill {
             has_given_up: shared.has_given_up,
             lost: shared.lost.unwrap_or(0),
             may_have_lost: shared.lost.is_some(),
+            cannot_prove_loss: shared.cannot_prove_loss,
+            lost_in_flight: metrics.messages_lost.value(),
+            at_risk: shared.at_risk,
         })
     }
 
@@ -195,6 +207,25 @@ impl Backfill {
     /// Notes that messages may be lost, and how many of them certainly are.
     pub(super) fn note_loss(&self, certain: u64) {
         *self.shared.lock().lost.get_or_insert(0) += certain;
+    }
+
+    /// Notes what the first snapshot shows beyond its alarms. The sink has `in_sink` of the removed
+    /// messages.
+    pub(super) fn note_start(&self, snapshot: &StreamSnapshot, in_sink: u64) {
+        self.shared.lock().cannot_prove_loss = !can_prove_loss(snapshot);
+        let removed = removed_before_first_delivery(snapshot).saturating_sub(in_sink);
+        if removed > 0 {
+            self.note_loss(removed);
+        }
+    }
+
+    /// Notes the delivered messages that an early end leaves unsettled. The server forgets such a
+    /// message when the stream removes it, so no later run can count that loss.
+    pub(super) fn note_unsettled(&self, stream: &StreamInfo, count: u64) {
+        let has_limit = stream.fills().iter().any(|(_, limit, _)| limit.is_some());
+        if stream.config.max_age > 0 || (has_limit && stream.config.discard != "new") {
+            self.shared.lock().at_risk = count;
+        }
     }
 
     /// Notes a possible loss if the settled range had fewer messages than expected, and a limit has

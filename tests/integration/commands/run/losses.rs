@@ -1,5 +1,8 @@
 //! The summary and the exit code of a backfill whose stream has removed unread messages.
 
+use axum::http::StatusCode;
+use axum::response::IntoResponse as _;
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::support::shell::{Shell, assert_ended};
@@ -101,5 +104,45 @@ async fn overwritten_values_and_a_drained_work_queue_are_no_loss() {
             assert_ended(&ran, 0, "Backfill complete");
             assert!(!ran.err.contains("removed"), "{stream}: {}", ran.err);
         }
+    }
+}
+
+#[tokio::test]
+async fn a_job_that_began_on_an_empty_stream_counts_its_first_loss() {
+    on_both(async |kind| {
+        let shell = Shell::new(kind).await;
+        limit_stream(&shell, json!({ "max_msgs": 10 })).await;
+        let strict = format!("{BACKFILL} --fail-on-loss");
+        let filtered = format!("{strict} --subject orders.new");
+        for line in [&strict, &filtered] {
+            assert_ended(&shell.run(line).await, 0, "complete: 0 stored");
+        }
+        shell.publish("orders.new", 30).await;
+        let ran = shell.run(&strict).await;
+        assert_ended(&ran, 1, "removed 20 messages");
+        assert!(!ran.err.contains("has no effect"), "{}", ran.err);
+        assert_ended(&shell.run(&filtered).await, 0, "has no effect");
+        assert_ended(&shell.run(&strict).await, 0, "complete: 0 stored");
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_run_that_ends_in_an_outage_warns_of_messages_that_a_limit_can_remove_unseen() {
+    for (limits, is_warned) in [(json!({ "max_msgs": 10 }), true), (json!({}), false)] {
+        let (shell, endpoint) = (Shell::new(ServerKind::New).await, Endpoint::start());
+        limit_stream(&shell, limits).await;
+        shell.publish("orders.new", 4).await;
+        endpoint.answer(|_| StatusCode::UNAUTHORIZED.into_response());
+        let job = shell.start(&format!(
+            "exec jetsink run --stream ORDERS --to {} --until-end",
+            endpoint.url()
+        ));
+        job.logs("the sink is down").await;
+        job.signal(Signal::TERM);
+        let ran = job.ends().await;
+        assert_ended(&ran, 1, "Backfill incomplete");
+        let has_warning = ran.err.contains("no later run can notice");
+        assert_eq!(has_warning, is_warned, "{}", ran.err);
     }
 }
