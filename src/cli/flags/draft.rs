@@ -144,7 +144,7 @@ impl Draft {
         self.warn_of_shell_syntax();
     }
 
-    /// The survey refuses such a command for a new durable. An existing job must keep running.
+    /// The survey refuses most such commands for a new durable. An existing job must keep running.
     pub(in crate::cli) fn warn_of_shell_syntax(&self) {
         if let Some(syntax) = self.shell_syntax() {
             let advice = syntax.advice(Some(&self.durable));

@@ -146,7 +146,10 @@ impl Draft {
         if survey.stream.is_work_queue() && self.is_durable_derived {
             return Err(SurveyError::WorkQueue(consumer.stream.clone()));
         }
-        if let Some(syntax) = self.shell_syntax().filter(|_| survey.durable.is_none()) {
+        if let Some(syntax) = self.shell_syntax()
+            && syntax != ShellSyntax::Doubtful
+            && survey.durable.is_none()
+        {
             return Err(SurveyError::NeedsShell(syntax));
         }
         if let (Some(durable), Some(start)) = (&survey.durable, self.start) {

@@ -9,6 +9,7 @@ use crate::base::text::counted;
 use crate::cli::output;
 use crate::config::Settings;
 use crate::jetstream::api::{ConsumerInfo, nanoseconds};
+use crate::jetstream::preflight::overlaps;
 
 const TIME_TO_INTERRUPT: Duration = Duration::from_secs(10);
 const MAX_NAMED: usize = 5;
@@ -21,11 +22,14 @@ pub(super) fn has_lasting_effects(settings: &Settings) -> bool {
 /// Warns if one of the stream's `consumers` can be that of an earlier line. A terminal then waits.
 pub(super) fn warn(settings: &Settings, consumers: &[ConsumerInfo]) {
     let subjects = &settings.consumer.filter_subjects;
-    let earlier = earlier_durables(consumers, settings.sink.name(), subjects);
+    let mut earlier = earlier_durables(consumers, settings.sink.name(), subjects);
+    if let Some(start) = settings.consumer.start_sequence {
+        earlier.retain(|consumer| consumer.ack_floor.stream_seq >= start);
+    }
     if earlier.is_empty() {
         return;
     }
-    output::to_stderr(&warning(&earlier));
+    output::to_stderr(&warning(&earlier, subjects));
     // An answer could never come in a script that has a pseudo-terminal, so nothing is read.
     if output::can_ask() {
         output::to_stderr(&format!(
@@ -36,8 +40,8 @@ pub(super) fn warn(settings: &Settings, consumers: &[ConsumerInfo]) {
     }
 }
 
-/// Returns the derived durables of this sink and these subjects that have delivered, the most
-/// advanced first.
+/// Returns the derived durables of this sink that can have delivered messages of these subjects,
+/// the most advanced first.
 fn earlier_durables<'a>(
     consumers: &'a [ConsumerInfo],
     sink: &str,
@@ -45,18 +49,18 @@ fn earlier_durables<'a>(
 ) -> Vec<&'a ConsumerInfo> {
     let is_earlier = |consumer: &&ConsumerInfo| {
         let filters = consumer.config.filters();
+        let is_shared = |filter: &String| subjects.iter().any(|subject| overlaps(filter, subject));
         is_derived(&consumer.name)
             && consumer.name.starts_with(&format!("{sink}-"))
             && consumer.delivered.consumer_seq > 0
-            && filters.len() == subjects.len()
-            && filters.iter().all(|filter| subjects.contains(filter))
+            && (filters.is_empty() || subjects.is_empty() || filters.iter().any(is_shared))
     };
     let mut earlier: Vec<_> = consumers.iter().filter(is_earlier).collect();
     earlier.sort_by_key(|consumer| std::cmp::Reverse(consumer.delivered.stream_seq));
     earlier
 }
 
-fn warning(earlier: &[&ConsumerInfo]) -> String {
+fn warning(earlier: &[&ConsumerInfo], subjects: &[String]) -> String {
     let mut text = format!(
         "Warning: this line gets a new durable, so it sends messages again that {} of the same kind {} delivered.\n\
          If this line replaces an old line, continue at the old position instead, with:\n",
@@ -65,12 +69,21 @@ fn warning(earlier: &[&ConsumerInfo]) -> String {
     );
     for consumer in earlier.iter().take(MAX_NAMED) {
         let created = Timestamp(nanoseconds(&consumer.created)).rfc3339_seconds();
-        text += &format!(
-            "  --durable {}  # created {created}, at sequence {}\n",
-            consumer.name, consumer.delivered.stream_seq
-        );
+        let (name, filters) = (&consumer.name, consumer.config.filters());
+        let has_same_subjects = filters.len() == subjects.len()
+            && filters.iter().all(|filter| subjects.contains(filter));
+        text += &if has_same_subjects {
+            let position = consumer.delivered.stream_seq;
+            format!("  --durable {name}  # created {created}, at sequence {position}\n")
+        } else {
+            // A durable keeps its subjects.
+            let next = consumer.ack_floor.stream_seq + 1;
+            format!(
+                "  --from-sequence {next}  # after {name}, which has other subjects; skips the older messages of all subjects\n"
+            )
+        };
     }
-    text + "Do not use that for a second webhook or command, which would take the first one's messages.\n"
+    text + "Do not use that for a second webhook or command: with --durable, it would take the first one's messages.\n"
 }
 
 #[cfg(test)]
@@ -78,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_derived_durable_of_the_same_sink_and_subjects_that_has_delivered_counts() {
+    fn only_a_derived_durable_of_the_same_sink_with_a_common_subject_that_has_delivered_counts() {
         let consumer = |name: &str, filter: &str, deliveries| {
             let mut consumer = ConsumerInfo::default();
             name.clone_into(&mut consumer.name);
@@ -98,6 +111,13 @@ mod tests {
         ];
         let earlier = earlier_durables(&consumers, "http", &["a".to_owned()]);
         let names = Vec::from_iter(earlier.iter().map(|consumer| consumer.name.as_str()));
-        assert_eq!(names, ["http-00000000000b", "http-00000000000a"]);
+        assert_eq!(
+            names,
+            [
+                "http-00000000000b",
+                "http-00000000000a",
+                "http-00000000000e"
+            ]
+        );
     }
 }

@@ -140,7 +140,7 @@ pub(super) fn time(nanoseconds: u64) -> String {
 }
 
 /// Whether a subject can match both patterns.
-pub(super) fn overlaps(left: &str, right: &str) -> bool {
+pub(crate) fn overlaps(left: &str, right: &str) -> bool {
     use crate::base::subject::SubjectPattern;
     match (SubjectPattern::parse(left), SubjectPattern::parse(right)) {
         (Ok(left), Ok(right)) => left.overlaps(&right),

@@ -13,6 +13,8 @@ pub(crate) enum ShellSyntax {
     Background,
     Assignment,
     MessageVariable,
+    /// Such as `$HOME`, `~/file` or `a&&b`. The program may want that text, so it gets only a warning.
+    Doubtful,
 }
 
 impl ShellSyntax {
@@ -20,15 +22,22 @@ impl ShellSyntax {
         if assigned_variable(command.first()?).is_some() {
             return Some(Self::Assignment);
         }
+        let has_and = |word: &String| word.contains("&&") && !word.contains("://");
         if is_expanded_later(command) {
-            return None;
+            // Even `sh -c` reads only the next word as its script.
+            let is_remote = command.iter().any(|word| file_name(word) == "ssh");
+            let is_joined = command.iter().any(|word| word == "&&");
+            return (is_joined && !is_remote).then_some(Self::Doubtful);
         }
-        command.iter().find_map(|word| match word.as_str() {
+        let certain = command.iter().find_map(|word| match word.as_str() {
             "&&" => Some(Self::And),
             "&" => Some(Self::Background),
             _ => (word.contains("$MESSAGE_") || word.contains("${MESSAGE_"))
                 .then_some(Self::MessageVariable),
-        })
+        });
+        let is_doubtful =
+            |word: &String| has_and(word) || word.starts_with('$') || word.starts_with("~/");
+        certain.or_else(|| command.iter().any(is_doubtful).then_some(Self::Doubtful))
     }
 
     /// Returns the text that follows `--to`. `durable` has the position of a job that exists.
@@ -38,6 +47,7 @@ impl ShellSyntax {
             Self::Background => ("the word &", "./store.sh"),
             Self::Assignment => ("a first word NAME=value", "NAME=value ./store.sh"),
             Self::MessageVariable => ("a variable $MESSAGE_…", r#"./store.sh "$MESSAGE_SUBJECT""#),
+            Self::Doubtful => ("&&, $ or ~", r#"./store.sh "$HOME/out" && ./notify.sh"#),
         };
         let position = durable.map_or_else(String::new, |durable| {
             format!(
@@ -62,11 +72,12 @@ pub(super) fn assigned_variable(word: &str) -> Option<&str> {
     is_name.then_some(name)
 }
 
+fn file_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or_default()
+}
+
 fn is_expanded_later(command: &[String]) -> bool {
-    let expands = |word: &String| {
-        let file = word.rsplit('/').next().unwrap_or_default();
-        word == "-c" || EXPANDING_PROGRAMS.contains(&file)
-    };
+    let expands = |word: &String| word == "-c" || EXPANDING_PROGRAMS.contains(&file_name(word));
     // As in `bash -ec`.
     let has_joined_flag = |pair: &[String]| matches!(pair, [shell, flags] if shell.ends_with("sh") && flags.starts_with('-') && flags.ends_with('c'));
     command.iter().any(expands) || command.windows(2).any(has_joined_flag)
@@ -74,7 +85,7 @@ fn is_expanded_later(command: &[String]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::ShellSyntax::{And, Assignment, Background, MessageVariable};
+    use super::ShellSyntax::{And, Assignment, Background, Doubtful, MessageVariable};
     use super::*;
 
     #[test]
@@ -85,6 +96,11 @@ mod tests {
             ("TOKEN=x ssh host", Some(Assignment)),
             ("touch seen.$MESSAGE_SEQUENCE", Some(MessageVariable)),
             ("curl http://h/${MESSAGE_SUBJECT}", Some(MessageVariable)),
+            ("./a.sh -c conf && ./b.sh", Some(Doubtful)),
+            ("./a.sh x&& ./b.sh", Some(Doubtful)),
+            ("./a.sh ~/out", Some(Doubtful)),
+            ("./a.sh $HOME && ./b.sh", Some(And)),
+            ("./a.sh $HOME", Some(Doubtful)),
             ("curl http://h/?a=1&&b=$2", None),
             ("env TOKEN=x ./a.sh", None),
             ("./a=b.sh", None),

@@ -51,13 +51,47 @@ async fn a_script_adds_a_second_webhook_and_is_warned_only_at_its_first_run() {
         (line("b"), true, 3),
         (line("b"), false, 0),
         (line("c --durable own"), false, 3),
-        (line("d --subject orders.new"), false, 3),
+        (line("d --subject orders.new"), true, 3),
         (format!("{RUN} --to command:true"), false, 3),
     ] {
         let ran = shell.run(&line).await;
         assert_ended(&ran, 0, &format!("complete: {stored} stored"));
         assert_eq!(ran.err.contains(&earlier), is_warned, "{}", ran.err);
     }
+}
+
+#[tokio::test]
+async fn an_added_subject_continues_at_the_printed_sequence_and_another_subject_gets_no_warning() {
+    let (shell, endpoint) = (shell_with_orders().await, Endpoint::start());
+    let line = |flags: &str| format!("{RUN} --to {} {flags}", endpoint.url());
+    shell
+        .run(&line("--subject orders.new"))
+        .await
+        .assert_success();
+    let unrelated = shell.run(&line("--subject orders.old")).await;
+    assert!(!unrelated.err.contains("Warning"), "{}", unrelated.err);
+
+    let both = line("--subject orders.new --subject orders.paid");
+    let mut terminal = shell.on_terminal(&format!("exec {both}"));
+    terminal.shows("Ctrl-C stops it").await;
+    terminal.signal(Signal::INT);
+    terminal.ends().await;
+    shell.publish("orders.paid", 1).await;
+    let text = terminal.text();
+    let advice = text.lines().find(|line| line.starts_with("  --from"));
+    for stored in [1, 0] {
+        let ran = shell.run(&format!("{both} {}", advice.unwrap())).await;
+        assert_ended(&ran, 0, &format!("complete: {stored} stored"));
+        assert!(!ran.err.contains("Warning"), "{}", ran.err);
+    }
+    assert_eq!(endpoint.accepted().len(), 4);
+}
+
+#[tokio::test]
+async fn a_word_that_the_program_may_want_as_text_gets_only_a_warning() {
+    let shell = shell_with_orders().await;
+    let ran = shell.run(&format!("{RUN} --to 'command:true $HOME'")).await;
+    assert_ended(&ran, 0, "only a shell understands");
 }
 
 #[tokio::test]
