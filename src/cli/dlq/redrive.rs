@@ -34,6 +34,8 @@ use crate::operations::dead_letters::session::DlqSession;
 const MAX_PAYLOAD_BYTES: u64 = 64 << 20;
 const NEW_KEY_WARNING: &str = "warning: with --new-key, the API cannot recognize a repeat; if it has \
     processed an earlier request despite its error or timeout, it processes that message twice";
+const EDIT_WARNING: &str = "warning: only the destination gets this payload, so keep your file; if the destination \
+    loses the message, as by going back to a backup, a repair cannot bring the correction back";
 const NEW_KEY_HINT: &str = "if the API only repeats an old error for each Idempotency-Key, use --new-key \
     in place of --through-pipeline";
 
@@ -199,6 +201,9 @@ async fn run_on(
     if arguments.new_key {
         session.reporter.say(NEW_KEY_WARNING);
     }
+    if arguments.payload.is_some() && arguments.through_pipeline {
+        session.reporter.say(EDIT_WARNING);
+    }
     if !arguments.dry_run && !arguments.change.yes {
         let durables = plan.inspect(&mut session).await?;
         ask(&session, "redrive", &how, &durables)?;
@@ -270,8 +275,7 @@ async fn run_plan(
     )
 }
 
-/// Says what a signal has left undone, or how to continue after failures. If the operator has named
-/// each letter, the command is of no use, because it names letters that are gone.
+/// Says what a signal has left undone, or how to continue after failures.
 async fn advise_continuing(
     arguments: &Arguments,
     session: &mut DlqSession,
@@ -281,14 +285,19 @@ async fn advise_continuing(
         return;
     };
     if session.stop.is_cancelled() {
-        if let Some(remaining) = RemainingLetters::count(&chosen, session).await {
+        if let Some(remaining) = RemainingLetters::find(&chosen, session).await {
             let text = format!("interrupted, with {remaining} of this selection left");
             session.reporter.say(&text);
         }
-    } else if let ChosenLetters::Selected(selection) = chosen {
-        for advice in resume::advice(session, &selection, failures) {
+    } else if let ChosenLetters::Selected(selection) = &chosen {
+        for advice in resume::advice(session, selection, failures) {
             session.reporter.say(&advice);
         }
+    } else if failures.has_met_outage
+        && let Some(remaining) = RemainingLetters::find(&chosen, session).await
+        && let Some(sequences) = remaining.all()
+    {
+        session.reporter.say(&resume::advice_for_named(sequences));
     }
 }
 

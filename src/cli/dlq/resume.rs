@@ -5,6 +5,16 @@ use crate::operations::dead_letters::redrive::{FailedLetters, ResumePoint};
 use crate::operations::dead_letters::selection::LetterSelection;
 use crate::operations::dead_letters::session::DlqSession;
 
+const AFTER_OUTAGE: &str = "when the destination takes messages again";
+
+/// Returns the advice for a redrive of named letters, of which an outage has left these. The same
+/// command would fail at the first letter that is gone.
+pub(super) fn advice_for_named(remaining: &[u64]) -> String {
+    let mut command = CommandLine::of_process();
+    command.set_positional(remaining);
+    command.advice(AFTER_OUTAGE)
+}
+
 /// Returns the advice for a redrive of this `selection`, with a command on a line of its own.
 pub(super) fn advice(
     session: &DlqSession,
@@ -12,9 +22,10 @@ pub(super) fn advice(
     failures: &FailedLetters,
 ) -> Vec<String> {
     let mut command = CommandLine::of_process();
+    command.fix_times(selection.since, selection.until);
     let mut advice = Vec::new();
     if failures.has_met_outage {
-        advice.push(command.advice("when the destination takes messages again"));
+        advice.push(command.advice(AFTER_OUTAGE));
     }
     let (flag, first, selected) = match failures.resume {
         Some(ResumePoint::Letter(first)) => ("sequence", first, &selection.sequence),

@@ -10,6 +10,7 @@ use clap::ArgMatches;
 use clap::parser::ValueSource;
 
 use super::{Draft, SavedFile, parse_assignments};
+use crate::base::clock::Timestamp;
 use crate::base::secret::Secret;
 use crate::base::text::shell_word;
 use crate::cli::{DEFAULT_CONFIG, command};
@@ -131,6 +132,26 @@ impl CommandLine {
     pub(in crate::cli) fn set(&mut self, flag: &str, value: &str) {
         self.remove(flag);
         self.add(flag, Some(value));
+    }
+
+    /// Writes out the times that `--since` and `--until` have meant to this process. A relative time
+    /// such as `1h` would select other messages when the command runs later.
+    pub(in crate::cli) fn fix_times(&mut self, since: Option<Timestamp>, until: Option<Timestamp>) {
+        for (flag, time) in [("since", since), ("until", until)] {
+            if let Some(time) = time {
+                self.set(flag, &time.rfc3339());
+            }
+        }
+    }
+
+    /// Replaces the positional arguments.
+    pub(in crate::cli) fn set_positional(&mut self, numbers: &[u64]) {
+        self.arguments.retain(|argument| argument.name.is_some());
+        self.arguments.extend(numbers.iter().map(|number| Argument {
+            name: None,
+            value: Some(number.to_string()),
+            needs_equals_sign: false,
+        }));
     }
 
     /// Lets a flag for a range of sequences begin at `first`, and keeps the end that it has

@@ -347,6 +347,7 @@ fn report_unfinished(error: RestoreError, arguments: &Arguments) -> ExitCode {
     let mut advice = String::new();
     if let RestoreError::Unfinished { continue_at, .. } = &error {
         let mut command = CommandLine::of_process();
+        command.fix_times(arguments.since, arguments.until);
         if let Some(first) = continue_at {
             command.begin_range("sequence", *first, arguments.sequence.as_ref());
         }

@@ -1,4 +1,4 @@
-//! Counts the dead letters that an interrupted redrive has left.
+//! Finds the dead letters that a redrive has left when it ends early.
 
 use std::fmt;
 use std::time::Duration;
@@ -12,21 +12,21 @@ use crate::operations::dead_letters::reader::LetterReader;
 use crate::operations::dead_letters::selection::ChosenLetters;
 use crate::operations::dead_letters::session::DlqSession;
 
-/// The operator has asked for a stop, so a long stream is not read to its end.
+/// The operator waits for the end, so a long stream is not read to its end.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct RemainingLetters {
-    count: u64,
+    sequences: Vec<u64>,
     is_exact: bool,
 }
 
 impl RemainingLetters {
     /// Returns `None` if no chosen letter is left. The session ignores its stop from then on.
-    pub(crate) async fn count(chosen: &ChosenLetters, session: &mut DlqSession) -> Option<Self> {
+    pub(crate) async fn find(chosen: &ChosenLetters, session: &mut DlqSession) -> Option<Self> {
         session.stop = CancellationToken::new();
-        let mut count = 0;
-        let counting = Box::pin(async {
+        let mut sequences = Vec::new();
+        let reading = Box::pin(async {
             let mut letters = match chosen {
                 ChosenLetters::Sequences(named) => {
                     LetterReader::in_order(named.iter().copied().collect())
@@ -35,19 +35,31 @@ impl RemainingLetters {
                     LetterReader::chosen(chosen, session).await?
                 }
             };
-            while letters.next(session).await?.is_some() {
-                count += 1;
+            while let Some((letter, _)) = letters.next(session).await? {
+                sequences.push(letter.sequence);
             }
             Ok::<_, DlqError>(())
         });
-        let is_exact = matches!(timeout(TIMEOUT, counting).await, Ok(Ok(())));
-        (count > 0 || !is_exact).then_some(Self { count, is_exact })
+        let is_exact = matches!(timeout(TIMEOUT, reading).await, Ok(Ok(())));
+        (!sequences.is_empty() || !is_exact).then_some(Self {
+            sequences,
+            is_exact,
+        })
+    }
+
+    /// Returns their sequences, unless the time has not sufficed to find all.
+    pub(crate) fn all(&self) -> Option<&[u64]> {
+        self.is_exact.then_some(&self.sequences)
     }
 }
 
 impl fmt::Display for RemainingLetters {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let bound = if self.is_exact { "" } else { "at least " };
-        write!(formatter, "{bound}{}", counted(self.count, "dead letter"))
+        write!(
+            formatter,
+            "{bound}{}",
+            counted(self.sequences.len(), "dead letter")
+        )
     }
 }

@@ -66,3 +66,22 @@ async fn an_interrupted_redrive_counts_the_letters_that_its_selection_has_left()
         "{said}"
     );
 }
+
+#[tokio::test]
+async fn after_an_outage_the_command_has_a_fixed_time_and_only_the_remaining_sequences() {
+    for (flags, outdated, delivered) in [("--since 1h", " 1h", 20), ("1 2 3 4 5", " 1 2", 5)] {
+        let endpoint = Endpoint::start();
+        let shell = shell_with_letters(&endpoint, "jetsink.toml").await;
+        endpoint.answer(|request| match &request.body[..] {
+            b"[0]" | b"[1]" => StatusCode::OK.into_response(),
+            _ => StatusCode::UNAUTHORIZED.into_response(),
+        });
+        let failed = shell.run(&format!("{REDRIVE} {flags}")).await;
+        let command = printed_command(&failed);
+        assert!(!command.contains(outdated), "{command}");
+
+        endpoint.answer(|_| StatusCode::OK.into_response());
+        shell.run(command).await.assert_success();
+        assert_eq!(endpoint.accepted().len(), delivered, "{failed:?}");
+    }
+}

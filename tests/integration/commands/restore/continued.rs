@@ -53,7 +53,7 @@ async fn after_a_signal_each_message_arrives_once() {
 }
 
 #[tokio::test]
-async fn after_a_failure_the_command_keeps_the_end_of_the_range() {
+async fn after_a_failure_the_command_keeps_the_end_of_the_range_and_fixes_the_time() {
     let endpoint = Endpoint::start();
     let shell = shell_with_archive(&endpoint).await;
     endpoint.answer(|request| match &request.body[..] {
@@ -61,9 +61,12 @@ async fn after_a_failure_the_command_keeps_the_end_of_the_range() {
         _ => StatusCode::OK.into_response(),
     });
     let failed = shell
-        .run(&format!("{RESTORE} --sequence 5..50 -c hook.toml"))
+        .run(&format!(
+            "{RESTORE} --sequence 5..50 --until 1s -c hook.toml"
+        ))
         .await;
     assert_ended(&failed, 69, "--sequence 25..50");
+    assert!(!failed.err.contains("--until 1s"), "{}", failed.err);
     endpoint.answer(|_| StatusCode::OK.into_response());
     shell.run(printed_command(&failed)).await.assert_success();
     assert_eq!(accepted(&endpoint), Vec::from_iter(5..=50));
