@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cli::init::directory::report;
+use crate::config::Settings;
 use crate::diagnostics::Finding;
 use crate::operations::subject_tables::SubjectTable;
 use crate::sinks::ReadBackError;
@@ -46,6 +47,18 @@ pub(super) async fn report_differences(
         report(USE_REPLICA);
     }
     Ok(())
+}
+
+/// Warns that these new pipelines of a replica skip events, which can be the only source of rows.
+pub(super) fn report_late_start(copies: &[SubjectTable], settings: &Settings) {
+    let start = settings.consumer.start_sequence.filter(|start| *start > 1);
+    if let Some(start) = start.filter(|_| !copies.is_empty()) {
+        report(&format!(
+            "Warning: the new pipelines skip the events before sequence {start}, so their tables lack those rows \
+             unless a snapshot follows that sequence. For a new table, repeat this command with the number of its \
+             first use (docs/guides/replica.md#a-later-copy)."
+        ));
+    }
 }
 
 fn warnings_without_replica(copies: &[SubjectTable]) -> Vec<String> {

@@ -184,6 +184,7 @@ async fn plan(
         .await
         .map_err(|error| search_failure(error.into()))?;
     if is_replica {
+        advice::report_late_start(&copies, &pipelines.settings);
         source_settings::report_for(&copies);
     }
     search

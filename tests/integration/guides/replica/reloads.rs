@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use super::Replica;
 use crate::guides::all_tables::SHOWN_DATABASE;
 use crate::guides::blocks;
+use crate::guides::examples::guide;
 use crate::guides::table_recipes::database::Database;
 use crate::servers::Postgres;
 use crate::support::shell::assert_ended;
@@ -148,25 +149,23 @@ async fn a_later_copy_begins_behind_the_events_of_an_old_schema() {
     replica
         .change("public.users", "c", json!({ "id": 2, "gesture": "swipe" }))
         .await;
-    let section = replica.section("A later or rebuilt copy");
-    let script = replica
-        .database
-        .backfill_script(blocks(&section, "sh")[0], SHOWN_DATABASE);
-    assert_ended(
-        &replica.shell.run(&script).await,
-        0,
-        "Backfill complete: 0 stored",
-    );
+    let section = replica.section("A later copy");
+    let [note, start, ..] = blocks(&section, "sh")[..] else {
+        panic!("{section}");
+    };
+    let next = replica.shell.run(note).await.assert_success().text();
     for (id, gesture) in [(1, "tap"), (2, "swipe")] {
         replica
             .change("public.users", "r", json!({ "id": id, "gesture": gesture }))
             .await;
     }
-    replica
-        .shell
-        .run("jetsink run -c new-copy --until-end")
-        .await
-        .assert_success();
+    let start = start
+        .replace("5120", next.trim())
+        .replace("--admin 127.0.0.1:9465", "");
+    let script = replica.database.backfill_script(&start, SHOWN_DATABASE);
+    let ran = replica.shell.run(&script).await;
+    assert_ended(&ran, 0, "skip the events before sequence 3");
+    assert_ended(&ran, 0, "Backfill complete: 2 stored");
     assert_eq!(replica.users().await, ["1|tap", "2|swipe"]);
 }
 
@@ -234,4 +233,20 @@ async fn the_check_before_a_reload_names_each_obstacle_and_a_slot_is_limited_in_
     .await;
     replica.sql(removal).await;
     assert!(replica.sql(watch).await.is_empty());
+}
+
+#[tokio::test]
+async fn the_checksum_ignores_trailing_zeros_but_no_sign_in_postgres() {
+    let database = Database::Postgres(Postgres::start().await);
+    database
+        .sql("CREATE TABLE accounts (j int, t numeric); INSERT INTO accounts VALUES (-1, 1.500)")
+        .await;
+    let section = guide("replica#Comparing the copy");
+    let query = blocks(&section, "sql")[0];
+    let original = database.sql(query).await;
+    for (values, is_equal) in [("-1, 1.5", true), ("-1, -1.5", false), ("1, -1.5", false)] {
+        let change = format!("UPDATE accounts SET (j, t) = ({values})");
+        database.sql(&change).await;
+        assert_eq!(database.sql(query).await == original, is_equal, "{values}");
+    }
 }
