@@ -5,6 +5,10 @@ pub(crate) const ROWS_SET_BACK: &str = "applies messages out of order, so the st
     older values. If a NULL parameter changes nothing, the setting merge_key protects the values that are written from \
     then on; a counter must not get it (docs/guides/own-tables.md#late-messages)";
 
+/// A redrive commits an old message late, so a backup can lack it although it has newer messages.
+const EARLIER_LOSSES: &str =
+    "An earlier message that you have redriven can be missing too, so also audit without a range.";
+
 /// `first` follows the ledger's newest entry, so the commands apply no message from before the
 /// ledger.
 pub(crate) fn describe_lost_commits(first: u64, last: u64, can_set_rows_back: bool) -> String {
@@ -15,6 +19,7 @@ pub(crate) fn describe_lost_commits(first: u64, last: u64, can_set_rows_back: bo
     };
     format!(
         "the ledger lacks acknowledged messages, as after a restore or a failover of the database.{caution} \
+         {EARLIER_LOSSES} \
          List them with: jetsink audit -c FILE --sequence {first}..{last}; \
          apply them with: jetsink audit -c FILE --repair {first}..{last}"
     )
@@ -25,7 +30,7 @@ pub(crate) fn describe_lost_commits(first: u64, last: u64, can_set_rows_back: bo
 pub(crate) fn describe_unexplained_gap(first: u64, last: u64) -> String {
     format!(
         "the ledger lacks acknowledged messages. Either they were stored before the ledger was \
-         added, or the database was restored or failed over. \
+         added, or the database was restored or failed over. {EARLIER_LOSSES} \
          List them with: jetsink audit -c FILE --sequence {first}..{last}; \
          look for them in your tables, because a repair would apply a stored message again"
     )

@@ -128,6 +128,12 @@ impl OpenReplay {
 /// Returns the warning for a `command`, such as "a repair", whose late messages can undo newer ones.
 pub(crate) fn order_warning(settings: &Settings, command: &str) -> Option<String> {
     let outline = settings.sink.chosen().table_outline()?;
+    if outline.has_merge_key {
+        return Some(format!(
+            "merge_key guards only the values that jetsink has written with that setting, so {command} can \
+             overwrite earlier values and your application's own writes, and can insert a deleted row again"
+        ));
+    }
     outline
         .can_set_rows_back
         .then(|| format!("{command} {ROWS_SET_BACK}"))

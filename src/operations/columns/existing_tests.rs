@@ -34,6 +34,7 @@ pub(super) fn table(definitions: &str) -> ExistingTable {
                 "primary" => table.primary_key.push(column.name.clone()),
                 "unique" => table.unique_indexes.push(vec![column.name.clone()]),
                 "time" => column.content = ColumnContent::Time,
+                "json" => column.content = ColumnContent::Json,
                 "required" => column.fallback = ColumnFallback::Error,
                 "default" => {
                     column.fallback = ColumnFallback::Default;

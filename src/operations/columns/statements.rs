@@ -12,7 +12,7 @@ use crate::base::value::{ColumnOptions, DataType};
 use crate::message::proposal::column::ProposedColumn;
 use crate::message::proposal::names::{numbered, snake_case};
 use crate::sinks::TableOutline;
-use crate::sinks::catalog::{ColumnFallback, ExistingColumn, ExistingTable};
+use crate::sinks::catalog::{ColumnContent, ColumnFallback, ExistingColumn, ExistingTable};
 use crate::sinks::column_defaults::with_column_values;
 
 const NULL_LIMIT: &str = "A null counts as a missing value, so a message cannot clear a column. --null-clears changes that.";
@@ -124,6 +124,7 @@ impl StatementTarget {
         let notes = [
             self.unwritten_columns(&parameters),
             self.bypassed_sequences(write, &parameters),
+            replaced_documents(write, &parameters),
         ];
         let merge_key = parameters
             .iter()
@@ -321,6 +322,20 @@ impl StatementTarget {
         (!changes.is_empty())
             .then(|| format!("    UPDATE {table} SET\n      {changes}\n    WHERE {has_key}"))
     }
+}
+
+/// Names the JSON columns, whose content a user of partial events can expect to be merged too.
+fn replaced_documents(write: PartialWrite, parameters: &[Parameter<'_>]) -> Option<String> {
+    let names = join(parameters, ", ", |parameter| {
+        let is_replaced = parameter.is_updated && parameter.column.content == ColumnContent::Json;
+        is_replaced.then(|| parameter.column.name.clone())
+    });
+    (write != PartialWrite::Keep && !names.is_empty()).then(|| {
+        format!(
+            "a message replaces the whole JSON in {names}, so an object with only the changed keys erases \
+             the other keys; for such messages, give the keys columns of their own, or merge the object in sql"
+        )
+    })
 }
 
 /// Gives each updated field of the payload a second parameter, which marks that the field is there.

@@ -90,6 +90,24 @@ fn where_a_null_clears_the_marker_of_a_field_has_the_plain_name() {
 }
 
 #[test]
+fn a_json_column_that_a_message_replaces_gets_a_note() {
+    for (write, definitions, has_note) in [
+        (PartialWrite::Merge, "id primary, state json", true),
+        (PartialWrite::Keep, "id primary, state json", false),
+        (PartialWrite::Merge, "id primary, state", false),
+    ] {
+        let notes = statements(write, definitions, TableOutline::default())
+            .unwrap()
+            .notes;
+        assert_eq!(
+            notes.concat().contains("whole JSON in state"),
+            has_note,
+            "{notes:?}"
+        );
+    }
+}
+
+#[test]
 fn a_parameter_has_a_name_that_sql_can_read_and_a_type_that_suits_its_unit() {
     let definitions = "id primary identity, 2fa, Order-No, seen time";
     let proposed = statements(PartialWrite::Keep, definitions, TableOutline::default()).unwrap();

@@ -99,8 +99,20 @@ async fn each_preview_warns_until_a_file_gets_its_merge_key() {
             let ran = shop.shell.run(&line).await;
             let found = ran.err.matches("a counter must not get it").count();
             assert_eq!((ran.code, found), (Some(code), warnings), "{}", ran.err);
+            let limits = ran.err.matches("your application's own writes").count();
+            assert_eq!(limits, 1 - warnings, "{}", ran.err);
         }
     }
+    let edit = "echo '{\"id\":1}' | jetsink dlq redrive 1 --payload - --dry-run";
+    for (flag, is_warned) in [("--through-pipeline", true), ("", false)] {
+        let said = shop.succeeds(&format!("{edit} {flag}")).await;
+        assert_eq!(said.contains("keep your file"), is_warned, "{said}");
+    }
+    let addition = shop
+        .shell
+        .run("jetsink columns --add coupon:text=payload.coupon")
+        .await;
+    assert_ended(&addition, 78, "with --null-clears and another --output");
 
     // The ledger of the earlier file gets its third table, and repeats no message.
     let check = shop.shell.run("jetsink check --connect").await.combined();

@@ -150,6 +150,7 @@ impl<'a> Scenario<'a> {
     fn assert_warns_only_a_counter(&self, text: &str) {
         let is_counter = self.job == Job::Counter;
         assert_eq!(text.contains(ORDER_WARNING), is_counter, "{text}");
+        assert!(!(is_counter && text.contains("own writes")), "{text}");
     }
 
     /// Redrives some letters through the pipeline, and the others as copies for the running daemon.

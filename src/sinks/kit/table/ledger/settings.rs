@@ -83,6 +83,10 @@ impl TableSettings {
         self.mapping.ledger.sql.iter().any(SqlSetting::must_match)
     }
 
+    pub(in crate::sinks::kit::table) const fn has_merge_key(&self) -> bool {
+        !self.mapping.ledger.merge_key.is_empty()
+    }
+
     /// Returns whether a message that is applied after newer messages can undo their changes.
     pub(in crate::sinks::kit::table) fn can_set_rows_back(&self, grammar: Grammar) -> bool {
         let keys = &self.mapping.ledger;

@@ -78,9 +78,8 @@ impl LedgerTables {
         let settings = settings.table();
         let name = settings.ledger().cloned().unwrap_or_default();
         let durable = settings.mapping.ledger.durable.as_ref();
-        let has_merge_key = !settings.mapping.ledger.merge_key.is_empty();
         Self {
-            merge: has_merge_key.then(|| MergeTable {
+            merge: settings.has_merge_key().then(|| MergeTable {
                 name_in_sql: (dialect.syntax.table_name)(&format!("{name}{MERGE_SUFFIX}")),
                 grammar,
             }),
