@@ -1,5 +1,5 @@
-//! A daemon with a ledger of a million rows: appending, beside an ordinary table, and a counter at a
-//! distant database.
+//! A daemon with a ledger of a million rows: appending, beside an ordinary table, upserts with and
+//! without `merge_key`, and a counter at a distant database.
 
 use std::time::Duration;
 
@@ -43,6 +43,7 @@ impl Backlog<'_> {
                 "CREATE TABLE own (id bigint, total numeric, note text);
                  CREATE TABLE ordinary (LIKE own, stream text, stream_sequence bigint, timestamp timestamptz,
                      PRIMARY KEY (stream, stream_sequence, timestamp));
+                 CREATE TABLE merged (LIKE own, PRIMARY KEY (id));
                  CREATE TABLE counters (id int PRIMARY KEY, count bigint)",
             )
             .await;
@@ -75,6 +76,12 @@ impl Backlog<'_> {
             );
         }
         rates.print_beside("ledger, append", "ordinary table");
+        let distant = Proxy::start(server.port()).await;
+        distant.slow_down(ONE_WAY_DELAY);
+        self.merge(&server, "merge_key, loopback", server.port())
+            .await;
+        self.merge(&server, "merge_key, distant", distant.port())
+            .await;
         self.count(
             "postgres",
             &server.url(),
@@ -83,6 +90,40 @@ impl Backlog<'_> {
             sql,
         )
         .await;
+    }
+
+    /// Each message upserts a row of its own, which is the most work for `merge_key`.
+    async fn merge(&self, server: &Postgres, name: &str, port: u16) {
+        let url = server
+            .url()
+            .replace(&server.port().to_string(), &port.to_string());
+        let lines = format!(
+            "ledger = 'applied'\n{COLUMNS}\nsql = ['INSERT INTO merged VALUES (:id, :total, :note) \
+             ON CONFLICT (id) DO UPDATE SET total = coalesce(:total, merged.total), \
+             note = coalesce(:note, merged.note)']\n"
+        );
+        let drain = async |setting: &str| {
+            server
+                .sql(&format!(
+                    "TRUNCATE merged; DROP TABLE IF EXISTS applied_merge;
+                     DELETE FROM applied WHERE stream_sequence > {EARLIER_MESSAGES}"
+                ))
+                .await;
+            server.sql("VACUUM ANALYZE applied").await;
+            let settings = self.settings("postgres", &url, &format!("{lines}{setting}"));
+            let rate = self.drain(&settings).await;
+            assert_eq!(
+                server.sql("SELECT count(*) FROM merged").await,
+                [self.options.messages.to_string()]
+            );
+            rate
+        };
+        let mut rates = Rates::default();
+        for _ in 0..self.options.rounds {
+            rates.bare.push(drain("").await);
+            rates.sink.push(drain("merge_key = ['id']").await);
+        }
+        rates.print_beside(name, "without the setting");
     }
 
     async fn in_mariadb(&self) {
