@@ -24,7 +24,9 @@ async fn checksums(database: &Database, index: usize) -> Vec<String> {
     let query = blocks(&section, "sql")[index];
     match database {
         Database::Mysql(server) => server.last_result(query).await,
-        _ => database.sql(query).await,
+        Database::Postgres(_) | Database::Sqlite(_) | Database::Clickhouse(_) => {
+            database.sql(query).await
+        }
     }
 }
 
