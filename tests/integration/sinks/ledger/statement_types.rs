@@ -75,6 +75,7 @@ async fn assert_case(database: &Database, sequence: u64, line: &str) {
 async fn postgres_gives_each_ordinary_statement_its_result_or_names_the_cast() {
     let database = Database::Postgres(Postgres::start().await);
     database.create(TABLE).await;
+    database.sql("CREATE VIEW t_json AS TABLE t").await;
     let lines = include_str!("statement_types.txt").lines();
     let cases: Vec<_> = lines
         .filter(|line| !line.is_empty() && !line.starts_with('#'))

@@ -137,7 +137,7 @@ impl DivisionScanner {
 
 #[cfg(test)]
 mod tests {
-    use super::super::parse::Grammar;
+    use super::super::grammar::Grammar;
 
     #[test]
     fn only_the_parameters_of_an_expression_that_divides_are_found() {

@@ -1,8 +1,8 @@
 //! The SQL for the third table of a ledger, which only the setting `merge_key` adds. It has the
 //! [`RowWriters`] of each key, and is a stored format (docs/reference/formats.md#ledger).
 
+use super::grammar::Grammar;
 use super::merge::RowWriters;
-use super::parse::Grammar;
 use crate::sinks::kit::table::literal;
 
 /// It is no longer than the suffix of the state table, so each ledger's name has room for it.

@@ -1,7 +1,7 @@
-//! Finds the named parameters in a user's statement. Only strings, quoted names and comments are
-//! recognized here; the database checks the rest.
+//! Finds the named parameters in a user's statement, and what the statement can do to rows.
 
 use super::divisions::DivisionScanner;
+use super::grammar::{Grammar, SqlToken, UnterminatedToken, is_in_word};
 use crate::base::text::nearest;
 
 /// No other statement is allowed, since `COMMIT` or DDL would separate an effect from its entry in
@@ -9,14 +9,6 @@ use crate::base::text::nearest;
 const COMMANDS: [&str; 8] = [
     "INSERT", "UPDATE", "DELETE", "MERGE", "REPLACE", "WITH", "SELECT", "CALL",
 ];
-
-/// The database whose SQL a statement is written in.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sinks) enum Grammar {
-    Postgres,
-    Mysql,
-    Sqlite,
-}
 
 /// A statement with the database's own placeholders.
 #[derive(Debug, Default)]
@@ -51,14 +43,6 @@ pub(super) enum SqlError {
     NativePlaceholder(char),
     #[error("has must_match, but a procedure reports no number of rows")]
     MatchOfCall,
-}
-
-enum SqlToken {
-    /// White space or a comment.
-    Blank,
-    Parameter,
-    Semicolon,
-    Other,
 }
 
 impl SqlError {
@@ -101,14 +85,6 @@ impl ParsedStatement {
 }
 
 impl Grammar {
-    /// Returns the placeholder with this number, from 1.
-    pub(super) fn placeholder(self, number: usize) -> String {
-        match self {
-            Self::Postgres => format!("${number}"),
-            Self::Mysql | Self::Sqlite => "?".to_owned(),
-        }
-    }
-
     /// Replaces each `:name` in `sql` by a placeholder of the database. `names` lists the known
     /// parameters. Each occurrence gets its own placeholder, since PostgreSQL can infer different
     /// types for them.
@@ -117,17 +93,15 @@ impl Grammar {
         let mut divisions = DivisionScanner::default();
         let mut has_ended = false;
         let mut previous = "";
-        let mut remainder = sql;
-        while !remainder.is_empty() {
-            let (token, length) = self.next_token(remainder.as_bytes())?;
-            let text;
-            (text, remainder) = remainder.split_at(length);
+        for token in self.tokens(sql) {
+            let (token, text) = token.map_err(|UnterminatedToken| SqlError::Unterminated)?;
             if !matches!(token, SqlToken::Blank) {
                 parsed.note_effect(std::mem::replace(&mut previous, text), text);
             }
             match token {
                 SqlToken::Blank if has_ended => {}
                 SqlToken::Blank => parsed.text.push_str(text),
+                SqlToken::Placeholder(sign) => return Err(SqlError::NativePlaceholder(sign)),
                 SqlToken::Semicolon => has_ended = true,
                 SqlToken::Parameter | SqlToken::Other if has_ended => {
                     return Err(SqlError::SeveralStatements);
@@ -161,43 +135,6 @@ impl Grammar {
         parsed.in_divisions = divisions.finish();
         Ok(parsed)
     }
-
-    /// Returns the kind and the length of the token at the start of `sql`.
-    fn next_token(self, sql: &[u8]) -> Result<(SqlToken, usize), SqlError> {
-        let line = || memchr::memchr(b'\n', sql).unwrap_or(sql.len());
-        Ok(match (self, sql) {
-            (_, [first, ..]) if first.is_ascii_whitespace() => (SqlToken::Blank, 1),
-            (Self::Mysql, [b'-', b'-', next, ..]) if !next.is_ascii_whitespace() => {
-                (SqlToken::Other, 1)
-            }
-            (_, [b'-', b'-', ..]) | (Self::Mysql, [b'#', ..]) => (SqlToken::Blank, line()),
-            (Self::Postgres, [b'/', b'*', ..]) => (SqlToken::Blank, nested_comment_length(sql)?),
-            (_, [b'/', b'*', rest @ ..]) => (SqlToken::Blank, 2 + length_through(rest, b"*/")?),
-            (Self::Postgres, [b'E' | b'e', b'\'', rest @ ..]) => {
-                (SqlToken::Other, 2 + escaped_string_length(rest)?)
-            }
-            (Self::Mysql, [b'\'', rest @ ..]) => {
-                (SqlToken::Other, 1 + escaped_string_length(rest)?)
-            }
-            // A doubled quote reads as two adjacent tokens.
-            (_, [quote @ (b'\'' | b'"'), rest @ ..])
-            | (Self::Mysql | Self::Sqlite, [quote @ b'`', rest @ ..]) => {
-                (SqlToken::Other, 1 + length_through(rest, &[*quote])?)
-            }
-            (Self::Sqlite, [b'[', rest @ ..]) => (SqlToken::Other, 1 + length_through(rest, b"]")?),
-            (Self::Postgres, [b'$', ..]) => (SqlToken::Other, dollar_string_length(sql)?),
-            (Self::Mysql | Self::Sqlite, [sign @ b'?', ..])
-            | (Self::Sqlite, [sign @ (b'$' | b'@'), ..] | [sign @ b':', b'0'..=b'9', ..]) => {
-                return Err(SqlError::NativePlaceholder(char::from(*sign)));
-            }
-            (_, [b':', b':' | b'0'..=b'9', ..]) => (SqlToken::Other, 2),
-            (_, [b':', rest @ ..]) if word_length(rest) > 0 => {
-                (SqlToken::Parameter, 1 + word_length(rest))
-            }
-            (_, [b';', ..]) => (SqlToken::Semicolon, 1),
-            _ => (SqlToken::Other, word_length(sql).max(1)),
-        })
-    }
 }
 
 fn position_of(name: &str, names: &[&str]) -> Result<usize, SqlError> {
@@ -208,60 +145,8 @@ fn position_of(name: &str, names: &[&str]) -> Result<usize, SqlError> {
     })
 }
 
-const fn is_in_word(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$') || !byte.is_ascii()
-}
-
 const fn ends_operand(byte: u8) -> bool {
     is_in_word(byte) || matches!(byte, b')' | b']')
-}
-
-/// Returns the length of the word at the start of `sql`.
-fn word_length(sql: &[u8]) -> usize {
-    sql.iter().take_while(|byte| is_in_word(**byte)).count()
-}
-
-/// Returns the length up to and including the first `end`.
-fn length_through(sql: &[u8], end: &[u8]) -> Result<usize, SqlError> {
-    let start = memchr::memmem::find(sql, end).ok_or(SqlError::Unterminated)?;
-    Ok(start + end.len())
-}
-
-/// Returns the length of a string with backslash escapes, after its opening quote.
-fn escaped_string_length(sql: &[u8]) -> Result<usize, SqlError> {
-    let mut remainder = sql;
-    loop {
-        remainder = match remainder {
-            [b'\\', _, rest @ ..] | [b'\'', b'\'', rest @ ..] => rest,
-            [b'\'', rest @ ..] => return Ok(sql.len() - rest.len()),
-            [_, rest @ ..] => rest,
-            [] => return Err(SqlError::Unterminated),
-        };
-    }
-}
-
-/// Returns the length of a string like `$tag$text$tag$`.
-fn dollar_string_length(sql: &[u8]) -> Result<usize, SqlError> {
-    let mut first_word = sql.iter().take(word_length(sql)).skip(1);
-    let tag_length = first_word.position(|byte| *byte == b'$');
-    let tag_length = tag_length.ok_or(SqlError::NativePlaceholder('$'))?;
-    let (delimiter, rest) = sql.split_at(tag_length + 2);
-    Ok(delimiter.len() + length_through(rest, delimiter)?)
-}
-
-/// Returns the length of a comment that can contain other comments.
-fn nested_comment_length(sql: &[u8]) -> Result<usize, SqlError> {
-    let mut depth = 0;
-    let mut remainder = sql;
-    loop {
-        (depth, remainder) = match remainder {
-            [b'/', b'*', rest @ ..] => (depth + 1, rest),
-            [b'*', b'/', rest @ ..] if depth == 1 => return Ok(sql.len() - rest.len()),
-            [b'*', b'/', rest @ ..] => (depth - 1, rest),
-            [_, rest @ ..] => (depth, rest),
-            [] => return Err(SqlError::Unterminated),
-        };
-    }
 }
 
 #[cfg(test)]

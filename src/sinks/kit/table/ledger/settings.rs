@@ -7,7 +7,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::parse::Grammar;
+use super::grammar::Grammar;
 use super::statements::Statement;
 use super::tables::STATE_SUFFIX;
 use crate::base::value::{Checks, Sql};

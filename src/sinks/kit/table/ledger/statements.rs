@@ -2,7 +2,8 @@
 //! the user's (the setting `sql`), or generated for the application's table, the *target*.
 
 use super::connection::FailureCause;
-use super::parse::{Grammar, SqlError};
+use super::grammar::Grammar;
+use super::parse::SqlError;
 use super::settings::SqlSetting;
 use super::target::TargetTable;
 use crate::base::value::DataType;

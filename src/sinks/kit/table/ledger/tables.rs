@@ -8,8 +8,8 @@
 
 use super::connection::TextRows;
 use super::entries::{EntryId, stored_identity};
+use super::grammar::Grammar;
 use super::merge_table::{MERGE_COLUMNS, MERGE_SUFFIX, MergeTable};
-use super::parse::Grammar;
 use super::statements::Statement;
 use crate::base::clock::Timestamp;
 use crate::diagnostics::{Code, Finding};

@@ -2,7 +2,7 @@
 //! the setting `ledger`. The application owns that table, so each remedy changes jetsink's settings
 //! where possible.
 
-use super::parse::Grammar;
+use super::grammar::Grammar;
 use crate::diagnostics::{Code, Finding};
 use crate::sinks::kit::table::deletes::bucket_key_finding;
 use crate::sinks::kit::table::requirements::{unfit_option, unwritten_required_column};
