@@ -23,8 +23,8 @@ impl SetupProblem {
             return Some(Self { advice: None });
         };
         // The advice proposes columns for the first table, and does not fit a ledger.
-        let first_table = outline.catalog.as_ref()?.configured_table();
-        let advice = (!sink.has_ledger() && table.name == first_table)
+        let catalog = settings.sink.catalog()?;
+        let advice = (!sink.has_ledger() && table.name == catalog.configured_table())
             .then(|| table_advice(settings, &outline, table))
             .flatten();
         Some(Self { advice })

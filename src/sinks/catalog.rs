@@ -45,6 +45,17 @@ pub(crate) trait TableCatalog: Send + Sync {
     ) -> BoxFuture<'a, Result<Vec<CascadingKey>, ReadBackError>>;
 }
 
+/// Reads the table that a sink's settings name. `None`: the table does not exist.
+///
+/// # Errors
+/// [`ReadBackError::Unsupported`] if the sink has no catalog.
+pub(crate) async fn read_configured_table(
+    catalog: Option<&dyn TableCatalog>,
+) -> Result<Option<ExistingTable>, ReadBackError> {
+    let catalog = catalog.ok_or(ReadBackError::Unsupported)?;
+    catalog.table(catalog.configured_table()).await
+}
+
 /// A foreign key with an `ON DELETE` action.
 #[derive(Debug)]
 pub(crate) struct CascadingKey {

@@ -1,12 +1,8 @@
-//! What `jetsink columns` and `jetsink export` must know about the table of a sink.
+//! The settings of a sink's table as plain data, for the commands that propose, check or export
+//! columns. [`SqlSink`](super::sql_sink::SqlSink) has the hooks that reach a database.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use super::ReadBackError;
-use super::catalog::{ExistingTable, TableCatalog};
-use super::connection_limits::SinkConnections;
-use super::sql_sink::SqlSink;
 use crate::base::value::{ColumnOptions, DataType, Digits};
 use crate::message::expression::RowExpression;
 use crate::message::record::FieldPath;
@@ -37,12 +33,8 @@ pub struct TableOutline {
     pub(crate) has_several_tables: bool,
     /// Whether the database can update single rows, as `jetsink audit --fill` does.
     pub(crate) supports_fill: bool,
-    /// `None` unless the sink names a table of an SQL database.
-    pub(crate) catalog: Option<Arc<dyn TableCatalog>>,
-    /// `None` unless the database limits its connections.
-    pub(crate) connections: Option<SinkConnections>,
-    /// `None` unless the sink writes to an SQL database.
-    pub(crate) sql_sink: Option<Arc<dyn SqlSink>>,
+    /// Whether the sink names a table of an SQL database, and so has a catalog.
+    pub(crate) names_sql_table: bool,
     /// The columns of the setting `key`.
     pub(crate) key: Vec<String>,
     pub(crate) limits: ColumnLimits,
@@ -70,15 +62,6 @@ impl TableOutline {
     ) {
         self.options.insert(name.clone(), options);
         self.values.push((name, value));
-    }
-
-    /// Reads the table from its database, and creates nothing. `None`: the table does not exist.
-    ///
-    /// # Errors
-    /// [`ReadBackError::Unsupported`] if there is no [`catalog`](Self::catalog).
-    pub(crate) async fn existing_table(&self) -> Result<Option<ExistingTable>, ReadBackError> {
-        let catalog = self.catalog.as_ref().ok_or(ReadBackError::Unsupported)?;
-        catalog.table(catalog.configured_table()).await
     }
 
     /// Whether the sink fills a column of this name itself.

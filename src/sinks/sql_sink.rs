@@ -1,16 +1,24 @@
-//! Opens and checks a sink as [`SinkSettings`](super::SinkSettings) does, but keeps the cause for
-//! which an SQL sink fails.
+//! The hooks that only an SQL sink has. They stay out of [`SinkSettings`](super::SinkSettings),
+//! because a method of that public trait could never be removed.
 
 use std::fmt;
 use std::sync::Arc;
 
+use super::catalog::{ExistingTable, TableCatalog, read_configured_table};
+use super::connection_limits::SinkConnections;
 use super::sql_failure::{SqlFailure, SqlFailureCause};
-use super::{DestinationCheck, OpenError, SinkTable};
+use super::{DestinationCheck, OpenError, ReadBackError, SinkTable, SinkType};
 use crate::delivery::{BoxFuture, Sink};
 use crate::message::envelope::SourceNames;
 
-/// The settings of an SQL sink, for callers that need the cause of a failure.
+/// What the daemon and the commands can ask of the settings of an SQL sink.
 pub(crate) trait SqlSink: Send + Sync + fmt::Debug {
+    /// `None` if the sink has `sql`, and so names no table.
+    fn catalog(&self) -> Option<Arc<dyn TableCatalog>>;
+
+    fn connections(&self) -> SinkConnections;
+
+    /// Opens the sink, and keeps the cause of a failure.
     fn open_with_cause<'a>(
         &'a self,
         source: &'a Arc<SourceNames>,
@@ -80,7 +88,43 @@ impl SinkTable {
         }
     }
 
-    fn sql_sink(&self) -> Option<Arc<dyn SqlSink>> {
-        self.chosen().table_outline()?.sql_sink
+    /// `None` unless the chosen sink writes to an SQL database.
+    pub(crate) fn sql_sink(&self) -> Option<&dyn SqlSink> {
+        let sql_sinks: &[(SinkType, &dyn SqlSink)] = &[
+            #[cfg(feature = "clickhouse")]
+            (SinkType::clickhouse, &self.clickhouse),
+            #[cfg(feature = "mysql")]
+            (SinkType::mysql, &self.mysql),
+            #[cfg(feature = "postgres")]
+            (SinkType::postgres, &self.postgres),
+            #[cfg(feature = "sqlite")]
+            (SinkType::sqlite, &self.sqlite),
+        ];
+        let (_, sink) = sql_sinks.iter().find(|(kind, _)| *kind == self.kind)?;
+        (!self.is_absent).then_some(*sink)
+    }
+
+    /// `None` unless the chosen sink names a table of an SQL database.
+    pub(crate) fn catalog(&self) -> Option<Arc<dyn TableCatalog>> {
+        self.sql_sink()?.catalog()
+    }
+
+    /// Reads the table of the chosen sink, as [`read_configured_table`] does.
+    pub(crate) async fn existing_table(&self) -> Result<Option<ExistingTable>, ReadBackError> {
+        read_configured_table(self.catalog().as_deref()).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_sink_that_names_an_sql_table_has_its_hooks() {
+        for name in SinkTable::NAMES {
+            let sink: SinkTable = toml::from_str(&format!("type = '{name}'")).unwrap();
+            let outline = sink.chosen().table_outline().unwrap_or_default();
+            assert_eq!(sink.catalog().is_some(), outline.names_sql_table, "{name}");
+        }
     }
 }

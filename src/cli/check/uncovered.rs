@@ -128,7 +128,7 @@ async fn search(
 
 /// The pipeline's database, if it stores a single subject there.
 fn catalog_of_subject(settings: &Settings) -> Option<Arc<dyn TableCatalog>> {
-    let catalog = settings.sink.chosen().table_outline()?.catalog?;
+    let catalog = settings.sink.catalog()?;
     matches!(settings.consumer.filter_subjects.as_slice(), [filter] if is_literal(filter))
         .then_some(catalog)
 }

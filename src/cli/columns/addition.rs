@@ -91,7 +91,7 @@ pub(in crate::cli) fn alter_table(
 ) -> Result<(), ExitCode> {
     let mut absent = plan.names();
     absent.retain(|name| !plan.is_in_table(name));
-    let sink = outline(extended).sql_sink.filter(|_| !absent.is_empty());
+    let sink = extended.sink.sql_sink().filter(|_| !absent.is_empty());
     let Some((sink, table)) = sink.zip(plan.table.as_ref()) else {
         return Ok(());
     };
@@ -111,20 +111,19 @@ pub(in crate::cli) fn fill_rows(
     plan: &AdditionPlan,
     extended: &Settings,
 ) -> Result<bool, ExitCode> {
-    let outline = outline(extended);
     let names = plan.names();
-    if outline.sql_sink.is_none() {
+    if extended.sink.sql_sink().is_none() {
         output::to_stderr("Earlier files have these fields only within their column payload.\n");
         return Ok(true);
     }
     if plan.table.is_none() {
         return Ok(true);
     }
-    if !outline.supports_fill {
+    if !outline(extended).supports_fill {
         advise_update(
             "jetsink cannot fill the existing rows in this database",
             &names,
-            &outline,
+            extended,
         );
         return Ok(true);
     }
@@ -138,7 +137,7 @@ pub(in crate::cli) fn fill_rows(
         advise_update(
             "Messages have left the stream, so their rows were not filled",
             &unreached,
-            &outline,
+            extended,
         );
     }
     // A message that the pipeline rejects is a dead letter, which has no row.
@@ -169,8 +168,9 @@ fn fill(names: &[String], extended: &Settings) -> Result<FillReport, ExitCode> {
 }
 
 /// Prints the statements that take the values of these columns from the stored payloads.
-fn advise_update(problem: &str, names: &[String], outline: &TableOutline) {
-    let Some((sink, payload)) = outline.sql_sink.as_ref().zip(outline.payload_column()) else {
+fn advise_update(problem: &str, names: &[String], settings: &Settings) {
+    let outline = outline(settings);
+    let Some((sink, payload)) = settings.sink.sql_sink().zip(outline.payload_column()) else {
         return output::to_stderr(&format!(
             "{problem}. No column has their payloads, so only a new table can get the values \
              (docs/guides/tables.md#rebuilding-a-table).\n"

@@ -57,7 +57,7 @@ pub(super) fn steps(
 
 /// Returns what gives the pipeline more than one table in a database.
 fn several_tables(settings: &Settings, outline: &TableOutline) -> Option<&'static str> {
-    outline.sql_sink.as_ref()?;
+    settings.sink.sql_sink()?;
     let mut pipelines = settings.pipelines().into_iter();
     let differs = pipelines.any(|pipeline| pipeline.sink != settings.sink);
     if outline.has_several_tables {

@@ -64,7 +64,7 @@ impl PipelineFlags {
             command,
             reserved,
         };
-        match block_on(outline.existing_table())? {
+        match block_on(settings.sink.existing_table())? {
             Ok(None) => review.for_new_table(),
             Ok(Some(table)) => review.for_existing_table(&outline, &table),
             // A sink without a catalog, such as Parquet, would store untyped columns as text.

@@ -246,8 +246,7 @@ impl<'a> PipelineDirectory<'a> {
             "The directory needs {} to NATS",
             counted(to_nats, "connection")
         );
-        let table = self.settings.sink.chosen().table_outline();
-        if table.is_some_and(|table| table.catalog.is_some()) {
+        if self.settings.sink.catalog().is_some() {
             text += &format!(", and {with_this_sink} to the database");
         }
         text

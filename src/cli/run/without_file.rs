@@ -91,10 +91,10 @@ pub(super) fn prepare(
 
 fn creates_default_table(settings: &Settings) -> Result<bool, ExitCode> {
     let outline = settings.sink.chosen().table_outline();
-    let Some(outline) = outline.filter(|outline| outline.values.is_empty()) else {
+    if outline.is_none_or(|outline| !outline.values.is_empty()) {
         return Ok(false);
-    };
-    let table = block_on(async { timeout(HINT_TIMEOUT, outline.existing_table()).await })?;
+    }
+    let table = block_on(async { timeout(HINT_TIMEOUT, settings.sink.existing_table()).await })?;
     Ok(matches!(table, Ok(Ok(None))))
 }
 

@@ -17,7 +17,7 @@ use crate::message::proposal::names::{letters_of, snake_case};
 use crate::message::record::FieldPath;
 use crate::nats::{Connection, NatsError};
 use crate::operations::arguments::ColumnFlag;
-use crate::sinks::catalog::ExistingTable;
+use crate::sinks::catalog::{ExistingTable, read_configured_table};
 use crate::sinks::table_repair::BUILTIN_COLUMNS;
 use crate::sinks::{ReadBackError, TableOutline};
 
@@ -75,7 +75,7 @@ impl ColumnProposer {
         settings: &Settings,
         messages: u64,
     ) -> Result<AdditionPlan, AdditionError> {
-        let table = match self.table.existing_table().await {
+        let table = match read_configured_table(self.catalog.as_deref()).await {
             Err(ReadBackError::Unsupported) => None,
             table => table.map_err(AdditionError::Table)?,
         };
@@ -156,7 +156,7 @@ impl AdditionPlanner<'_> {
 
     /// Returns the lines that stand for a database's default table, if no columns are configured.
     fn default_columns(&self) -> Result<Vec<ProposedColumn>, AdditionError> {
-        if !self.outline.values.is_empty() || self.outline.catalog.is_none() {
+        if !self.outline.values.is_empty() || !self.outline.names_sql_table {
             return Ok(Vec::new());
         }
         if let Some(table) = self.table.filter(|table| !has_builtin_columns(table)) {

@@ -103,7 +103,7 @@ impl ColumnProposer {
         has_changes: bool,
     ) -> Result<ExistingTable, ChoiceObstacle> {
         let outline = &self.table;
-        if !outline.supports_ledger || outline.catalog.is_none() {
+        if !outline.supports_ledger || !outline.names_sql_table {
             return Err(ChoiceObstacle::Sink);
         }
         let conflicts = [

@@ -27,6 +27,7 @@ impl<'a> ExportProposal<'a> {
             Some(settings) => ColumnProposer::for_table(table, settings)?,
             None => ColumnProposer {
                 transform: None,
+                catalog: None,
                 table,
                 secret_headers: Redaction::default(),
                 mirrors_buckets: false,

@@ -44,6 +44,8 @@ mod tests;
 mod text;
 mod types;
 
+use std::sync::Arc;
+
 pub(crate) use self::addition::{AdditionError, AdditionPlan};
 pub(crate) use self::column_lines::ColumnLines;
 pub(crate) use self::config_edit::ConfigEdit;
@@ -69,7 +71,7 @@ use crate::message::expression::RowExpression;
 use crate::message::proposal::column::ProposedColumn;
 use crate::message::record::{PathStep, Record, Spelling};
 use crate::nats::{Connection, NatsError};
-use crate::sinks::catalog::ExistingTable;
+use crate::sinks::catalog::{ExistingTable, TableCatalog, read_configured_table};
 use crate::sinks::table_repair::{BUILTIN_COLUMNS, IDENTITY_COLUMNS};
 use crate::sinks::{ReadBackError, TableOutline};
 use crate::stages::GateError;
@@ -124,6 +126,8 @@ pub(crate) struct ColumnProposer {
     transform: Option<Previewer>,
     /// The table settings of the configuration, such as `key` and `rows`.
     table: TableOutline,
+    /// `None` unless the proposal is for a table of an SQL database.
+    catalog: Option<Arc<dyn TableCatalog>>,
     secret_headers: Redaction,
     mirrors_buckets: bool,
     follows_source: bool,
@@ -180,6 +184,7 @@ impl ColumnProposer {
             has_row_choice: false,
             needs_table: false,
             transform: has_transform.then(open).transpose()?,
+            catalog: settings.sink.catalog().filter(|_| table.names_sql_table),
             table,
         })
     }
@@ -218,7 +223,7 @@ impl ColumnProposer {
         settings: &Settings,
         messages: u64,
     ) -> Result<Proposal, SampleError> {
-        let table = self.table.existing_table().await;
+        let table = read_configured_table(self.catalog.as_deref()).await;
         let is_new_table = matches!(table, Ok(None));
         let (table, note) = match table {
             Ok(table) => (table, None),

@@ -129,7 +129,8 @@ fn select(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sinks::SinkSettings as _;
+    use crate::sinks::catalog::read_configured_table;
+    use crate::sinks::sql_sink::SqlSink as _;
 
     #[tokio::test(flavor = "current_thread")]
     async fn a_runtime_with_a_single_thread_can_describe_a_table() {
@@ -139,7 +140,7 @@ mod tests {
         database.execute_batch("CREATE TABLE orders (id)").unwrap();
         let settings: SqliteSettings =
             toml::from_str(&format!("path = {path:?}\ntable = 'orders'")).unwrap();
-        let table = settings.table_outline().unwrap().existing_table().await;
+        let table = read_configured_table(settings.catalog().as_deref()).await;
         assert!(table.unwrap().unwrap().column("id").is_some());
     }
 }

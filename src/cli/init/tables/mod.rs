@@ -32,11 +32,9 @@ const WITHOUT_SCHEMAS: &str = "Warning: Debezium sends events without their sche
 
 pub(super) fn run(flags: &PipelineFlags, pattern: &str, path: &Path, is_replica: bool) -> Done {
     let mut pipelines = PipelineDirectory::open(flags, path)?;
-    let outline = pipelines.settings.sink.chosen().table_outline();
-    let Some(catalog) = outline
-        .filter(|table| table.supports_ledger)
-        .and_then(|table| table.catalog)
-    else {
+    let sink = &pipelines.settings.sink;
+    let outline = sink.chosen().table_outline().unwrap_or_default();
+    let Some(catalog) = sink.catalog().filter(|_| outline.supports_ledger) else {
         return Err(fail(
             EXIT_USAGE,
             "--table '*' needs PostgreSQL, MySQL or SQLite; name one table",

@@ -48,9 +48,8 @@ pub(super) fn save(
 
 /// `None` if the table does not exist, or the sink has no catalog.
 pub(super) fn read_table(settings: &Settings) -> Result<Option<ExistingTable>, ExitCode> {
-    let outline = settings.sink.chosen().table_outline().unwrap_or_default();
-    if let Some(directory) = outline
-        .catalog
+    let catalog = settings.sink.catalog();
+    if let Some(directory) = catalog
         .as_ref()
         .and_then(|catalog| catalog.missing_directory())
     {
@@ -60,7 +59,7 @@ pub(super) fn read_table(settings: &Settings) -> Result<Option<ExistingTable>, E
         );
         return Err(fail(EXIT_UNAVAILABLE, &text));
     }
-    match block_on(outline.existing_table())? {
+    match block_on(settings.sink.existing_table())? {
         Err(ReadBackError::Unsupported) => Ok(None),
         table => table.map_err(|error| unavailable(SampleError::Table(error))),
     }
@@ -100,10 +99,10 @@ fn show(proposal: &Proposal, settings: &Settings) -> Result<(), ExitCode> {
         [] => "none, so each message adds its own rows".to_owned(),
         names => on_one_line(&names.join(", ")),
     };
-    let state = match (&proposal.table, &outline.catalog) {
+    let state = match (&proposal.table, outline.names_sql_table) {
         (Some(_), _) => ", which exists",
-        (None, Some(_)) => ", which jetsink will create",
-        (None, None) => "",
+        (None, true) => ", which jetsink will create",
+        (None, false) => "",
     };
     output::to_stderr(&format!(
         "Columns to write {}{state}:\n{lines}Key: {key}\n",

@@ -24,6 +24,7 @@ use crate::delivery::{BacklogStrategy, BoxFuture, Sink};
 use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
+use crate::sinks::catalog::TableCatalog;
 use crate::sinks::connection_limits::{ServerLimits, SinkConnections};
 use crate::sinks::sql_failure::SqlFailure;
 use crate::sinks::sql_sink::{OpenFailure, SinkCheck, SqlSink};
@@ -139,18 +140,6 @@ fn each_parent_table<S: SqlSettings + Clone>(settings: &S, source: &SourceNames)
     tables.filter_map(of_parents).collect()
 }
 
-/// A sink has a connection for each table, or a single one if it has a ledger.
-fn connections(settings: Arc<dyn SqlSettings>) -> SinkConnections {
-    let table = settings.table();
-    let count = match (table.ledger(), table.of_parents()) {
-        (Some(_), _) => 1,
-        (None, Some(_)) => 2 * table.table_names().len(),
-        (None, None) => table.table_names().len(),
-    };
-    let server = Arc::new(SqlCatalog(settings));
-    SinkConnections { server, count }
-}
-
 #[diagnostic::do_not_recommend]
 impl<S: SqlSettings + Clone> SinkSettings for S {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
@@ -182,12 +171,8 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
     }
 
     fn table_outline(&self) -> Option<TableOutline> {
-        let settings: Arc<dyn SqlSettings> = Arc::new(self.clone());
         Some(TableOutline {
-            catalog: (!self.table().has_sql())
-                .then(|| Arc::new(SqlCatalog(Arc::clone(&settings))) as _),
-            connections: Some(connections(settings)),
-            sql_sink: Some(Arc::new(self.clone())),
+            names_sql_table: !self.table().has_sql(),
             supports_ledger: self.dialect().ledger.is_some()
                 && self.table().mapping.tables.is_empty(),
             follows_source: self.table().follows_source(),
@@ -322,6 +307,22 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
 }
 
 impl<S: SqlSettings + Clone> SqlSink for S {
+    fn catalog(&self) -> Option<Arc<dyn TableCatalog>> {
+        (!self.table().has_sql()).then(|| Arc::new(SqlCatalog(Arc::new(self.clone()))) as _)
+    }
+
+    /// A sink has a connection for each table, or a single one if it has a ledger.
+    fn connections(&self) -> SinkConnections {
+        let table = self.table();
+        let count = match (table.ledger(), table.of_parents()) {
+            (Some(_), _) => 1,
+            (None, Some(_)) => 2 * table.table_names().len(),
+            (None, None) => table.table_names().len(),
+        };
+        let server = Arc::new(SqlCatalog(Arc::new(self.clone())));
+        SinkConnections { server, count }
+    }
+
     fn open_with_cause<'a>(
         &'a self,
         source: &'a Arc<SourceNames>,
