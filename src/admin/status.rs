@@ -200,7 +200,7 @@ impl Status {
             // The remedy for a known cause outranks the remedy for the set-up.
             let is_usual = row_of(&problem.reason).is_some_and(|row| row.remedy == problem.remedy);
             if let Some(remedy) = health
-                .setup()
+                .remedy_context()
                 .remedy_for(&problem.reason)
                 .filter(|_| is_usual)
             {

@@ -18,7 +18,7 @@ mod finding;
 mod flag_commands;
 mod lost_commits;
 mod not_ready;
-mod setup;
+mod remedy_context;
 pub(crate) mod sink_remedy;
 mod warning;
 pub(crate) mod watcher_remedy;
@@ -33,7 +33,7 @@ pub(crate) use self::lost_commits::{
 };
 pub use self::not_ready::NotReady;
 pub(crate) use self::not_ready::PAST_LIMIT_TEXT;
-pub(crate) use self::setup::Setup;
+pub(crate) use self::remedy_context::RemedyContext;
 pub use self::warning::Warning;
 
 /// The row of a reason or a warning. `None` for a code of a newer daemon.

@@ -22,7 +22,7 @@ use crate::base::backoff::{Backoff, Rng};
 use crate::base::error::chain;
 use crate::config::Settings;
 use crate::delivery::SourceError;
-use crate::diagnostics::{NotReady, Setup, Warning};
+use crate::diagnostics::{NotReady, RemedyContext, Warning};
 use crate::jetstream::api::limit;
 use crate::nats::{BoundConsumer, NatsError, OnGone};
 use crate::runner::{BackfillEnd, Ended, RunError, Runner};
@@ -285,7 +285,8 @@ impl BindingLoop<'_> {
                 "jetsink watches the durable"
             }
         );
-        self.health.note_setup(setup(self.settings, &consumer));
+        self.health
+            .note_remedy_context(remedy_context(self.settings, &consumer));
         self.lost_interest.end();
         for reason in ENDED_BY_BINDING {
             self.health.clear(reason);
@@ -473,9 +474,9 @@ impl BindingLoop<'_> {
     }
 }
 
-fn setup(settings: &Settings, consumer: &BoundConsumer) -> Setup {
+fn remedy_context(settings: &Settings, consumer: &BoundConsumer) -> RemedyContext {
     let dead_letter = settings.dead_letter.as_ref();
-    Setup {
+    RemedyContext {
         is_in_directory: settings.location.is_in_directory(),
         has_unlimited_deliveries: limit(consumer.info.config.max_deliver).is_none(),
         removes_exhausted: dead_letter.is_some_and(|letters| letters.advisories.remove_exhausted),

@@ -44,14 +44,14 @@ fn needs_person(cause: &SqlFailureCause, outline: &TableOutline, has_ledger: boo
         SqlFailureCause::MissingSecret
         | SqlFailureCause::Privilege
         | SqlFailureCause::ConnectionLimit
-        | SqlFailureCause::Unreachable => false,
+        | SqlFailureCause::Unclassified => false,
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::SqlFailureCause::{
-        ConnectionLimit, Login, MissingDatabase, MissingSecret, Privilege, TableShape, Unreachable,
+        ConnectionLimit, Login, MissingDatabase, MissingSecret, Privilege, TableShape, Unclassified,
     };
     use super::*;
     use crate::message::expression::RowExpression;
@@ -65,7 +65,7 @@ mod tests {
             (MissingSecret, false),
             (Privilege, false),
             (ConnectionLimit, false),
-            (Unreachable, false),
+            (Unclassified, false),
         ] {
             for has_ledger in [false, true] {
                 let found = needs_person(&cause, &TableOutline::default(), has_ledger);

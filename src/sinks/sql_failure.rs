@@ -28,8 +28,8 @@ pub(crate) enum SqlFailureCause {
     ConnectionLimit,
     /// The server refuses a statement, because the user lacks a privilege.
     Privilege,
-    /// The database does not respond, or fails in a way that jetsink cannot tell from an outage.
-    Unreachable,
+    /// Any other failure, such as a database that does not respond. It counts as an outage.
+    Unclassified,
 }
 
 /// A fault of an SQL sink, with its cause.
@@ -61,7 +61,7 @@ impl SqlFailure {
 impl From<Fault> for SqlFailure {
     fn from(fault: Fault) -> Self {
         Self {
-            cause: SqlFailureCause::Unreachable,
+            cause: SqlFailureCause::Unclassified,
             fault,
         }
     }

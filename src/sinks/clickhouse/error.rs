@@ -133,7 +133,7 @@ impl Failure {
             Some(AUTHENTICATION_FAILED) => SqlFailureCause::Login,
             Some(UNKNOWN_DATABASE) => SqlFailureCause::MissingDatabase,
             Some(ACCESS_DENIED) => SqlFailureCause::Privilege,
-            _ => SqlFailureCause::Unreachable,
+            _ => SqlFailureCause::Unclassified,
         }
     }
 

@@ -67,7 +67,7 @@ impl Connection {
             .map_err(|detail| SqlFailure::new(SqlFailureCause::MissingSecret, detail))?;
         let failure =
             |cause, detail: String| SqlFailure::new(cause, format!("cannot use {url}: {detail}"));
-        let down = |detail| failure(SqlFailureCause::Unreachable, detail);
+        let down = |detail| failure(SqlFailureCause::Unclassified, detail);
         let server =
             Server::parse(url.expose(), &settings.tls).map_err(|invalid| down(invalid.what))?;
         let password = password(settings, &server)

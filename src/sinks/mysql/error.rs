@@ -344,7 +344,7 @@ pub(super) const fn cause_of(error: &Error) -> SqlFailureCause {
     match code_of(error) {
         Some(1040 | 1203 | 1226) => SqlFailureCause::ConnectionLimit,
         _ if is_denied(error) => SqlFailureCause::Privilege,
-        _ => SqlFailureCause::Unreachable,
+        _ => SqlFailureCause::Unclassified,
     }
 }
 

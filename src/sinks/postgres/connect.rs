@@ -31,7 +31,7 @@ pub(super) async fn connect(
         .map_err(|detail| SqlFailure::new(SqlFailureCause::MissingSecret, detail))?;
     let failure =
         |cause, detail: String| SqlFailure::new(cause, format!("cannot use {url}: {detail}"));
-    let down = |detail| failure(SqlFailureCause::Unreachable, detail);
+    let down = |detail| failure(SqlFailureCause::Unclassified, detail);
     let server = Server::parse(&url, &settings.tls, &Variables::of_process());
     let Server {
         mut config,
@@ -100,14 +100,14 @@ pub(super) async fn connect(
 fn deciding_cause(refusals: Vec<SqlFailureCause>) -> SqlFailureCause {
     let precedence = |cause: &SqlFailureCause| match cause {
         SqlFailureCause::ConnectionLimit => 3,
-        SqlFailureCause::Privilege | SqlFailureCause::Unreachable => 2,
+        SqlFailureCause::Privilege | SqlFailureCause::Unclassified => 2,
         SqlFailureCause::Login
         | SqlFailureCause::MissingDatabase
         | SqlFailureCause::TableShape(_) => 1,
         SqlFailureCause::MissingSecret => 0,
     };
     let deciding = refusals.into_iter().max_by_key(precedence);
-    deciding.unwrap_or(SqlFailureCause::Unreachable)
+    deciding.unwrap_or(SqlFailureCause::Unclassified)
 }
 
 /// A configuration for each address of the endpoint.
@@ -148,19 +148,19 @@ async fn address_configs(
 
 #[cfg(test)]
 mod tests {
-    use super::SqlFailureCause::{ConnectionLimit, Login, MissingSecret, Unreachable};
+    use super::SqlFailureCause::{ConnectionLimit, Login, MissingSecret, Unclassified};
     use super::*;
 
     #[test]
     fn a_login_is_wrong_only_if_no_host_has_an_error_that_can_pass() {
-        assert!(matches!(deciding_cause(Vec::new()), Unreachable));
+        assert!(matches!(deciding_cause(Vec::new()), Unclassified));
         assert!(matches!(deciding_cause(vec![Login, MissingSecret]), Login));
         assert!(matches!(
-            deciding_cause(vec![Unreachable, Login]),
-            Unreachable
+            deciding_cause(vec![Unclassified, Login]),
+            Unclassified
         ));
         assert!(matches!(
-            deciding_cause(vec![ConnectionLimit, Unreachable, Login]),
+            deciding_cause(vec![ConnectionLimit, Unclassified, Login]),
             ConnectionLimit
         ));
     }

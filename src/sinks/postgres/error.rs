@@ -401,7 +401,7 @@ pub(super) fn cannot_use(settings: &PostgresSettings, error: &Error) -> SqlFailu
     let cause = if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) {
         SqlFailureCause::Privilege
     } else {
-        SqlFailureCause::Unreachable
+        SqlFailureCause::Unclassified
     };
     let (url, why) = (settings.shown_url(), why_unusable(settings, error));
     SqlFailure::new(cause, format!("cannot use {url}: {why}"))
@@ -419,7 +419,7 @@ pub(super) fn cause_of_refusal(error: &Error) -> Option<SqlFailureCause> {
         "53300" => SqlFailureCause::ConnectionLimit,
         // PgBouncer gives one code to all its errors.
         _ if error.message().contains("max_client_conn") => SqlFailureCause::ConnectionLimit,
-        _ => SqlFailureCause::Unreachable,
+        _ => SqlFailureCause::Unclassified,
     })
 }
 

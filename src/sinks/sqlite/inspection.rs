@@ -69,7 +69,7 @@ impl<'a> Inspection<'a> {
             // jetsink creates the file, but never its directory.
             let cause = match settings.missing_directory() {
                 Some(_) => SqlFailureCause::MissingDatabase,
-                None => SqlFailureCause::Unreachable,
+                None => SqlFailureCause::Unclassified,
             };
             let fault = cannot_use(settings, &error);
             SqlFailure { cause, fault }

@@ -16,7 +16,7 @@ use self::causes::Cause;
 use super::partition::Assignment;
 use crate::base::activity::Activity;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::diagnostics::{NotReady, Setup, Warning};
+use crate::diagnostics::{NotReady, RemedyContext, Warning};
 
 /// The most changes that `/status` shows.
 const MAX_CHANGES: usize = 30;
@@ -66,7 +66,7 @@ struct Shared {
     /// The pipeline only watches its durable.
     is_watcher: AtomicBool,
     /// What the remedies depend on.
-    setup: Mutex<Setup>,
+    remedy_context: Mutex<RemedyContext>,
     /// The sink refuses every message, and `delivery.give_up_after` has passed.
     is_past_limit: AtomicBool,
     /// How to redrive the dead letters of the pipeline, as the end of a sentence.
@@ -111,7 +111,7 @@ impl Health {
                 last_progress_ms: AtomicU64::new(0),
                 has_ended: AtomicBool::new(false),
                 is_watcher: AtomicBool::new(false),
-                setup: Mutex::default(),
+                remedy_context: Mutex::default(),
                 is_past_limit: AtomicBool::new(false),
                 redrive_advice: Mutex::default(),
                 resize_command: Mutex::default(),
@@ -243,13 +243,13 @@ impl Health {
         self.shared.is_watcher.store(is_watcher, Ordering::Relaxed);
     }
 
-    pub(crate) fn note_setup(&self, setup: Setup) {
-        *self.shared.setup.lock() = setup;
+    pub(crate) fn note_remedy_context(&self, remedy_context: RemedyContext) {
+        *self.shared.remedy_context.lock() = remedy_context;
     }
 
     /// What the remedies of this pipeline depend on.
-    pub(crate) fn setup(&self) -> Setup {
-        *self.shared.setup.lock()
+    pub(crate) fn remedy_context(&self) -> RemedyContext {
+        *self.shared.remedy_context.lock()
     }
 
     pub(crate) fn note_past_limit(&self, is_past_limit: bool) {

@@ -1,4 +1,4 @@
-//! The commands that redrive the dead letters of one pipeline, or create its durable.
+//! Where a configuration comes from, and the advised commands that must read it again.
 
 use std::path::{Path, PathBuf};
 
@@ -10,7 +10,9 @@ use crate::nats::BindMode;
 
 const WITH_VARIABLES: &str = " with the daemon's JETSINK_ variables";
 
-/// Where another command finds the same configuration. It is no setting, so all values are equal.
+/// Where another command finds the same configuration.
+///
+/// All locations compare as equal, so that two [`Settings`] are equal if their settings are.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Location {

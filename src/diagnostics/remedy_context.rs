@@ -5,7 +5,7 @@ use super::{NotReady, Warning};
 
 /// What the remedies of a pipeline depend on. With the default, the usual remedies are right.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Setup {
+pub(crate) struct RemedyContext {
     /// The pipeline is a file of a directory.
     pub(crate) is_in_directory: bool,
     /// The durable has no `max_deliver`.
@@ -16,7 +16,7 @@ pub(crate) struct Setup {
     pub(crate) has_retry_limit: bool,
 }
 
-impl Setup {
+impl RemedyContext {
     /// `None` if the usual remedy of this code is right for this set-up.
     pub(crate) fn remedy_for(self, code: &str) -> Option<&'static str> {
         let remedies = [
@@ -56,15 +56,15 @@ mod tests {
     use super::*;
     use crate::diagnostics::row_of;
 
-    fn remedy(setup: Setup, code: &str) -> &'static str {
-        setup
+    fn remedy(context: RemedyContext, code: &str) -> &'static str {
+        context
             .remedy_for(code)
             .unwrap_or_else(|| row_of(code).unwrap().remedy)
     }
 
     #[test]
     fn a_remedy_names_a_setting_only_while_it_is_not_set() {
-        let complete = Setup {
+        let complete = RemedyContext {
             is_in_directory: false,
             has_unlimited_deliveries: true,
             removes_exhausted: true,
@@ -75,7 +75,10 @@ mod tests {
             ("messages_exhausted", "remove_exhausted"),
             ("messages_waiting", "retry.limit"),
         ] {
-            assert!(remedy(Setup::default(), code).contains(setting), "{code}");
+            assert!(
+                remedy(RemedyContext::default(), code).contains(setting),
+                "{code}"
+            );
             assert!(!remedy(complete, code).contains(setting), "{code}");
         }
     }
@@ -83,11 +86,11 @@ mod tests {
     #[test]
     fn only_a_pipeline_of_a_directory_is_removed_with_its_file() {
         for is_in_directory in [false, true] {
-            let setup = Setup {
+            let context = RemedyContext {
                 is_in_directory,
-                ..Setup::default()
+                ..RemedyContext::default()
             };
-            let advises_reload = remedy(setup, "consumer_gone").contains("SIGHUP");
+            let advises_reload = remedy(context, "consumer_gone").contains("SIGHUP");
             assert_eq!(advises_reload, is_in_directory);
         }
     }
