@@ -3,7 +3,7 @@
 #
 # An alert keeps the labels of its series, so in a directory of pipelines each has its own alerts, with the label "pipeline".
 # So has each partition, with the label "partition".
-# Daemons with the same namespace, stream and durable are taken to be replicas.
+# Daemons with the same namespace, stream and durable count as one pipeline.
 groups:
   - name: jetsink
     rules:
@@ -85,7 +85,7 @@ groups:
         annotations:
           summary: "{{ with $labels.pipeline }}{{ . }}: {{ end }}{{ with $labels.partition }}partition {{ . }}: {{ end }}Messages are lost: {{ $labels.warning }}."
           remedy: "Run jetsink status. docs/guides/troubleshooting.md explains {{ $labels.warning }}.{{ if eq $labels.warning `publishes_vanish` }} If the durable was deleted, publishes vanish until you create it, usually with jetsink consumer apply --yes -c FILE.{{ end }}"
-      # The last clause exempts a standby: another replica of its durable makes progress.
+      # The last clause exempts a standby: another daemon of its durable makes progress.
       - alert: JetsinkStoresNothing
         expr: |
           jetsink_consumer_pending_messages > 0

@@ -79,7 +79,7 @@ codes! {
     /// The stream is fed by a stream of the MQTT gateway. Use a [stream of your
     /// own](docs/guides/mqtt.md).
     MqttStream = "mqtt_stream", "refusal";
-    /// The stream is a mirror, so its messages have other idempotency keys than in the origin. Read
+    /// The stream mirrors another, so its messages have other idempotency keys than in the origin. Read
     /// either the origin or the mirror, not both.
     StreamIsMirror = "stream_is_mirror", "info";
     /// The stream copies other streams. A message that is copied twice becomes two records.
@@ -233,7 +233,7 @@ codes! {
     /// statement in `sql`. The finding names the parameter, and the casts that settle the result.
     /// The daemon logs it as a warning.
     ParameterType = "parameter_type", "info";
-    /// With its present replica identity, a [replica's](docs/guides/replica.md#long-values) table in
+    /// With its present replica identity, a [database replica's](docs/guides/replica.md#long-values) table in
     /// PostgreSQL can lose long values or deletes. The finding has the `ALTER TABLE`. The daemon
     /// logs it as a warning.
     ReplicaIdentity = "replica_identity", "info";
@@ -243,7 +243,7 @@ codes! {
     /// A topic of the [kafka sink](docs/guides/kafka-sink.md#topics), or its journal, would refuse
     /// records or can lose them.
     SinkTopic = "sink_topic", "refusal, warning or info";
-    /// Says whether the [bucket](docs/guides/object-storage.md#credentials) or
+    /// Says whether the [storage bucket](docs/guides/object-storage.md#credentials) or
     /// [Kafka](docs/guides/kafka-sink.md#each-message-once) gets each message once or at least
     /// once. The level is warning if jetsink may not read the bucket; grant the permissions to get
     /// and list objects.
@@ -299,10 +299,10 @@ codes! {
     /// The dead-letter stream has used 80 % of a limit. Redrive or discard [dead
     /// letters](docs/guides/dead-letters.md), or raise the limit.
     DeadLetterNearlyFull = "dead_letter_nearly_full", "warning";
-    /// The [connections](docs/guides/pipelines.md#connections) that a directory needs. It is a
+    /// The [connections](docs/guides/pipelines.md#connections) that a pipeline directory needs. It is a
     /// warning if none would stay free.
     ConnectionLimit = "connection_limit", "warning or info";
-    /// Streams or subjects have no file in a directory that `jetsink init` has written. To store
+    /// Streams or subjects have no file in a pipeline directory that `jetsink init` has written. To store
     /// them, [run it again](docs/guides/all-at-once.md#a-second-run).
     PipelineMissing = "pipeline_missing", "info";
 }

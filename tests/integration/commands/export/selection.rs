@@ -110,7 +110,7 @@ async fn a_bucket_is_found_by_its_name_and_exports_its_current_values() {
         assert_ended(&missing, 2, "KV_status, ORDERS");
     }
     shell
-        .run(guide_commands("The current values of a bucket"))
+        .run(guide_commands("The current values of a key-value bucket"))
         .await
         .assert_success();
     let csv = std::fs::read_to_string(shell.path("status.csv")).unwrap();
