@@ -3,7 +3,7 @@
 mod back_pressure;
 mod destinations;
 mod endpoints;
-mod nginx;
+pub(crate) mod nginx;
 mod partial_outages;
 mod refusals;
 mod tables;

@@ -8,9 +8,10 @@ use tokio::net::TcpStream;
 
 use crate::support::{Endpoint, eventually, free_port, tool};
 
-pub(super) struct Nginx {
+pub(crate) struct Nginx {
     directory: TempDir,
     port: u16,
+    certificate: String,
     child: Child,
 }
 
@@ -21,7 +22,7 @@ impl Nginx {
     }
 
     /// `listen`: options of the port, such as `ssl`.
-    pub(super) async fn start_with(endpoint: &Endpoint, location: &str, listen: &str) -> Self {
+    pub(crate) async fn start_with(endpoint: &Endpoint, location: &str, listen: &str) -> Self {
         let (directory, port) = (tempfile::tempdir().unwrap(), free_port());
         let identity = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
         fs::write(
@@ -57,6 +58,7 @@ impl Nginx {
         let mut nginx = Self {
             directory,
             port,
+            certificate: identity.cert.pem(),
             child,
         };
         eventually("nginx accepts connections", async || {
@@ -76,6 +78,16 @@ impl Nginx {
 
     pub(super) fn url(&self) -> String {
         format!("http://127.0.0.1:{}/hook", self.port)
+    }
+
+    /// The URL for a port with the option `ssl`.
+    pub(crate) fn tls_url(&self) -> String {
+        format!("https://localhost:{}/hook", self.port)
+    }
+
+    /// The self-signed certificate of such a port, as PEM.
+    pub(crate) fn certificate(&self) -> &str {
+        &self.certificate
     }
 
     /// How many lines of the access log begin like this, such as `POST 429`.

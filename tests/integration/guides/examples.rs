@@ -2,10 +2,13 @@
 //! addresses, credentials and paths are replaced. The module `iceberg` runs that sink's example.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 
+use regex::Regex;
 use serde_json::{Value, json};
 
 use super::{SQLITE, blocks};
+use crate::blame::nginx::Nginx;
 use crate::servers::{Bucket, Clickhouse, Isolation, KafkaClient, Mosquitto, Mysql, Postgres};
 use crate::support::shell::Shell;
 use crate::support::{
@@ -157,6 +160,75 @@ fn bodies(endpoint: &Endpoint) -> Vec<bytes::Bytes> {
 }
 
 #[tokio::test]
+async fn a_request_is_seen_before_the_endpoint_gets_it() {
+    let (endpoint, port) = (Endpoint::start(), free_port());
+    let example = Example::new("http-sink")
+        .await
+        .replace(WEBHOOK, &endpoint.url())
+        .replace("8099", &port.to_string());
+    example.save(1);
+    let (_, recipe) = example.text.split_once("## Seeing a request").unwrap();
+    fs::write(
+        example.shell.path("listener.py"),
+        blocks(recipe, "python")[0],
+    )
+    .unwrap();
+    let listener = example.shell.start("exec python3 listener.py >&2");
+    eventually("the listener accepts connections", async || {
+        let connected = tokio::net::TcpStream::connect(("127.0.0.1", port)).await;
+        connected.map(drop).map_err(|error| error.to_string())
+    })
+    .await;
+
+    example.run(blocks(recipe, "sh")[0]).await;
+    for part in ["POST /hook HTTP/1.1", "jetsink-ORDERS-1-", ORDER] {
+        listener.logs(part).await;
+    }
+    assert!(endpoint.accepted().is_empty());
+    example.run("jetsink run --until-end --dlq-init").await;
+    assert_eq!(bodies(&endpoint), [ORDER]);
+}
+
+#[tokio::test]
+async fn a_self_signed_endpoint_works_only_with_its_certificate() {
+    let endpoint = Endpoint::start();
+    let nginx = Nginx::start_with(&endpoint, "", "ssl").await;
+    let example = Example::new("http-sink#An endpoint with its own certificate")
+        .await
+        .replace("https://hooks.internal/orders", &nginx.tls_url());
+    let (without_file, _) = example.block("sh").split_once("--set").unwrap();
+    let check = without_file.replace("jetsink run", "jetsink check --connect");
+    let checked = example.shell.run(&check).await;
+    let report = checked.text() + &checked.err;
+    assert!(report.contains("invalid peer certificate"), "{report}");
+
+    fs::write(example.shell.path("ca.pem"), nginx.certificate()).unwrap();
+    example.run_commands().await;
+    assert_eq!(bodies(&endpoint), [ORDER]);
+}
+
+#[tokio::test]
+async fn a_paused_durable_keeps_its_messages_until_it_resumes() {
+    let example = Example::new("consumers#Pausing").await;
+    let (pause, resume) = example.block("sh").split_once('\n').unwrap();
+    let run = "jetsink run --stream ORDERS --durable archive --to sqlite:orders.db --dlq-init";
+    example.run(&format!("{run} --until-end")).await;
+    example.run(pause).await;
+    example.shell.client.publish("orders.paid", ORDER).await;
+    let daemon = example.shell.start(&format!("exec {run}"));
+    daemon.logs("paused").await;
+    let query = format!("sqlite3 orders.db '{SUBJECTS} ORDER BY 1'");
+    assert_eq!(example.run(&query).await, "orders.new\n");
+
+    example.run(resume).await;
+    eventually("the second order is stored", async || {
+        let subjects = example.run(&query).await;
+        ensure(subjects == "orders.new\norders.paid\n", subjects)
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn mqtt() {
     let broker = Mosquitto::start("allow_anonymous true").await;
     let subscriber = Subscriber::start(broker.port()).await;
@@ -242,6 +314,45 @@ async fn sqlite() {
 }
 
 #[tokio::test]
+async fn the_umask_decides_the_mode_of_a_sqlite_file() {
+    let example = Example::new("databases#SQLite").await;
+    let mode = |name| {
+        fs::metadata(example.shell.path(name))
+            .unwrap()
+            .permissions()
+            .mode()
+            & 0o777
+    };
+    let [usual, with_umask, ..] = blocks(&example.text, "sh")[..] else {
+        panic!("the recipe is missing");
+    };
+    let usual = usual.replace("orders.db", "usual.db");
+    example.run(&format!("umask 022\n{usual}")).await;
+    example.run(with_umask).await;
+    assert_eq!([mode("usual.db"), mode("orders.db")], [0o644, 0o640]);
+}
+
+#[tokio::test]
+async fn an_object_is_named_after_its_last_and_first_sequence() {
+    let example = Example::new("object-storage#Object names").await;
+    example.shell.publish("orders.new", 2).await;
+    let write = "jetsink run --stream ORDERS --to lake --format parquet --until-end";
+    let found = example
+        .run(&format!("{write} && find lake -name '*.parquet'"))
+        .await;
+    let name = Regex::new(r"/(\d{20})-(\d{20})-[0-9a-f]{8}-[0-9a-f]{16}\.parquet").unwrap();
+    assert!(name.is_match(example.block("text")));
+    let ranges = name.captures_iter(&found).flat_map(|parts| {
+        let [last, first] = parts
+            .extract()
+            .1
+            .map(|digits| digits.parse::<u64>().unwrap());
+        first..=last
+    });
+    assert_eq!(ranges.sum::<u64>(), 1 + 2 + 3, "{found}");
+}
+
+#[tokio::test]
 async fn parquet_in_a_local_directory() {
     let example = Example::new("object-storage#A local directory").await;
     example.assert_output(example.block("sh")).await;
@@ -266,7 +377,9 @@ async fn object_store_with_the_least_policy() {
         .await;
     example.try_it().await;
     let check = example.block("sh").lines().last().unwrap();
-    example.assert_output(check).await;
+    let (_, section) = example.text.split_once("## The least IAM").unwrap();
+    let output = example.run(check).await;
+    assert!(output.contains(blocks(section, "text")[0]), "{output}");
     let query = format!(
         "'{}' -csv -noheader -c \"SELECT count(*) FROM '{}/orders/**/*.parquet'\"",
         tool("duckdb").display(),
