@@ -170,7 +170,9 @@ test_nightly() {
 }
 
 # Runs the modules named `nightly`, which need further servers, and the tests of buckets at
-# SeaweedFS. docs/reference/tested.md gives the reason for each test that is left out.
+# SeaweedFS. That server creates a missing bucket at an administrator's first upload, and accepts
+# uploads below a file, so the tests of those two faults are left out. So is `all_sinks_agree`,
+# which reads versitygw's directory.
 test_servers() {
     local status=0
     tests/tools.sh "${install[@]}" debezium-server elasticsearch weed prometheus alertmanager || return
