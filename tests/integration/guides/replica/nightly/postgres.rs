@@ -237,11 +237,13 @@ async fn a_copy_from_real_debezium_equals_its_source() {
         assert!(!expected.is_empty(), "{table}");
         assert_eq!(replica.sql(&sql).await, expected, "{table}");
     }
-    replica
-        .shell
-        .run("jetsink audit -c pipelines")
-        .await
-        .assert_success();
+    // Each audit reads the whole stream, so one command for all pipelines can miss its deadline.
+    let files = replica.shell.run("ls pipelines/shop.*.toml").await.text();
+    assert!(files.lines().count() > TABLES.len(), "{files}");
+    for file in files.lines() {
+        let audit = format!("jetsink audit -c {file}");
+        replica.shell.run(&audit).await.assert_success();
+    }
 
     let expected = checksums(&Database::Postgres(source.server), 0).await;
     let of_notes = format!("public.notes|{NOTES} ");
