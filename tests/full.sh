@@ -163,7 +163,8 @@ test_nightly() {
     local status=0
     JETSINK_NIGHTLY=1 run_programs simulation seeds::seeded_runs url_order::the_order poison_anywhere flaps_for_hours || status=1
     JETSINK_LEDGER_MESSAGES=20000 JETSINK_KILLS=10 run_programs integration ledger::crashes || status=1
-    JETSINK_LEDGER_MESSAGES=20000 JETSINK_KILLS=4 run_programs integration ledger::backlog || status=1
+    JETSINK_LEDGER_MESSAGES=20000 JETSINK_KILLS=4 run_programs integration ledger::backlog --skip timing:: || status=1
+    JETSINK_LEDGER_MESSAGES=20000 JETSINK_KILLS=4 run_programs integration ledger::backlog::timing:: || status=1
     JETSINK_TRIGGER_SEEDS=200 run_programs integration triggers::seeded || status=1
     JETSINK_REDRIVE_SEEDS=10000 run_programs jetsink redrive::model_test || status=1
     return "$status"
