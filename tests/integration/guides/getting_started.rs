@@ -13,7 +13,7 @@ const GETTING_STARTED: &str = include_str!("../../../docs/getting-started.md");
 const HOW_IT_WORKS: &str = include_str!("../../../docs/how-it-works.md");
 
 /// The only commands that are not run, each with the reason.
-const NOT_RUN: [(&str, &str); 6] = [
+const NOT_RUN: [(&str, &str); 7] = [
     ("cargo build", "builds jetsink"),
     (
         "cargo install --locked --path .",
@@ -21,6 +21,10 @@ const NOT_RUN: [(&str, &str); 6] = [
     ),
     (
         r#"cargo install --locked --git "$URL""#,
+        "builds and installs jetsink",
+    ),
+    (
+        r#"CARGO_PROFILE_RELEASE_CODEGEN_UNITS=16 cargo install --locked --git "$URL" -j 1 --no-default-features --features sqlite"#,
         "builds and installs jetsink",
     ),
     (
