@@ -26,8 +26,6 @@ use self::wait::{ensure, eventually};
 const TURN: Duration = Duration::from_millis(400);
 const ACK_WAIT: Duration = Duration::from_millis(960);
 const NAK_DELAY: Duration = Duration::from_millis(680);
-/// How long a pull stays open. Messages that wait arrive at once.
-const EXPIRES: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Copy, Debug)]
 enum Verb {

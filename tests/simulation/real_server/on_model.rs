@@ -18,7 +18,10 @@ use jetsink::testing::model_stream::{
 use jetsink::testing::{Journal, Warehouse, builders};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::{ACK_WAIT, EXPIRES, FetchResult, Move, NAK_DELAY, Schedule, TURN, Verb};
+use super::{ACK_WAIT, FetchResult, Move, NAK_DELAY, Schedule, TURN, Verb};
+
+/// How long a pull stays open. Messages that wait arrive at once.
+const EXPIRES: Duration = Duration::from_millis(10);
 
 struct Player {
     server: ModelServer,

@@ -4,17 +4,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use async_nats::jetstream::consumer::{AckPolicy, pull};
+use async_nats::jetstream::consumer::{AckPolicy, PullConsumer, pull};
 use async_nats::jetstream::stream::{self, RetentionPolicy};
-use async_nats::{Client, Subject};
+use async_nats::{Client, StatusCode, Subject};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{
-    ACK_WAIT, EXPIRES, FetchResult, Move, NAK_DELAY, Schedule, Server, ServerPlan, TURN, Verb,
-};
+use super::{ACK_WAIT, FetchResult, Move, NAK_DELAY, Schedule, Server, ServerPlan, TURN, Verb};
 
 /// How often the test plays a schedule again when the machine was too busy to keep the times. A result with wrong times proves
 /// nothing. With correct times, a difference fails the test at once.
@@ -22,6 +20,12 @@ const TRIES: u32 = 60;
 
 /// How long a turn may take.
 const LATEST: Duration = Duration::from_millis(100);
+
+/// How long the server may take to answer a pull.
+const PULL_DEADLINE: Duration = Duration::from_secs(60);
+
+/// How long a pull is idle before the server sends a heartbeat.
+const HEARTBEAT: Duration = Duration::from_millis(2);
 
 /// Plays every schedule, a few at once, each on a stream of its own.
 pub(super) async fn play_all(schedules: &[Schedule]) -> Vec<FetchResult> {
@@ -51,6 +55,7 @@ async fn play_in_time(client: &Client, schedule: &Schedule) -> FetchResult {
 struct Player<'a> {
     client: &'a Client,
     name: &'a str,
+    consumer: PullConsumer,
     /// The reply subjects of the latest deliveries, by stream sequence.
     in_hand: BTreeMap<u64, Subject>,
 }
@@ -83,13 +88,14 @@ async fn play(client: &Client, schedule: &Schedule, name: &str) -> Option<FetchR
         max_ack_pending: i64::try_from(schedule.max_ack_pending).expect("a small number"),
         ..pull::Config::default()
     };
-    let mut consumer = stream
+    let consumer = stream
         .create_consumer(config)
         .await
         .expect("the durable is created");
     let mut player = Player {
         client,
         name,
+        consumer,
         in_hand: BTreeMap::new(),
     };
     let start = Instant::now();
@@ -121,7 +127,7 @@ async fn play(client: &Client, schedule: &Schedule, name: &str) -> Option<FetchR
     }
     // One more turn: the durable learns of the last message a little later than its publisher.
     sleep_until(start + TURN * u32::try_from(schedule.turns.len()).expect("a small number")).await;
-    let facts = consumer.info().await.expect("the durable is there");
+    let facts = player.consumer.info().await.expect("the durable is there");
     seen.facts = (
         facts.num_ack_pending as u64,
         facts.num_pending,
@@ -138,6 +144,8 @@ async fn play(client: &Client, schedule: &Schedule, name: &str) -> Option<FetchR
 }
 
 impl Player<'_> {
+    /// Pulls until the batch is full, or until a heartbeat says that the durable has nothing more. An expiry would not say
+    /// that: a busy server lets a pull expire although messages wait.
     async fn pull(&mut self, batch: usize) -> Vec<(u64, u64)> {
         let inbox = self.client.new_inbox();
         let mut arrivals = self
@@ -145,7 +153,11 @@ impl Player<'_> {
             .subscribe(inbox.clone())
             .await
             .expect("it subscribes");
-        let request = format!("{{\"batch\":{batch},\"expires\":{}}}", EXPIRES.as_nanos());
+        let request = format!(
+            "{{\"batch\":{batch},\"expires\":{},\"idle_heartbeat\":{}}}",
+            PULL_DEADLINE.as_nanos(),
+            HEARTBEAT.as_nanos()
+        );
         let subject = format!("$JS.API.CONSUMER.MSG.NEXT.{}.w", self.name);
         self.client
             .publish_with_reply(subject, inbox, request.into())
@@ -153,13 +165,15 @@ impl Player<'_> {
             .expect("it is sent");
         let mut seen = Vec::new();
         while seen.len() < batch {
-            let arrival = timeout(Duration::from_secs(5), arrivals.next()).await;
+            let arrival = timeout(PULL_DEADLINE, arrivals.next()).await;
             let message = arrival
                 .expect("the pull ends in time")
                 .expect("the connection lives");
-            let Some(reply) = message.reply.filter(|_| message.status.is_none()) else {
+            if let Some(status) = message.status {
+                assert_eq!(status, StatusCode::IDLE_HEARTBEAT);
                 break;
-            };
+            }
+            let reply = message.reply.expect("a delivery has a reply subject");
             let number = |index: usize| {
                 reply
                     .split('.')
@@ -170,6 +184,10 @@ impl Player<'_> {
             seen.push((sequence, count));
             self.in_hand.insert(sequence, reply);
         }
+        // Before it describes a durable, the server drops the pulls that have no subscriber.
+        arrivals.unsubscribe().await.expect("it unsubscribes");
+        let facts = self.consumer.info().await.expect("the durable is there");
+        assert_eq!(facts.num_waiting, 0);
         seen.sort_unstable();
         seen
     }
