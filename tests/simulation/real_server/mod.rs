@@ -1,7 +1,10 @@
 //! Plays the same schedules on the model and on a real server. Both must deliver the same messages.
 //!
-//! The test acts in the first 50 ms of a turn. Ack waits end 160 to 210 ms after the beginning of a later turn, and delays of
-//! naks 280 to 330 ms after it. So no two events happen at nearly the same time.
+//! The test acts in the first 100 ms of a turn. Ack waits and delays of naks end 160 to 260 ms after the beginning of a later
+//! turn, so never during a move.
+//!
+//! Messages that become due in the same turn have no fixed order: the server sorts only those that one tick of its timer finds.
+//! So [`Move::Pull`] takes all due messages, and only [`with_ordered_redeliveries`] compares their order.
 
 mod on_model;
 mod on_server;
@@ -25,7 +28,7 @@ use self::wait::{ensure, eventually};
 /// The time from one turn of a schedule to the next.
 const TURN: Duration = Duration::from_millis(400);
 const ACK_WAIT: Duration = Duration::from_millis(960);
-const NAK_DELAY: Duration = Duration::from_millis(680);
+const NAK_DELAY: Duration = Duration::from_millis(560);
 
 #[derive(Clone, Copy, Debug)]
 enum Verb {
@@ -39,8 +42,10 @@ enum Verb {
 #[derive(Clone, Copy, Debug)]
 enum Move {
     Publish,
-    /// Pulls this many messages.
+    /// Pulls this many messages, and repeats the pull while it [may have left redeliveries](may_leave_redeliveries).
     Pull(usize),
+    /// Pulls one message, even if more are due.
+    PullFirst,
     /// Settles the n-th message in memory, counted in a circle. Does nothing when there is none.
     Say(usize, Verb),
     /// Resets the durable to this sequence, and drops the messages in memory.
@@ -106,6 +111,11 @@ impl Schedule {
     }
 }
 
+/// Whether further messages can be due after a pull of `batch` messages. The server sends redeliveries before new messages.
+fn may_leave_redeliveries(batch: usize, pulled: &[(u64, u64)]) -> bool {
+    pulled.len() == batch && pulled.iter().all(|&(_, count)| count > 1)
+}
+
 /// A schedule with every kind of settlement, and with quiet turns in which ack waits end.
 fn by_hand() -> Schedule {
     let quiet = Vec::new;
@@ -168,12 +178,38 @@ fn with_reset() -> Schedule {
     }
 }
 
+/// Messages become due against the order of their sequences: first by naks, and then by ack waits that end in different turns.
+fn with_ordered_redeliveries() -> Schedule {
+    let quiet = Vec::new;
+    Schedule {
+        name: "order".into(),
+        max_deliver: None,
+        max_ack_pending: 1000,
+        work_queue: false,
+        turns: vec![
+            vec![Move::Publish; 3],
+            vec![
+                Move::Pull(3),
+                Move::Say(2, Verb::Nak),
+                Move::Say(0, Verb::Nak),
+                Move::Say(0, Verb::Nak),
+                Move::PullFirst,
+            ],
+            vec![Move::PullFirst],
+            vec![Move::PullFirst],
+            quiet(),
+            quiet(),
+            vec![Move::PullFirst; 3],
+        ],
+    }
+}
+
 mod timing {
     use super::*;
 
     #[test]
     fn the_model_does_what_the_real_server_does() {
-        let schedules: Vec<_> = [by_hand(), with_reset()]
+        let schedules: Vec<_> = [by_hand(), with_reset(), with_ordered_redeliveries()]
             .into_iter()
             .chain((1..=20).map(Schedule::seeded))
             .collect();

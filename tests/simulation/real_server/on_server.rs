@@ -12,7 +12,10 @@ use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{ACK_WAIT, FetchResult, Move, NAK_DELAY, Schedule, Server, ServerPlan, TURN, Verb};
+use super::{
+    ACK_WAIT, FetchResult, Move, NAK_DELAY, Schedule, Server, ServerPlan, TURN, Verb,
+    may_leave_redeliveries,
+};
 
 /// How often the test plays a schedule again when the machine was too busy to keep the times. A result with wrong times proves
 /// nothing. With correct times, a difference fails the test at once.
@@ -27,17 +30,18 @@ const PULL_DEADLINE: Duration = Duration::from_secs(60);
 /// How long a pull is idle before the server sends a heartbeat.
 const HEARTBEAT: Duration = Duration::from_millis(2);
 
-/// Plays every schedule, a few at once, each on a stream of its own.
+/// Plays all schedules at once, each on a stream of its own.
 pub(super) async fn play_all(schedules: &[Schedule]) -> Vec<FetchResult> {
     let server = Server::start(&ServerPlan::default()).await;
     let client = async_nats::connect(server.url())
         .await
         .expect("it connects");
-    let mut seen = Vec::with_capacity(schedules.len());
-    for group in schedules.chunks(22) {
-        seen.extend(join_all(group.iter().map(|schedule| play_in_time(&client, schedule))).await);
-    }
-    seen
+    join_all(
+        schedules
+            .iter()
+            .map(|schedule| play_in_time(&client, schedule)),
+    )
+    .await
 }
 
 async fn play_in_time(client: &Client, schedule: &Schedule) -> FetchResult {
@@ -111,7 +115,8 @@ async fn play(client: &Client, schedule: &Schedule, name: &str) -> Option<FetchR
                         .expect("it is sent");
                     stored.await.expect("it is stored");
                 }
-                Move::Pull(batch) => seen.pulls.push(player.pull(*batch).await),
+                Move::Pull(batch) => seen.pulls.push(player.pull_all_due(*batch).await),
+                Move::PullFirst => seen.pulls.push(player.pull(1).await),
                 Move::Say(index, verb) => player.say(*index, *verb).await,
                 Move::Reset(sequence) => {
                     let subject = format!("$JS.API.CONSUMER.RESET.{name}.w");
@@ -188,8 +193,19 @@ impl Player<'_> {
         arrivals.unsubscribe().await.expect("it unsubscribes");
         let facts = self.consumer.info().await.expect("the durable is there");
         assert_eq!(facts.num_waiting, 0);
-        seen.sort_unstable();
         seen
+    }
+
+    async fn pull_all_due(&mut self, batch: usize) -> Vec<(u64, u64)> {
+        let mut seen = Vec::new();
+        loop {
+            let pulled = self.pull(batch).await;
+            seen.extend(&pulled);
+            if !may_leave_redeliveries(batch, &pulled) {
+                seen.sort_unstable();
+                return seen;
+            }
+        }
     }
 
     async fn say(&mut self, index: usize, verb: Verb) {
