@@ -42,7 +42,7 @@ enum Verb {
 #[derive(Clone, Copy, Debug)]
 enum Move {
     Publish,
-    /// Pulls this many messages, and repeats the pull while it [may have left redeliveries](may_leave_redeliveries).
+    /// Pulls this many messages, and repeats the pull until [no redelivery is due](pull_all_due).
     Pull(usize),
     /// Pulls one message, even if more are due.
     PullFirst,
@@ -111,9 +111,20 @@ impl Schedule {
     }
 }
 
-/// Whether further messages can be due after a pull of `batch` messages. The server sends redeliveries before new messages.
-fn may_leave_redeliveries(batch: usize, pulled: &[(u64, u64)]) -> bool {
-    pulled.len() == batch && pulled.iter().all(|&(_, count)| count > 1)
+/// Repeats a pull of `batch` messages while redeliveries fill it. The server sends them before new messages, so none is left.
+async fn pull_all_due(
+    batch: usize,
+    mut pull: impl AsyncFnMut() -> Vec<(u64, u64)>,
+) -> Vec<(u64, u64)> {
+    let mut seen = Vec::new();
+    loop {
+        let pulled = pull().await;
+        seen.extend(&pulled);
+        if pulled.len() < batch || pulled.iter().any(|&(_, count)| count == 1) {
+            seen.sort_unstable();
+            return seen;
+        }
+    }
 }
 
 /// A schedule with every kind of settlement, and with quiet turns in which ack waits end.

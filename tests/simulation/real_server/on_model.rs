@@ -18,7 +18,7 @@ use jetsink::testing::model_stream::{
 use jetsink::testing::{Journal, Warehouse, builders};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::{ACK_WAIT, FetchResult, Move, NAK_DELAY, Schedule, TURN, Verb, may_leave_redeliveries};
+use super::{ACK_WAIT, FetchResult, Move, NAK_DELAY, Schedule, TURN, Verb, pull_all_due};
 
 /// How long a pull stays open. Messages that wait arrive at once.
 const EXPIRES: Duration = Duration::from_millis(10);
@@ -65,7 +65,9 @@ pub(super) async fn play(schedule: &Schedule) -> FetchResult {
         for one in moves {
             match one {
                 Move::Publish => drop(player.server.publish("src.a", Headers::new(), "{}")),
-                Move::Pull(batch) => seen.pulls.push(player.pull_all_due(*batch).await),
+                Move::Pull(batch) => seen
+                    .pulls
+                    .push(pull_all_due(*batch, async || player.pull(*batch).await).await),
                 Move::PullFirst => seen.pulls.push(player.pull(1).await),
                 Move::Say(index, verb) => player.say(*index, *verb).await,
                 Move::Reset(sequence) => {
@@ -113,18 +115,6 @@ impl Player {
             self.in_hand.insert(envelope.stream_sequence, delivery);
         }
         seen
-    }
-
-    async fn pull_all_due(&mut self, batch: usize) -> Vec<(u64, u64)> {
-        let mut seen = Vec::new();
-        loop {
-            let pulled = self.pull(batch).await;
-            seen.extend(&pulled);
-            if !may_leave_redeliveries(batch, &pulled) {
-                seen.sort_unstable();
-                return seen;
-            }
-        }
     }
 
     async fn say(&mut self, index: usize, verb: Verb) {

@@ -13,8 +13,7 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{
-    ACK_WAIT, FetchResult, Move, NAK_DELAY, Schedule, Server, ServerPlan, TURN, Verb,
-    may_leave_redeliveries,
+    ACK_WAIT, FetchResult, Move, NAK_DELAY, Schedule, Server, ServerPlan, TURN, Verb, pull_all_due,
 };
 
 /// How often the test plays a schedule again when the machine was too busy to keep the times. A result with wrong times proves
@@ -115,7 +114,9 @@ async fn play(client: &Client, schedule: &Schedule, name: &str) -> Option<FetchR
                         .expect("it is sent");
                     stored.await.expect("it is stored");
                 }
-                Move::Pull(batch) => seen.pulls.push(player.pull_all_due(*batch).await),
+                Move::Pull(batch) => seen
+                    .pulls
+                    .push(pull_all_due(*batch, async || player.pull(*batch).await).await),
                 Move::PullFirst => seen.pulls.push(player.pull(1).await),
                 Move::Say(index, verb) => player.say(*index, *verb).await,
                 Move::Reset(sequence) => {
@@ -194,18 +195,6 @@ impl Player<'_> {
         let facts = self.consumer.info().await.expect("the durable is there");
         assert_eq!(facts.num_waiting, 0);
         seen
-    }
-
-    async fn pull_all_due(&mut self, batch: usize) -> Vec<(u64, u64)> {
-        let mut seen = Vec::new();
-        loop {
-            let pulled = self.pull(batch).await;
-            seen.extend(&pulled);
-            if !may_leave_redeliveries(batch, &pulled) {
-                seen.sort_unstable();
-                return seen;
-            }
-        }
     }
 
     async fn say(&mut self, index: usize, verb: Verb) {
