@@ -2,7 +2,7 @@
 //! [`RowWriters`] of each key, and is a stored format (docs/reference/formats.md#ledger).
 
 use super::grammar::Grammar;
-use super::merge::RowWriters;
+use super::merge::{RowWriters, TransactionWriters};
 use crate::sinks::kit::table::literal;
 
 /// It is no longer than the suffix of the state table, so each ledger's name has room for it.
@@ -10,6 +10,8 @@ pub(super) const MERGE_SUFFIX: &str = "_merge";
 pub(super) const MERGE_COLUMNS: [&str; 2] = ["key_hash", "writers"];
 /// A statement takes no further row at this size. MySQL's packets can have as little as 1 MiB.
 const MAX_STATEMENT_BYTES: usize = 512 * 1024;
+const ON_CONFLICT: &str = "ON CONFLICT (key_hash) DO UPDATE SET writers = excluded.writers";
+const ON_DUPLICATE_KEY: &str = "ON DUPLICATE KEY UPDATE writers = VALUES(writers)";
 
 #[derive(Debug)]
 pub(super) struct MergeTable {
@@ -24,17 +26,43 @@ impl MergeTable {
             .iter()
             .map(|hash| format!("'{hash:032x}'"))
             .collect();
-        format!(
-            "SELECT key_hash, writers FROM {} WHERE key_hash IN ({})",
-            self.name_in_sql,
-            hashes.join(",")
-        )
+        let hashes = hashes.join(",");
+        let select = format!("SELECT key_hash, writers FROM {}", self.name_in_sql);
+        match self.grammar {
+            // For a long `IN` list, PostgreSQL scans even a table of 50,000 rows. The `LIMIT` keeps
+            // the planner from turning the lookups into a join, which would scan the table too.
+            Grammar::Postgres => format!(
+                "SELECT found.* FROM unnest(ARRAY[{hashes}]) AS wanted (hash), \
+                 LATERAL ({select} WHERE key_hash = wanted.hash LIMIT 1) AS found"
+            ),
+            Grammar::Sqlite | Grammar::Mysql => format!("{select} WHERE key_hash IN ({hashes})"),
+        }
     }
 
-    /// Returns the statements that store these rows.
-    pub(super) fn write_rows<'a>(
+    /// Returns the queries that store the changed rows.
+    pub(super) fn write_rows(&self, writers: &TransactionWriters) -> Vec<String> {
+        if writers.changed.is_empty() {
+            return Vec::new();
+        }
+        match self.grammar {
+            // In PostgreSQL, `ON CONFLICT` adds half to the cost of a new row. The ledger's lock
+            // rules out a conflict for a key that the transaction has not found.
+            Grammar::Postgres => {
+                let is_stored = |(hash, _): &(&u128, _)| writers.stored.contains_key(*hash);
+                let (stored, new): (Vec<_>, Vec<_>) = writers.changed.iter().partition(is_stored);
+                let statements = [self.inserts(new, ""), self.inserts(stored, ON_CONFLICT)];
+                vec![statements.concat().join("; ")]
+            }
+            Grammar::Sqlite => self.inserts(&writers.changed, ON_CONFLICT),
+            Grammar::Mysql => self.inserts(&writers.changed, ON_DUPLICATE_KEY),
+        }
+    }
+
+    /// Returns `INSERT` statements for these rows. Each statement ends with `on_conflict`.
+    fn inserts<'a>(
         &self,
         rows: impl IntoIterator<Item = (&'a u128, &'a RowWriters)>,
+        on_conflict: &str,
     ) -> Vec<String> {
         let mut lists: Vec<String> = Vec::new();
         for (hash, writers) in rows {
@@ -45,12 +73,6 @@ impl MergeTable {
                 Some(_) | None => lists.push(row),
             }
         }
-        let on_conflict = match self.grammar {
-            Grammar::Postgres | Grammar::Sqlite => {
-                "ON CONFLICT (key_hash) DO UPDATE SET writers = excluded.writers"
-            }
-            Grammar::Mysql => "ON DUPLICATE KEY UPDATE writers = VALUES(writers)",
-        };
         let table = &self.name_in_sql;
         let statement =
             |list| format!("INSERT INTO {table} (key_hash, writers) VALUES {list} {on_conflict}");

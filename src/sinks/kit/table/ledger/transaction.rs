@@ -158,8 +158,8 @@ impl LedgerSession {
                 .await?;
         }
         if let Some(table) = &context.tables.merge {
-            for statement in table.write_rows(&entries.writers.changed) {
-                self.connection.query(&statement).await?;
+            for query in table.write_rows(&entries.writers) {
+                self.connection.query(&query).await?;
             }
         }
         Ok(outcome)
