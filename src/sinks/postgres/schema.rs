@@ -137,6 +137,11 @@ impl Schema {
                 }
             }
         }
+        // Each query has its own snapshot, so a table that another daemon creates meanwhile would
+        // seem to lack columns. The first query, that of the version, decides whether it exists.
+        if schema.version.is_empty() {
+            schema.table = None;
+        }
         Ok(schema)
     }
 

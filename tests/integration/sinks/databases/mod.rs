@@ -621,3 +621,23 @@ async fn sinks_can_open_a_new_sqlite_file_together() {
         assert_eq!(notices.iter().sum::<usize>(), 1, "one creates the table");
     }
 }
+
+/// One sink creates the table while the others are reading the catalog.
+#[tokio::test(flavor = "multi_thread")]
+async fn sinks_can_open_a_new_postgres_table_or_ledger_together() {
+    let database = Database::Postgres(Postgres::start().await);
+    database.sql("CREATE TABLE own (id bigint)").await;
+    let source = SourceNames::shared("SRC", "w");
+    for round in 0..20 {
+        for lines in [
+            format!("table = 'orders_{round}'"),
+            format!("table = 'own'\nledger = 'applied_{round}'\ncolumns.id = 'payload.id'"),
+        ] {
+            let settings = load_settings(&database.sink(&lines));
+            let opening = (0..4).map(|_| settings.sink.chosen().open(&source));
+            for opened in futures_util::future::join_all(opening).await {
+                assert_eq!(opened.err().map(|error| error.to_string()), None);
+            }
+        }
+    }
+}
