@@ -1411,6 +1411,7 @@ fn paths() {
     let _ = |value: &jetsink::jetstream::watch::Report| { let _ = &value.deleted_in_flight; };
     let _ = |value: &jetsink::jetstream::watch::Report| { let _ = &value.fill; };
     let _ = |value: &jetsink::jetstream::watch::Report| { let _ = &value.leader_changes; };
+    let _ = |value: &jetsink::jetstream::watch::Report| { let _ = &value.may_have_lost; };
     let _ = |value: &jetsink::jetstream::watch::Report| { let _ = &value.notices; };
     let _ = |value: &jetsink::jetstream::watch::Report| { let _ = &value.removed_unread; };
     let _ = |value: &jetsink::jetstream::watch::Report| { let _ = &value.vanished; };
@@ -2257,6 +2258,7 @@ fn paths() {
     let _ = |value: &jetsink::watch::Report| { let _ = &value.deleted_in_flight; };
     let _ = |value: &jetsink::watch::Report| { let _ = &value.fill; };
     let _ = |value: &jetsink::watch::Report| { let _ = &value.leader_changes; };
+    let _ = |value: &jetsink::watch::Report| { let _ = &value.may_have_lost; };
     let _ = |value: &jetsink::watch::Report| { let _ = &value.notices; };
     let _ = |value: &jetsink::watch::Report| { let _ = &value.removed_unread; };
     let _ = |value: &jetsink::watch::Report| { let _ = &value.vanished; };
@@ -2854,6 +2856,7 @@ fn paths() {
     use jetsink::diagnostics::Code::PipelineMissing as _;
     use jetsink::diagnostics::Code::PullLimit as _;
     use jetsink::diagnostics::Code::ReplayOriginal as _;
+    use jetsink::diagnostics::Code::ReplicaIdentity as _;
     use jetsink::diagnostics::Code::RestoredMessages as _;
     use jetsink::diagnostics::Code::RuleUnreachable as _;
     use jetsink::diagnostics::Code::Sample as _;
@@ -3128,6 +3131,7 @@ fn paths() {
     use jetsink::jetstream::preflight::Code::PipelineMissing as _;
     use jetsink::jetstream::preflight::Code::PullLimit as _;
     use jetsink::jetstream::preflight::Code::ReplayOriginal as _;
+    use jetsink::jetstream::preflight::Code::ReplicaIdentity as _;
     use jetsink::jetstream::preflight::Code::RestoredMessages as _;
     use jetsink::jetstream::preflight::Code::RuleUnreachable as _;
     use jetsink::jetstream::preflight::Code::Sample as _;
@@ -3565,6 +3569,7 @@ fn paths() {
     use jetsink::preflight::Code::PipelineMissing as _;
     use jetsink::preflight::Code::PullLimit as _;
     use jetsink::preflight::Code::ReplayOriginal as _;
+    use jetsink::preflight::Code::ReplicaIdentity as _;
     use jetsink::preflight::Code::RestoredMessages as _;
     use jetsink::preflight::Code::RuleUnreachable as _;
     use jetsink::preflight::Code::Sample as _;

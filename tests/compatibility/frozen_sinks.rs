@@ -30,3 +30,6 @@ mod of_391b39a;
 #[rustfmt::skip]
 #[path = "releases/959c61c/library/example_sink.rs"]
 mod of_959c61c;
+#[rustfmt::skip]
+#[path = "releases/2c40d53/library/example_sink.rs"]
+mod of_2c40d53;
