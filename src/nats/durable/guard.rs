@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
 use crate::delivery::SourceError;
-use crate::jetstream::api::{ConsumerConfig, ConsumerInfo, nanoseconds};
+use crate::jetstream::api::{ConsumerConfig, ConsumerInfo, nanoseconds, version};
 use crate::message::envelope::{Identity, Incarnation, SourceNames};
 use crate::nats::client::connect::Connection;
 use crate::nats::durable::absent;
@@ -72,6 +72,11 @@ const VERIFY_RETRY_DELAY: Duration = Duration::from_millis(250);
 const RECONNECT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Older servers store a creation time that is a moment later than the one that they report, and
+/// report the stored time after a restart.
+const RESTART_SHIFT_NANOS: std::ops::Range<i64> = 1..50_000_000;
+const FIRST_WITHOUT_SHIFT: (u32, u32, u32) = (2, 15, 0);
+
 /// Changes of these fields do not matter to a daemon that runs.
 const HARMLESS_FIELDS: [&str; 4] = [
     "description",
@@ -97,6 +102,8 @@ pub(in crate::nats) struct Guard {
     names: Arc<SourceNames>,
     /// The creation time of the durable in nanoseconds, which identifies it.
     created: i64,
+    /// The number of the connection on which `created` was read.
+    bound_connects: u64,
     /// How often this process has seen the durable restored to an earlier state.
     rollbacks: u32,
     /// The configuration that was bound.
@@ -148,6 +155,7 @@ impl Guard {
             connection,
             names,
             created,
+            bound_connects: connects,
             rollbacks: last.map_or(0, |last| {
                 last.rollbacks.saturating_add(u32::from(was_rolled_back))
             }),
@@ -179,7 +187,13 @@ impl Guard {
 
     /// Whether the server's response is about the durable that was bound.
     pub(in crate::nats) fn is_same(&self, info: &ConsumerInfo) -> bool {
-        nanoseconds(&info.created) == self.created
+        let shift = nanoseconds(&info.created).saturating_sub(self.created);
+        let may_have_shifted = || {
+            let server = version(&self.connection.server_version());
+            self.connection.connects() != self.bound_connects
+                && server.is_some_and(|server| server < FIRST_WITHOUT_SHIFT)
+        };
+        shift == 0 || (RESTART_SHIFT_NANOS.contains(&shift) && may_have_shifted())
     }
 
     /// Fails if the configuration of the durable has changed since the bind in a way that matters.
