@@ -1,6 +1,7 @@
 //! Subject patterns, with the rules of NATS: tokens are separated by `.` and never empty; there is no white space;
 //! `*` stands for one whole token; `>` is the last token and stands for one or more; upper and lower case differ.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -112,6 +113,35 @@ impl SubjectPattern {
                 (Some(_), Some(_)) => {}
             }
         }
+    }
+
+    /// The patterns of the subjects that match a pattern of each set.
+    pub(crate) fn intersections(ours: &BTreeSet<Self>, theirs: &BTreeSet<Self>) -> BTreeSet<Self> {
+        ours.iter()
+            .flat_map(|one| theirs.iter().filter_map(|other| one.intersection(other)))
+            .collect()
+    }
+
+    fn intersection(&self, other: &Self) -> Option<Self> {
+        let (mut ours, mut theirs) = (self.tokens(), other.tokens());
+        let mut common = Vec::new();
+        loop {
+            match (ours.next(), theirs.next()) {
+                (None, None) => break,
+                (Some(">"), Some(token)) => {
+                    common.extend([token].into_iter().chain(theirs));
+                    break;
+                }
+                (Some(token), Some(">")) => {
+                    common.extend([token].into_iter().chain(ours));
+                    break;
+                }
+                (Some("*"), Some(token)) | (Some(token), Some("*")) => common.push(token),
+                (Some(one), Some(another)) if one == another => common.push(one),
+                (Some(_) | None, _) => return None,
+            }
+        }
+        Some(Self(common.join(".")))
     }
 
     fn tokens(&self) -> std::str::Split<'_, char> {

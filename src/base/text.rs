@@ -45,6 +45,23 @@ pub(crate) fn sha256_hex(bytes: &[u8]) -> String {
     format!("{:x}", Sha256::digest(bytes))
 }
 
+/// The first bytes of the SHA-256 digest, in lower-case hex.
+pub(crate) fn short_digest(text: &str, bytes: usize) -> String {
+    let mut digest = sha256_hex(text.as_bytes());
+    digest.truncate(2 * bytes);
+    digest
+}
+
+/// Stands for a name where there is no room for it, as in `#1c5f6a`.
+pub(crate) fn digested_name(name: &str) -> String {
+    format!("#{}", short_digest(name, 3))
+}
+
+/// Whether `recorded` is this name, or its [`digested_name`].
+pub(crate) fn names_match(recorded: &str, name: &str) -> bool {
+    recorded == name || (recorded.starts_with('#') && recorded == digested_name(name))
+}
+
 /// Puts a text on one line of a terminal, with escapes for control and invisible characters.
 pub(crate) fn on_one_line(text: &str) -> String {
     let mut line = String::with_capacity(text.len());

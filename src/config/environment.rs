@@ -65,6 +65,16 @@ impl Environment {
         }
     }
 
+    /// Sets each variable that has a value, and removes the others.
+    pub(crate) fn change(&mut self, variables: Vec<(String, Option<Secret>)>) {
+        for (name, value) in variables {
+            match value {
+                Some(value) => self.variables.insert(name.into(), value.expose().into()),
+                None => self.variables.remove(&OsString::from(name)),
+            };
+        }
+    }
+
     /// What `{instance}` stands for: `JETSINK_INSTANCE`, else the host name.
     pub(super) fn instance(&self) -> Option<String> {
         match self.variables.get(&OsString::from(INSTANCE)) {

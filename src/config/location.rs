@@ -1,11 +1,12 @@
 //! Where a configuration comes from, and the advised commands that must read it again.
 
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use super::{Environment, Settings};
 use crate::base::input::{Input, expand_home};
 use crate::base::text::shell_word;
-use crate::diagnostics::{FlagCommands, PipelineForm};
+use crate::diagnostics::{FlagCommands, FlagOrigin, PipelineForm};
 use crate::nats::BindMode;
 
 const WITH_VARIABLES: &str = " with the daemon's JETSINK_ variables";
@@ -17,7 +18,15 @@ const WITH_VARIABLES: &str = " with the daemon's JETSINK_ variables";
 #[non_exhaustive]
 pub struct Location {
     source: Source,
+    /// The file that was read, even if `--set` changes it.
+    file: Option<PathBuf>,
     has_variables: bool,
+    /// Set if flags describe the whole pipeline.
+    pub(crate) flags: Option<Box<FlagOrigin>>,
+    /// The file was proposed just now, for this run.
+    pub(crate) is_fresh_proposal: bool,
+    /// The command has compared the pipeline with its durable, and printed the warnings.
+    pub(crate) is_reviewed: bool,
     /// Set if the flags of `jetsink run` describe the whole pipeline.
     pub(crate) flag_commands: Option<Box<FlagCommands>>,
     /// For such a pipeline: the `jetsink dlq ui` for its server and its dead-letter stream.
@@ -42,17 +51,20 @@ impl PartialEq for Location {
 
 impl Location {
     pub(super) fn new(path: &Path, environment: &Environment) -> Self {
-        let source = match std::path::absolute(expand_home(path)) {
+        let is_file = environment.without_file.is_none() && Input::argument(path).is_regular_file();
+        let file = std::path::absolute(expand_home(path)).ok();
+        let file = file.filter(|_| is_file);
+        let source = match &file {
             _ if !environment.flags.is_empty() => Source::Unsaved,
             _ if environment.without_file.is_some() => Source::Variables,
-            Ok(file) if Input::argument(path).is_regular_file() => Source::File(file),
-            _ => Source::Unsaved,
+            Some(file) => Source::File(file.clone()),
+            None => Source::Unsaved,
         };
         Self {
             source,
+            file,
             has_variables: environment.has_variables(),
-            flag_commands: None,
-            console_of_flags: None,
+            ..Self::default()
         }
     }
 
@@ -85,6 +97,51 @@ impl Location {
         }
     }
 
+    pub(crate) fn file(&self) -> Option<&Path> {
+        self.file.as_deref()
+    }
+
+    /// How to name the durable.
+    pub(crate) fn durable_setting(&self, name: &str) -> String {
+        match self.flags {
+            Some(_) => format!("--durable {}", shell_word(name)),
+            None => format!("consumer.durable = \"{name}\""),
+        }
+    }
+
+    /// How to start a new durable at a stream sequence.
+    pub(crate) fn start_setting(&self, sequence: impl Display) -> String {
+        match self.flags {
+            Some(_) => format!("--from-sequence {sequence}"),
+            None => format!(
+                "consumer.deliver_policy = \"start_sequence\" and consumer.start_sequence = {sequence}"
+            ),
+        }
+    }
+
+    /// Advises a command that needs a file, such as `consumer plan`, on a line of its own. For flags,
+    /// the line begins with the `jetsink init` that writes the file.
+    pub(crate) fn command_with_file(&self, command: &str) -> String {
+        let Some(flags) = &self.flags else {
+            return format!("run:\n  {}", self.shell_line(command, self.file()));
+        };
+        let command = command_line(command, Some(Path::new(&flags.file)));
+        format!("{}:\n  {} && {command}", flags.instruction, flags.init)
+    }
+
+    /// For flags: how to get the file that the commands of other advice need.
+    pub(crate) fn saving_advice(&self) -> Option<String> {
+        let FlagOrigin {
+            init,
+            file,
+            instruction,
+            ..
+        } = self.flags.as_deref()?;
+        Some(format!(
+            "the consumer commands need a file; to save the flags as {file}, {instruction}:\n  {init}"
+        ))
+    }
+
     /// The command that opens the console. In a directory, the console shows all pipelines.
     pub(crate) fn console_command(&self) -> String {
         if let Some(command) = &self.console_of_flags {
@@ -101,6 +158,10 @@ impl Location {
 
     /// The command that gives new fields their columns.
     pub(crate) fn add_columns_command(&self) -> String {
+        if let Some(flags) = &self.flags {
+            let command = command_line("columns --add", Some(Path::new(&flags.file)));
+            return format!("{} && {command}", flags.init);
+        }
         let config = match &self.source {
             Source::Unsaved => {
                 return "jetsink columns --add -c FILE  # jetsink init saves flags as FILE"
@@ -168,17 +229,21 @@ impl Settings {
     /// The end of a sentence, such as `run: jetsink dlq redrive …`.
     pub(crate) fn redrive_advice(&self) -> String {
         let is_direct = self.redrives_through_pipeline();
-        let (condition, config) = match &self.location.source {
-            Source::Unsaved => (
-                "save the settings as FILE (jetsink init), and ",
-                Some(Path::new("FILE")),
+        let advise = |config| self.location.advise("dlq redrive", config);
+        let mut advice = match &self.location.source {
+            _ if self.location.flags.is_some() => {
+                let command = self.location.command_with_file("dlq redrive");
+                command.replace("\n  ", " ")
+            }
+            Source::Unsaved => format!(
+                "save the settings as FILE (jetsink init), and {}",
+                advise(Some(Path::new("FILE")))
             ),
-            Source::Variables => ("", None),
+            Source::Variables => advise(None),
             // The other pipelines of the directory get a published copy too, and need their checks.
-            Source::FileOfDirectory(file) if !is_direct => ("", file.parent()),
-            Source::File(file) | Source::FileOfDirectory(file) => ("", Some(file.as_path())),
+            Source::FileOfDirectory(file) if !is_direct => advise(file.parent()),
+            Source::File(file) | Source::FileOfDirectory(file) => advise(Some(file)),
         };
-        let mut advice = condition.to_owned() + &self.location.advise("dlq redrive", config);
         let consumer = &self.consumer;
         advice.push_str(&format!(
             " --from-stream {} --durable {}",

@@ -208,6 +208,12 @@ codes! {
     /// No message could be read, so rules and paths were not tried. Publish a message, or grant the
     /// permission to read the stream.
     SampleMissing = "sample_missing", "info";
+    /// The pipeline [loses something](docs/guides/changes.md) that its durable has recorded: a
+    /// mask, encryption, a column or its destination.
+    PipelineChanged = "pipeline_changed", "warning";
+    /// The durable is new, and would [send messages
+    /// again](docs/guides/changes.md#a-new-durable) that an earlier durable has delivered.
+    EffectsRepeated = "effects_repeated", "warning";
     /// The durable is paused.
     DurablePaused = "durable_paused", "warning";
     /// The durable is [ahead of its

@@ -80,7 +80,7 @@ impl Finding {
         } else {
             format!("{}; {}", self.seen, self.remedy)
         };
-        joined.replace('\n', "; ")
+        joined.replace(":\n  ", ": ").replace('\n', "; ")
     }
 }
 

@@ -10,3 +10,16 @@ pub(crate) struct FlagCommands {
     /// Introduces a command: `run`, or what to set before it.
     pub(crate) instruction: String,
 }
+
+/// What is known of flags that describe a whole pipeline, whichever command they were given to.
+#[derive(Clone, Debug)]
+pub(crate) struct FlagOrigin {
+    /// Whether the name of the durable follows from the flags.
+    pub(crate) derives_durable: bool,
+    /// The `jetsink init` that saves the flags as `file`.
+    pub(crate) init: String,
+    /// A name that no file has yet.
+    pub(crate) file: String,
+    /// Introduces that command: `run`, or what to set before it.
+    pub(crate) instruction: String,
+}

@@ -27,7 +27,7 @@ pub(crate) use self::advice::{Advice, PipelineForm};
 pub use self::code::Code;
 pub(crate) use self::condition::{EVENT_LIFETIME, Lifetime, Part, Row};
 pub use self::finding::{Finding, Level};
-pub(crate) use self::flag_commands::FlagCommands;
+pub(crate) use self::flag_commands::{FlagCommands, FlagOrigin};
 pub(crate) use self::lost_commits::{
     ROWS_SET_BACK, describe_lost_commits, describe_unexplained_gap,
 };

@@ -92,6 +92,21 @@ conditions! {
             lifetime: Event,
             remedy: "Follow the remedy in the warning's text.",
         },
+        /// A start or a reload has [lost something](docs/guides/changes.md) that the durable had
+        /// recorded. Values can be stored unmasked, unencrypted, as NULL or elsewhere.
+        PipelineChanged = "pipeline_changed" {
+            title: "The pipeline has lost a setting",
+            part: Pipeline,
+            lifetime: Event,
+            remedy: "If the change is a mistake, undo it, and check what was stored meanwhile.",
+        },
+        /// The last SIGHUP has applied settings of which `jetsink check` warns.
+        ReloadWarned = "reload_warned" {
+            title: "The reloaded file has warnings",
+            part: Pipeline,
+            lifetime: Event,
+            remedy: "Follow the remedy in the warning's text, and send SIGHUP again.",
+        },
         /// A `keep` has been [false for a long run of
         /// messages](docs/guides/transform.md#while-jetsink-runs). They are acknowledged, and
         /// not stored.

@@ -33,7 +33,7 @@ pub enum NatsError {
         stream: String,
         /// The durable.
         durable: String,
-        /// `field: the server has …, the file says …`.
+        /// `field: the server has …, the configuration says …`.
         differences: Vec<String>,
     },
     /// The durable has changed since the plan was made, or did not become what was planned.

@@ -130,6 +130,9 @@ pub struct ConsumerSettings {
     /// records. Not a key.
     #[serde(skip)]
     pub filter_hash: Option<String>,
+    /// The record of the pipeline, which a new durable gets in its metadata. Not a key.
+    #[serde(skip)]
+    pub record: Option<String>,
 }
 
 impl Default for ConsumerSettings {
@@ -160,6 +163,7 @@ impl Default for ConsumerSettings {
             partitions: PartitionSettings::default(),
             partition: None,
             filter_hash: None,
+            record: None,
         }
     }
 }

@@ -18,7 +18,7 @@ use crate::message::envelope::SourceNames;
 use crate::nats::Connection;
 use crate::pipeline::{OpenSinkError, open_sink};
 use crate::runner::{DeliverySettings, FailurePolicy, Ports, Replay};
-use crate::sinks::OpenError;
+use crate::sinks::{LateMessageRisk, OpenError};
 use crate::telemetry::{Health, Metrics};
 
 /// How long a redrive or a restore retries a sink that is down, or that a daemon has locked.
@@ -127,16 +127,23 @@ impl OpenReplay {
 
 /// Returns the warning for a `command`, such as "a repair", whose late messages can undo newer ones.
 pub(crate) fn order_warning(settings: &Settings, command: &str) -> Option<String> {
-    let outline = settings.sink.chosen().table_outline()?;
-    if outline.has_merge_key {
-        return Some(format!(
+    let risk = settings
+        .sink
+        .chosen()
+        .table_outline()?
+        .late_message_risk()?;
+    Some(describe_late_messages(risk, command))
+}
+
+/// As [`order_warning`], for a risk that a durable has recorded.
+pub(crate) fn describe_late_messages(risk: LateMessageRisk, command: &str) -> String {
+    match risk {
+        LateMessageRisk::SetsRowsBack => format!("{command} {ROWS_SET_BACK}"),
+        LateMessageRisk::BeyondMergeKey => format!(
             "merge_key guards only the values that jetsink has written with that setting, so {command} can \
              overwrite earlier values and your application's own writes, and can insert a deleted row again"
-        ));
+        ),
     }
-    outline
-        .can_set_rows_back
-        .then(|| format!("{command} {ROWS_SET_BACK}"))
 }
 
 /// Returns the pipeline's settings as far as a replay can follow them, and its failure policy.

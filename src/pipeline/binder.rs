@@ -10,19 +10,22 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tracing::warn;
 
+use super::changes::RecordKeeper;
 use super::comparison::{Comparison, StartAudit};
 use super::observer::ConnectionObserver;
 use super::open_sink;
 use super::preflight::{self, wanted_ack_pending};
 use crate::config::Settings;
 use crate::delivery::{DeadLetterPublisher, Sink, SinkNotice};
+use crate::diagnostics::Warning;
 use crate::disposition::{Death, LeftBehind};
 use crate::jetstream::api::limit;
 use crate::jetstream::preflight::{DestinationHistory, may_drop_large_redeliveries};
 use crate::nats::{
     AdvisoryMemory, AdvisoryReader, AwaitedPublisher, BindPlan, BoundConsumer, Connection,
-    IsolatingSource, LetterEncryption, NatsAcker, NatsError, NatsPublisher, NoDeadLetters,
-    OwnPulls, PullSettings, Quarantine, SharedPolls, Watched, advisory_durable, bind,
+    ConsumerSettings, IsolatingSource, LetterEncryption, NatsAcker, NatsError, NatsPublisher,
+    NoDeadLetters, OwnPulls, PullSettings, Quarantine, SharedPolls, Watched, advisory_durable,
+    bind,
 };
 use crate::runner::{Binding, Durable};
 use crate::sinks::DestinationCheck;
@@ -62,6 +65,8 @@ pub(super) struct Binder<'a> {
     /// The count of this pipeline's open pulls, which tells them from those of other daemons.
     own_pulls: OwnPulls,
     shared_polls: SharedPolls,
+    /// `None` for a watcher, whose durable is an application's.
+    record: Option<Arc<RecordKeeper>>,
     /// `None` once it has run.
     start_audit: Option<StartAudit>,
 }
@@ -90,6 +95,7 @@ impl<'a> Binder<'a> {
             letter_encryption: Arc::new(LetterEncryption::new(Arc::<Gate>::clone(gate))),
             own_pulls,
             shared_polls: SharedPolls::default(),
+            record: None,
             start_audit: None,
         }
     }
@@ -97,6 +103,13 @@ impl<'a> Binder<'a> {
     pub(super) fn sharing(self, shared_polls: SharedPolls) -> Self {
         Self {
             shared_polls,
+            ..self
+        }
+    }
+
+    pub(super) fn recording(self, record: Arc<RecordKeeper>) -> Self {
+        Self {
+            record: (!self.settings.consumer.watches()).then_some(record),
             ..self
         }
     }
@@ -163,6 +176,7 @@ impl<'a> Binder<'a> {
             tasks.spawn(self.comparison().follow_sink(Arc::clone(&self.sink)));
         }
         let publisher = Box::pin(self.publisher(&bound, &mut tasks)).await?;
+        self.keep_record(&bound, &mut tasks);
         let delivery = &self.settings.delivery;
         let watches = self.settings.consumer.watches();
         let durable = if watches {
@@ -197,10 +211,11 @@ impl<'a> Binder<'a> {
                 sink,
                 state,
             );
+            let advisories = advisories
+                .for_watcher(watches)
+                .marking(self.settings.sink.has_lasting_effects());
             // Spawning copies a future several times, and a thread keeps the stack that it has used.
-            tasks.spawn(Box::pin(
-                advisories.for_watcher(watches).run(delivery.watch_interval),
-            ));
+            tasks.spawn(Box::pin(advisories.run(delivery.watch_interval)));
         }
         let binding = Binding {
             source,
@@ -215,6 +230,20 @@ impl<'a> Binder<'a> {
             pull_bytes,
             tasks,
         })
+    }
+
+    /// Warns of what the pipeline loses of its durable's record, and then replaces that record.
+    fn keep_record(&self, bound: &BoundConsumer, tasks: &mut JoinSet<()>) {
+        let Some(record) = &self.record else {
+            return;
+        };
+        if !self.was_bound()
+            && let Some(finding) = record.compare_at_start(&bound.info)
+        {
+            self.comparison
+                .report(Warning::PipelineChanged, &finding.seen, &finding);
+        }
+        tasks.spawn(Box::pin(Arc::clone(record).keep_current(bound.clone())));
     }
 
     async fn connect(&mut self) -> Result<Connection, NatsError> {
@@ -294,7 +323,11 @@ impl<'a> Binder<'a> {
             wanted_ack_pending: wanted_ack_pending(self.settings),
             quarantine: Arc::clone(&self.quarantine),
         };
-        let mut bound = Box::pin(bind(connection, &self.settings.consumer, plan)).await?;
+        let consumer = Box::new(ConsumerSettings {
+            record: self.record.as_ref().map(|record| record.encoded()),
+            ..self.settings.consumer.clone()
+        });
+        let mut bound = Box::pin(bind(connection, &consumer, plan)).await?;
         bound.own_pulls = self.own_pulls.clone();
         for warning in &bound.warnings {
             warn!("{warning}");

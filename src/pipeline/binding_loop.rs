@@ -413,7 +413,7 @@ impl BindingLoop<'_> {
     /// Returns the error with which the pipeline must end, if it must.
     fn handle_bind_error(&self, error: &NatsError) -> Option<PipelineError> {
         let was_bound = self.binder.was_bound();
-        let text = chain(error);
+        let text = self.describe_bind_error(error);
         let is_missing = matches!(error, NatsError::Missing(_));
         let fatal = match (is_missing, was_bound) {
             (true, true) => self.fatal_if_gone(),
@@ -448,6 +448,30 @@ impl BindingLoop<'_> {
             self.report_durable(NotReady::ConsumerUnbound, &text);
         }
         fatal
+    }
+
+    /// The usual advice for a durable needs a file, which a pipeline of flags lacks.
+    fn describe_bind_error(&self, error: &NatsError) -> String {
+        let location = &self.settings.location;
+        if let NatsError::Drift {
+            stream,
+            durable,
+            differences,
+        } = error
+            && location.flags.is_some()
+        {
+            return format!(
+                "durable {durable} of stream {stream} differs from the flags, and is left as it is:\n{}\n\
+                 Correct the flags, or name a new durable with --durable. To change the durable, {}",
+                differences.join("\n"),
+                location.command_with_file("consumer apply")
+            );
+        }
+        let has_vanished = matches!(error, NatsError::Missing(_)) && self.binder.was_bound();
+        match location.saving_advice().filter(|_| has_vanished) {
+            Some(saving) => format!("{}; {saving}", chain(error)),
+            None => chain(error),
+        }
     }
 
     /// Shows what the server says about the durable now, in place of the earlier causes.

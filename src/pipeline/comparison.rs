@@ -155,7 +155,7 @@ impl Comparison {
         }
     }
 
-    fn report(&self, warning: Warning, key: &str, finding: &Finding) {
+    pub(super) fn report(&self, warning: Warning, key: &str, finding: &Finding) {
         if self.health.raise_finding(warning, key, finding) {
             self.note_in_summary(&finding.text());
         }

@@ -1,5 +1,6 @@
 //! Creates a durable without running its pipeline.
 
+use super::changes::with_record;
 use super::open_sink::check_destination;
 use super::preflight::{check_before_binding, wanted_ack_pending};
 use crate::config::Settings;
@@ -22,6 +23,6 @@ pub(crate) async fn create_durable(
         wanted_ack_pending: wanted_ack_pending(settings),
         ..BindPlan::default()
     };
-    let bound = Box::pin(bind(connection, &settings.consumer, plan)).await?;
+    let bound = Box::pin(bind(connection, &with_record(settings), plan)).await?;
     Ok(bound.created_now)
 }

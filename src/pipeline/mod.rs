@@ -12,6 +12,7 @@
 //! | `binder.rs`, `preflight.rs`, `creation.rs` | connect, check the server, create and bind the durable, and make the runner's ports |
 //! | `backfill/` | finds the last message of a range, and reports progress |
 //! | `comparison.rs` | compares stream, durable and sink at each bind and afterwards, and turns the sink's notices into warnings |
+//! | `changes/` | compares the pipeline with the record in its durable, and keeps that record |
 //! | `quiet.rs` | the slower pace of a pipeline that has nothing to do |
 //! | `watcher.rs` | warns of a watched durable that is absent, and of a filling account |
 //! | `lost_interest.rs` | warns of an interest stream whose durable was deleted, and creates that durable at a reload |
@@ -23,6 +24,7 @@ mod backfill;
 mod binder;
 mod binding_loop;
 mod burst_memory;
+pub(crate) mod changes;
 mod comparison;
 mod creation;
 mod deletes;
@@ -45,6 +47,7 @@ mod watcher;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
@@ -52,16 +55,18 @@ use tracing::{debug, info};
 
 pub(crate) use self::backfill::{Backfill, Outcome, Report, StreamEnds, Until};
 use self::binder::CLOSE_TIMEOUT;
+use self::changes::RecordKeeper;
 use self::comparison::StartAudit;
 pub(crate) use self::creation::create_durable;
 use self::deletes::Deletes;
 pub(crate) use self::open_sink::{OpenSinkError, check_sink, open_sink, sink_of};
-pub(crate) use self::preflight::{plan, wanted_ack_pending};
+pub(crate) use self::preflight::{adapt_remedies, plan, wanted_ack_pending};
 pub(crate) use self::rule_watch::{filters_in_effect, reach, review_rules};
 pub use self::state::{PipelineError, State};
 pub(crate) use self::table_advice::proposal_advice;
 use self::task::Task;
 use crate::config::Settings;
+use crate::diagnostics::Warning;
 use crate::nats::{NatsError, OnGone, OwnPulls, PollGroups, SharedPolls, apply_context};
 use crate::runner::Turns;
 use crate::stages::encryption::{EncryptionError, EncryptionSettings};
@@ -105,6 +110,10 @@ pub enum SetupError {
 #[derive(Debug)]
 pub struct Pipeline {
     gate: Arc<Gate>,
+    record: Arc<RecordKeeper>,
+    health: Health,
+    /// The warnings of the configuration in effect, which the log has had.
+    warnings: Mutex<Vec<String>>,
     /// The filters of the durable. No reload changes them.
     filter_subjects: Vec<String>,
     /// The configuration keys that make the sink read payloads. No reload changes them.
@@ -164,11 +173,18 @@ impl Pipeline {
         let state = watch::Sender::new(State::Created);
         let stop = CancellationToken::new();
         let (pings, ping_receiver) = mpsc::channel(1);
+        let record = Arc::new(RecordKeeper::new(
+            &settings,
+            Arc::clone(&gate),
+            health.clone(),
+        ));
+        let warnings = Mutex::new(settings.warnings.clone());
         let task = Task {
             settings,
             gate: Arc::clone(&gate),
+            record: Arc::clone(&record),
             metrics,
-            health,
+            health: health.clone(),
             spans,
             turns: None,
             own_pulls: OwnPulls::default(),
@@ -183,6 +199,9 @@ impl Pipeline {
         };
         Ok(Self {
             gate,
+            record,
+            health,
+            warnings,
             filter_subjects,
             keys_reading_body,
             deletes,
@@ -311,17 +330,27 @@ impl Pipeline {
         let encryption = settings.gate.encryption.clone();
         check_encryption(&encryption, &self.keys_reading_body, &self.filter_subjects)?;
         self.deletes.check_reload(&settings.gate.transform)?;
-        let had_rules = self.gate.encrypts();
         self.gate.replace(settings.gate.clone())?;
+        self.record.note_reload(&settings.gate);
+        self.report_new_warnings(&settings.warnings);
         rule_watch::log_flaws(&settings);
-        if had_rules && !self.gate.encrypts() {
-            tracing::warn!("no encryption rule is left: payloads are now stored in plain text");
-        }
         log_encryption(&encryption);
         self.dead_letter_sequences
             .send_replace(settings.delivery.dead_letter_sequences);
         self.reloads.send_replace(());
         Ok(())
+    }
+
+    /// Gives the warnings that a start would give, except those that the pipeline has given before.
+    fn report_new_warnings(&self, reloaded: &[String]) {
+        let mut known = self.warnings.lock();
+        self.health.retain_causes(Warning::ReloadWarned, |text| {
+            reloaded.iter().any(|warning| warning == text)
+        });
+        for warning in reloaded.iter().filter(|warning| !known.contains(warning)) {
+            self.health.raise(Warning::ReloadWarned, warning, warning);
+        }
+        reloaded.clone_into(&mut known);
     }
 
     /// The ids of the keys that the authenticity rules use now.

@@ -7,13 +7,15 @@ use std::time::Duration;
 
 use tracing::{debug, error, info, warn};
 
+use super::changes::repeated_effects;
 use super::comparison::Comparison;
 use super::open_sink::sink_of;
 use super::restored::repeated_by_new_durable;
 use crate::config::Settings;
 use crate::diagnostics::{Code, Finding, Level};
 use crate::jetstream::preflight::{
-    DestinationHistory, LeftOut, LetterPlan, Plan, assess_skips, inspect, judge_left_out,
+    DestinationHistory, Facts, FetchResult, LeftOut, LetterPlan, Plan, assess_skips, inspect,
+    judge_left_out,
 };
 use crate::nats::{
     AckPolicy, BindMode, BoundConsumer, Connection, FactsReader, NatsError, PublisherSettings,
@@ -194,12 +196,20 @@ pub(super) async fn check_before_binding(
         return Ok(());
     }
     let facts = Box::pin(reader.read(&settings.consumer, &plan, Vec::new())).await;
-    match fail_on_refusal(&inspect(&plan, &facts)) {
-        // If another daemon created the durable while jetsink read the state of the server, the
-        // values contradict each other.
-        Err(refusal) if needs_create_or_update().await => Err(refusal),
-        Ok(()) | Err(_) => Ok(()),
+    let mut findings = inspect(&plan, &facts);
+    adapt_remedies(&mut findings, settings, &facts);
+    // If another daemon created the durable while jetsink read the state of the server, the values
+    // contradict each other.
+    if let Err(refusal) = fail_on_refusal(&findings)
+        && needs_create_or_update().await
+    {
+        return Err(refusal);
     }
+    if facts.durable == FetchResult::Missing && !settings.location.is_reviewed {
+        let repeats = Box::pin(repeated_effects(&reader, settings, facts.stream.found()));
+        repeats.await.iter().for_each(log);
+    }
+    Ok(())
 }
 
 /// Checks the server, and logs the findings. jetsink logs infos and warnings once, at the start; a
@@ -253,6 +263,7 @@ pub(super) async fn check_bound(
     };
     facts.created_now = bound.created_now;
     let mut findings = inspect(&plan, &facts);
+    adapt_remedies(&mut findings, settings, &facts);
     findings.extend(destination_findings);
     if let Some(copies) = copies {
         let filters = super::filters_in_effect(settings, Some(&bound.info));
@@ -291,6 +302,25 @@ pub(super) async fn check_bound(
         .iter()
         .find(|finding| finding.code == Code::AckWaitUnusable);
     unusable.map_or(Ok(()), |finding| Err(NatsError::Changed(finding.text())))
+}
+
+/// For a pipeline of flags, lets each remedy that needs a file begin with the way to that file.
+pub(crate) fn adapt_remedies(findings: &mut [Finding], settings: &Settings, facts: &Facts) {
+    let Some(saving) = settings.location.saving_advice() else {
+        return;
+    };
+    let limits = facts
+        .stream
+        .found()
+        .map(|stream| &stream.config.consumer_limits);
+    let is_imposed = limits.is_some_and(|limits| limits.inactive_threshold > 0);
+    for finding in findings {
+        if matches!(finding.code, Code::DurableDiffers | Code::DurableMissing)
+            || (finding.code == Code::InactiveThreshold && !is_imposed)
+        {
+            finding.remedy = format!("{saving}\nthen {}", finding.remedy);
+        }
+    }
 }
 
 /// Whether the check of the configuration, or the reader of advisories, warns of the same thing.

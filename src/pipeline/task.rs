@@ -16,6 +16,7 @@ use tracing::{error, info, warn};
 use super::backfill::Backfill;
 use super::binder::{Binder, CLOSE_TIMEOUT};
 use super::binding_loop::BindingLoop;
+use super::changes::RecordKeeper;
 use super::comparison::{Comparison, StartAudit};
 use super::deletes::Deletes;
 use super::lost_interest::LostInterest;
@@ -39,6 +40,7 @@ use crate::telemetry::{Health, MessageTotals, Metrics, Spans};
 pub(super) struct Task {
     pub(super) settings: Settings,
     pub(super) gate: Arc<Gate>,
+    pub(super) record: Arc<RecordKeeper>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) health: Health,
     pub(super) spans: Option<Spans>,
@@ -76,6 +78,7 @@ impl Task {
         let Self {
             settings,
             gate,
+            record,
             metrics,
             health,
             spans,
@@ -159,6 +162,7 @@ impl Task {
                     own_pulls,
                 )
                 .sharing(shared_polls)
+                .recording(record)
                 .auditing(start_audit),
                 lost_interest: LostInterest::new(&settings, &health),
                 reloads,

@@ -5,6 +5,7 @@
 //! holds what sinks share. docs/guides/writing-a-sink.md builds a sink.
 
 mod absent;
+mod address;
 pub(crate) mod archive;
 pub(crate) mod catalog;
 #[cfg(feature = "clickhouse")]
@@ -72,6 +73,7 @@ pub(crate) use kit::web::plain_client;
 pub use last_write::LastWriteWins;
 #[cfg(feature = "_table")]
 pub(crate) use outline::ColumnLimits;
+pub(crate) use outline::LateMessageRisk;
 pub use outline::TableOutline;
 pub use read_back::{
     ReadBack, ReadBackError, ReadScope, RecordShape, RecordTime, RecordVisitor, RowKey,

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
 use crate::base::value::{ColumnOptions, DataType, Digits};
 use crate::message::expression::RowExpression;
 use crate::message::record::FieldPath;
@@ -46,7 +48,27 @@ pub struct TableOutline {
     pub(crate) options: BTreeMap<String, ColumnOptions>,
 }
 
+/// How a message that is applied late, as by a redrive, can undo newer ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum LateMessageRisk {
+    /// The statements in `sql` can update or delete rows.
+    SetsRowsBack,
+    /// `merge_key` guards only the values that jetsink has written with it.
+    BeyondMergeKey,
+}
+
 impl TableOutline {
+    pub(crate) const fn late_message_risk(&self) -> Option<LateMessageRisk> {
+        if self.has_merge_key {
+            Some(LateMessageRisk::BeyondMergeKey)
+        } else if self.can_set_rows_back {
+            Some(LateMessageRisk::SetsRowsBack)
+        } else {
+            None
+        }
+    }
+
     /// A Parquet file with only its built-in columns.
     #[cfg(feature = "object_store")]
     pub(crate) fn of_parquet() -> Self {

@@ -18,6 +18,9 @@ pub(crate) trait SqlSink: Send + Sync + fmt::Debug {
 
     fn connections(&self) -> SinkConnections;
 
+    /// The setting `table`, or with `sql` the name of the ledger.
+    fn table_name(&self) -> String;
+
     /// Opens the sink, and keeps the cause of a failure.
     fn open_with_cause<'a>(
         &'a self,

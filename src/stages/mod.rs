@@ -14,6 +14,7 @@ pub mod encryption;
 pub mod explain;
 pub mod metadata;
 pub mod policy;
+pub(crate) mod protection;
 mod settings;
 mod size;
 pub mod transform;
@@ -121,6 +122,10 @@ impl Gate {
         *self.reach.lock() = reach;
     }
 
+    pub(crate) fn reach(&self) -> ReachableSubjects {
+        self.reach.lock().clone()
+    }
+
     /// Returns the match counts of each rule and field path. A reload resets the counts of the
     /// rules.
     pub(crate) fn readings(&self) -> Vec<watch::MatchReport> {
@@ -199,11 +204,6 @@ impl Gate {
     #[must_use]
     pub fn key_ids(&self) -> Vec<String> {
         self.stages().authenticity.key_ids()
-    }
-
-    /// Whether any rule encrypts.
-    pub(crate) fn encrypts(&self) -> bool {
-        self.stages().encryption.has_keys()
     }
 
     /// Drops the data keys of encryption, so that memory holds nothing that opens earlier records.

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use super::{Arguments, CLOSE_TIMEOUT, CommandError};
+use super::{Arguments, CLOSE_TIMEOUT, CommandError, changes};
 use crate::base::text::counted;
 use crate::cli::connect;
 use crate::cli::output::{self, Format};
@@ -22,6 +22,7 @@ pub(super) async fn run(
     let report = async {
         let columns = &arguments.fill;
         let plan = FillPlan::new(&connection, &settings, request, columns, &progress).await?;
+        changes::compare(&connection, &settings).await?;
         let (first, last) = plan.sequences();
         let question = format!(
             "Replace the NULLs in {} by the values of messages {first} to {last}, writing {}",

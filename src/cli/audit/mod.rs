@@ -1,5 +1,6 @@
 //! `jetsink audit`: accounts for every message of a range (docs/guides/audit.md).
 
+mod changes;
 mod columns;
 mod directory;
 pub(super) mod fill;
@@ -145,6 +146,8 @@ enum CommandError {
          flags of the pipeline, with --format parquet and each --column, or name its configuration with -c FILE"
     )]
     DropsColumns(String),
+    #[error("{0}")]
+    DropsProtection(String),
 }
 
 impl CommandError {
@@ -152,7 +155,7 @@ impl CommandError {
         let error = match self {
             Self::Audit(error) => error,
             Self::Declined(_) => return 1,
-            Self::DropsColumns(_) => return EXIT_CONFIG,
+            Self::DropsColumns(_) | Self::DropsProtection(_) => return EXIT_CONFIG,
         };
         match error {
             AuditError::Nats(error) if error.is_configuration() => EXIT_CONFIG,
@@ -233,6 +236,7 @@ async fn audit(
         let plan = auditor.plan_repair(&arguments.repair).await?;
         if plan.writable() > 0 {
             columns::compare(&settings, arguments.flags.stream().is_some()).await?;
+            changes::compare(&connection, &settings).await?;
         }
         repair::confirm(&plan, &settings, arguments.yes)?;
         Ok(auditor.repair(plan).await?)

@@ -36,7 +36,9 @@ use crate::nats::{
 use crate::operations::trial;
 use crate::pipeline::memory::Peak;
 use crate::pipeline::restored::repeated_by_new_durable;
-use crate::pipeline::{check_sink, filters_in_effect, plan, reach, review_rules};
+use crate::pipeline::{
+    adapt_remedies, changes, check_sink, filters_in_effect, plan, reach, review_rules,
+};
 use crate::sinks::DestinationCheck;
 use crate::stages::authenticity::{Authenticity, KeySettings};
 use crate::stages::encryption::EncryptionSettings;
@@ -435,6 +437,9 @@ async fn inspect_server(
     facts.answers_once = reader.answers_once(&plan.stream).await;
     let mut findings = inspect(&plan, &facts);
     add_advice(&mut findings, &connection, &settings).await;
+    adapt_remedies(&mut findings, &settings, &facts);
+    let review = changes::review(&reader, &settings, facts.stream.found(), &facts.durable);
+    findings.extend(Box::pin(review).await);
     let is_work_queue = facts
         .stream
         .found()

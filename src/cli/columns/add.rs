@@ -46,6 +46,7 @@ pub(super) fn run(arguments: &Arguments, fields: &[ColumnFlag]) -> Done {
         addition::field_words(&plan)
     );
     if plan.new_lines.is_empty() {
+        addition::warn_of_change(&settings)?;
         confirm(arguments, fields, &plan, &settings, &command)?;
         addition::alter_table(&plan, &settings)?;
         if addition::durable_in_use(&settings)?.is_some() {
@@ -57,8 +58,10 @@ pub(super) fn run(arguments: &Arguments, fields: &[ColumnFlag]) -> Done {
     }
 
     let environment = arguments.file.environment(assignments);
-    let (edit, extended) = prepare_edit(path, &environment, &settings, &plan, &command)?;
+    let (edit, mut extended) = prepare_edit(path, &environment, &settings, &plan, &command)?;
+    extended.location = settings.location.clone();
     addition::require_no_daemon(&settings)?;
+    addition::warn_of_change(&extended)?;
     confirm(arguments, fields, &plan, &settings, &command)?;
     // The answer can take long, and a supervisor can have started the daemon again.
     if !arguments.yes {
@@ -72,6 +75,7 @@ pub(super) fn run(arguments: &Arguments, fields: &[ColumnFlag]) -> Done {
             &format!("{file} was not changed, because {error}; repeat the command"),
         )
     })?;
+    addition::record_columns(&extended)?;
     output::to_stderr(&format!(
         "Added the lines to {file}. The daemon can start again now.\n"
     ));

@@ -16,6 +16,7 @@ use crate::nats::{NatsError, has_client};
 use crate::operations::arguments::ColumnFlag;
 use crate::operations::audit::{AuditError, AuditRequest, FillPlan, FillReport};
 use crate::operations::columns::{AdditionError, AdditionPlan, ColumnProposer};
+use crate::pipeline::changes::{self, Authority};
 use crate::sinks::TableOutline;
 
 pub(in crate::cli) fn plan(
@@ -53,6 +54,31 @@ pub(in crate::cli) fn show(
     output::to_stderr(&format!("Columns to write {destination}:\n{lines}"));
     plan.notes.iter().for_each(|text| note(text));
     Ok(())
+}
+
+/// Warns if the fill would write with settings that lose something of the durable's record.
+/// `extended` are the settings with the new lines.
+pub(super) fn warn_of_change(extended: &Settings) -> Result<(), ExitCode> {
+    let change = with_connection(extended, "columns", async |connection| {
+        changes::find_change(connection, extended).await
+    })?;
+    if let Some(change) = change {
+        output::to_stderr(&format!("warning: {change}\n"));
+    }
+    Ok(())
+}
+
+/// Records the new columns, so that a run without them gets a warning. If that fails, the next run
+/// of the file records them.
+pub(super) fn record_columns(extended: &Settings) -> Result<(), ExitCode> {
+    with_connection(extended, "columns", async |connection| {
+        for pipeline in extended.pipelines() {
+            if pipeline.consumer.may_create() {
+                let _left_to_run =
+                    changes::record(connection, &pipeline, Authority::Provisional).await;
+            }
+        }
+    })
 }
 
 /// Returns the name of a durable of the pipeline from which a client pulls.

@@ -6,6 +6,7 @@
 //! durable, 78 = jetsink refuses a change, and has changed nothing. Of all: 69 = the server does not respond, or does not have the
 //! stream or the durable.
 
+mod pipeline;
 mod print;
 
 use std::process::ExitCode;
@@ -13,7 +14,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
+use serde::Deserialize as _;
+use serde_json::Value;
 
+use self::pipeline::Removal;
 use self::print::Printer;
 use super::flags::{EXIT_USAGE, PipelineFlags};
 use super::output::Format;
@@ -21,9 +25,13 @@ use super::partition::PartitionFlag;
 use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, fail, help, output};
 use crate::base::error::chain;
 use crate::config::Settings;
+use crate::jetstream::api::ConsumerInfo;
 use crate::jetstream::preflight::refused_dry_run;
-use crate::nats::{ApiError, Applied, ConsumerPlan, FactsReader, NatsError, Outcome, Reconciler};
-use crate::pipeline::{self, wanted_ack_pending};
+use crate::nats::{
+    ApiError, Applied, Connection, ConsumerPlan, FactsReader, NatsError, Outcome, Reconciler,
+};
+use crate::pipeline::changes::{self, Authority};
+use crate::pipeline::wanted_ack_pending;
 
 /// Changes are pending.
 const EXIT_PENDING: u8 = 2;
@@ -34,7 +42,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// What to do with the durable of a configuration.
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// Show the durable as the server has it, and its position
+    /// Show the durable, its position and its recorded pipeline, and how to remove that pipeline
     #[command(alias = "info")]
     Show(Box<ShowArguments>),
     /// Show, field by field, how the durable must change to match the configuration
@@ -140,7 +148,7 @@ async fn connected(
     let with_reconciler = |settings: Settings| Durable {
         reconciler: Reconciler::new(
             &connection,
-            &settings.consumer,
+            &changes::with_record(&settings),
             wanted_ack_pending(&settings),
         ),
         settings,
@@ -148,11 +156,22 @@ async fn connected(
     let pipelines = settings.pipelines().into_iter();
     let durables: Vec<_> = pipelines.map(with_reconciler).collect();
     let printer = Printer::new(format, settings.partitioned.is_some());
+    let reader = FactsReader::new(&connection, REQUEST_TIMEOUT);
     let done = match command {
-        Command::Show(_) => show(&durables, printer).await,
+        Command::Show(_) => Box::pin(show(&settings, &durables, &reader, printer)).await,
         Command::Plan(_) | Command::Apply { .. } => {
-            let reader = FactsReader::new(&connection, REQUEST_TIMEOUT);
-            Box::pin(plan_and_apply(command, &durables, &reader, printer)).await
+            let change = Box::pin(changes::find_change(&connection, &settings)).await;
+            if let Some(change) = &change {
+                output::to_stderr(&format!("warning: {change}\n"));
+            }
+            let done = Box::pin(plan_and_apply(command, &durables, &reader, printer)).await;
+            if matches!(
+                (command, &done),
+                (Command::Apply { .. }, Ok(ExitCode::SUCCESS))
+            ) {
+                Box::pin(record(&connection, &durables, change.is_some())).await;
+            }
+            done
         }
     };
     connection.close(CLOSE_TIMEOUT).await;
@@ -176,7 +195,7 @@ impl Durable {
         if plan.is_done() {
             return Ok(plan);
         }
-        let configured = pipeline::plan(&self.settings);
+        let configured = crate::pipeline::plan(&self.settings);
         let mut refusals = reader.refusals(&configured, &plan).await;
         // `apply` needs no dry run: it gets the server's refusal itself, which has an exit code of its own.
         if matches!(command, Command::Plan(_))
@@ -190,19 +209,43 @@ impl Durable {
     }
 }
 
-async fn show(durables: &[Durable], mut printer: Printer) -> Result<ExitCode, NatsError> {
+async fn show(
+    whole: &Settings,
+    durables: &[Durable],
+    reader: &FactsReader,
+    mut printer: Printer,
+) -> Result<ExitCode, NatsError> {
+    let mut found = Vec::new();
     for Durable {
         settings,
         reconciler,
     } in durables
     {
-        let info = reconciler.read().await?;
-        printer.consumer_info(
-            &settings.consumer,
-            info.ok_or_else(|| reconciler.missing(""))?,
-        );
+        let info: Value = reconciler
+            .read()
+            .await?
+            .ok_or_else(|| reconciler.missing(""))?;
+        let durable = ConsumerInfo::deserialize(&info).unwrap_or_default();
+        printer.consumer_info(&settings.consumer, info, &durable);
+        found.push(durable);
     }
+    printer.removal(&Removal::find(reader, whole, &found).await);
     Ok(printer.finish())
+}
+
+/// Records the pipeline in its durables. A failure matters only if the record `has_losses`, of
+/// which runs would go on warning.
+async fn record(connection: &Connection, durables: &[Durable], has_losses: bool) {
+    for Durable { settings, .. } in durables {
+        let durable = &settings.consumer.durable;
+        match changes::record(connection, settings, Authority::Deliberate).await {
+            _ if !has_losses => {}
+            Ok(()) => output::to_stderr(&format!("durable {durable} has recorded the change\n")),
+            Err(error) => output::to_stderr(&format!(
+                "warning: durable {durable} keeps its earlier record: {error}\n"
+            )),
+        }
+    }
 }
 
 /// If the plan of one durable is refused, none is changed.

@@ -4,17 +4,21 @@ use std::process::ExitCode;
 
 use serde_json::{Map, Value, json};
 
+use super::pipeline::{Removal, describe_record};
 use crate::base::text::counted;
 use crate::cli::output::{self, Format};
+use crate::jetstream::api::{ConsumerInfo, RECORD_KEY};
 use crate::nats::{
     Applied, ConsumerPlan, ConsumerSettings, Outcome, Verdict, in_words, named_fields,
 };
+use crate::pipeline::changes::PipelineRecord;
 
 /// Prints the results for one durable, or for those of all partitions.
 pub(super) struct Printer {
     format: Format,
-    /// The JSON of each partition, which makes one document at the end. `None` for one durable.
-    partitions: Option<Map<String, Value>>,
+    has_partitions: bool,
+    /// The JSON document, which is written at the end.
+    document: Map<String, Value>,
     /// The first failure to write.
     written: ExitCode,
 }
@@ -23,7 +27,8 @@ impl Printer {
     pub(super) fn new(format: Format, has_partitions: bool) -> Self {
         Self {
             format,
-            partitions: has_partitions.then(Map::new),
+            has_partitions,
+            document: Map::new(),
             written: ExitCode::SUCCESS,
         }
     }
@@ -58,26 +63,45 @@ impl Printer {
     }
 
     /// Shows the response of the server to `CONSUMER.INFO`.
-    pub(super) fn consumer_info(&mut self, settings: &ConsumerSettings, mut info: Value) {
+    pub(super) fn consumer_info(
+        &mut self,
+        settings: &ConsumerSettings,
+        mut info: Value,
+        durable: &ConsumerInfo,
+    ) {
         if self.format == Format::Text {
-            return self.text(&consumer_info_text(settings, &info));
+            if let Some(Value::Object(metadata)) = info.pointer_mut("/config/metadata") {
+                metadata.remove(RECORD_KEY);
+            }
+            self.text(&consumer_info_text(settings, &info));
+            if !settings.watches() {
+                self.text(&describe_record(durable));
+            }
+            return;
         }
         if let Some(object) = info.as_object_mut() {
             object.insert("stream".into(), json!(settings.stream));
             object.insert("durable".into(), json!(settings.durable));
+            object.insert("record".into(), json!(PipelineRecord::read(durable)));
             // The server leaves the field out unless it is true.
             object.entry("paused").or_insert(Value::Bool(false));
         }
         self.json(settings, info);
     }
 
+    pub(super) fn removal(&mut self, removal: &Removal) {
+        if self.format == Format::Text {
+            return self.text(&removal.text());
+        }
+        let value = json!({ "commands": removal.commands, "consequence": removal.consequence });
+        self.document.insert("removal".into(), value);
+    }
+
     /// Returns whether everything could be written.
     pub(super) fn finish(self) -> ExitCode {
-        match self.partitions {
-            Some(all) if self.format == Format::Json => {
-                output::json_to_stdout(&json!({ "partitions": all }))
-            }
-            Some(_) | None => self.written,
+        match self.format {
+            Format::Json => output::json_to_stdout(&self.document),
+            Format::Text => self.written,
         }
     }
 
@@ -88,9 +112,18 @@ impl Printer {
     }
 
     fn json(&mut self, settings: &ConsumerSettings, value: Value) {
-        match self.partitions.as_mut().zip(settings.partition) {
-            Some((all, partition)) => drop(all.insert(partition.to_string(), value)),
-            None => self.written = output::json_to_stdout(&value),
+        match (settings.partition.filter(|_| self.has_partitions), value) {
+            (Some(partition), value) => {
+                let all = self
+                    .document
+                    .entry("partitions")
+                    .or_insert_with(|| json!({}));
+                if let Value::Object(all) = all {
+                    all.insert(partition.to_string(), value);
+                }
+            }
+            (None, Value::Object(fields)) => self.document = fields,
+            (None, _) => {}
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::base::secret::Secret;
 use crate::base::text::shell_word;
 use crate::cli::{DEFAULT_CONFIG, command};
 use crate::config::Environment;
-use crate::diagnostics::FlagCommands;
+use crate::diagnostics::{FlagCommands, FlagOrigin};
 
 const PROPOSE_FLAG: &str = "propose-columns";
 
@@ -197,12 +197,49 @@ impl CommandLine {
         let mut proposing = self.clone();
         proposing.add(PROPOSE_FLAG, None);
         if !self.can_use(DEFAULT_CONFIG) {
-            let mut names = (2..u16::MAX).map(|number| format!("jetsink-{number}.toml"));
-            proposing.add("output", names.find(|name| self.can_use(name)).as_deref());
+            let name = file_names().find(|name| self.can_use(name));
+            proposing.add("output", name.as_deref());
         }
         FlagCommands {
             run: self.to_string(),
             run_proposal: proposing.to_string(),
+            instruction: self.instruction(),
+        }
+    }
+
+    /// The origin of a pipeline whose flags describe `draft`.
+    pub(super) fn flag_origin(&self, draft: &Draft) -> FlagOrigin {
+        let root = command();
+        let definitions = root.find_subcommand("init").into_iter();
+        let definitions = definitions.flat_map(clap::Command::get_arguments);
+        let accepted: Vec<_> = definitions.filter_map(clap::Arg::get_long).collect();
+        let mut init = Self {
+            subcommand: "init".to_owned(),
+            ..self.clone()
+        };
+        init.arguments.retain(|argument| {
+            argument
+                .name
+                .as_deref()
+                .is_some_and(|name| accepted.contains(&name))
+        });
+        // Other commands give these two flags another meaning.
+        init.remove("format");
+        if let Some(format) = &draft.format {
+            init.add("format", Some(format));
+        }
+        if self.subcommand == "audit" {
+            init.remove("since");
+        }
+        let file = file_names().find(|name| !Path::new(name).exists());
+        let file = file.unwrap_or_default();
+        if file != DEFAULT_CONFIG {
+            init.set("output", &file);
+        }
+        FlagOrigin {
+            derives_durable: draft.is_durable_derived,
+            init: init.to_string(),
+            file,
             instruction: self.instruction(),
         }
     }
@@ -231,6 +268,12 @@ impl fmt::Display for CommandLine {
         }
         Ok(())
     }
+}
+
+/// The names that advice gives a new configuration, the usual one first.
+fn file_names() -> impl Iterator<Item = String> {
+    let numbered = (2..u16::MAX).map(|number| format!("jetsink-{number}.toml"));
+    [DEFAULT_CONFIG.to_owned()].into_iter().chain(numbered)
 }
 
 /// Returns the arguments of a subcommand in their written order.

@@ -41,6 +41,8 @@ pub(in crate::cli) struct Draft {
     pub(in crate::cli) may_lack_columns: bool,
     /// The name of the sink, and its destination. `None` for a watcher.
     sink: Option<(&'static str, Destination)>,
+    /// The value of `--format`.
+    pub(super) format: Option<String>,
     dead_letter: String,
     admin: Option<String>,
     assignments: Vec<Assignment>,
@@ -91,6 +93,7 @@ impl Draft {
             may_lack_columns: false,
             assignments,
             sink: Some((sink, destination)),
+            format: flags.format.clone(),
             dead_letter: dead_letter_subject(flags, stream),
             admin: flags.admin.clone(),
         })
@@ -121,6 +124,7 @@ impl Draft {
             is_backfill: false,
             may_lack_columns: false,
             sink: None,
+            format: None,
             dead_letter: dead_letter_subject(flags, stream),
             admin: flags.admin.clone(),
         })

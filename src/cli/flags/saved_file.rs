@@ -59,6 +59,13 @@ impl SavedFile {
         self.sink_value("columns").is_some()
     }
 
+    /// Whether it has rules that can hide or encrypt values.
+    pub(in crate::cli) fn has_rules(&self) -> bool {
+        ["transform.rules", "encryption.rules"]
+            .into_iter()
+            .any(|path| self.value(path).is_some())
+    }
+
     /// Returns the first reason why the `command` must not run this file.
     pub(in crate::cli) fn job_difference(
         &self,

@@ -8,13 +8,13 @@ use std::time::Duration;
 use futures_util::future::join3;
 use serde::Deserialize as _;
 
+use super::CommandLine;
 use super::draft::{Draft, Start};
 use crate::base::clock::Timestamp;
 use crate::base::error::chain;
 use crate::cli::{EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail};
-use crate::config::Settings;
+use crate::config::{Loaded, Settings};
 use crate::jetstream::api::{ConsumerConfig, ConsumerInfo, StreamConfig, nanoseconds};
-use crate::jetstream::preflight::FetchResult;
 use crate::nats::{
     BindMode, Connection, ConsumerSettings, FactsReader, NatsError, StreamPages,
     find_capturing_stream, stream_configuration, unknown_stream,
@@ -31,8 +31,6 @@ pub(in crate::cli) struct Survey {
     pub(in crate::cli) stream: StreamConfig,
     /// `None` if the durable does not exist yet.
     pub(in crate::cli) durable: Option<ConsumerInfo>,
-    /// Empty unless they were asked for, a derived durable is missing, and the user may list them.
-    pub(in crate::cli) other_consumers: Vec<ConsumerInfo>,
     pub(in crate::cli) dead_letter_subject: String,
     /// The stream that captures that subject.
     pub(in crate::cli) dead_letter_stream: Option<String>,
@@ -93,9 +91,17 @@ impl Draft {
     pub(in crate::cli) fn settings(mut self) -> Result<Settings, ExitCode> {
         let survey = self.survey()?.map_err(|error| error.report())?;
         self.warn_of_shell_syntax();
-        let mut settings = self.for_run().load()?.settings;
+        let mut settings = self.load()?.settings;
         survey.await_missing_dead_letter_stream(&mut settings);
         Ok(settings)
+    }
+
+    /// Loads the pipeline, which then knows that flags describe it.
+    pub(in crate::cli) fn load(&self) -> Result<Loaded, ExitCode> {
+        let mut loaded = self.for_run().load()?;
+        let origin = CommandLine::of_draft(self).flag_origin(self);
+        loaded.settings.location.flags = Some(Box::new(origin));
+        Ok(loaded)
     }
 
     /// Lets a derived durable record the transform's filters, most of which its name does not cover.
@@ -110,20 +116,11 @@ impl Draft {
     /// # Errors
     /// The flags are not valid. The problems have been reported.
     pub(in crate::cli) fn survey(&mut self) -> Result<Result<Survey, SurveyError>, ExitCode> {
-        self.survey_listing(|_| false)
-    }
-
-    /// As [`survey`](Self::survey). `needs_consumers` decides about [`Survey::other_consumers`].
-    pub(in crate::cli) fn survey_listing(
-        &mut self,
-        needs_consumers: fn(&Settings) -> bool,
-    ) -> Result<Result<Survey, SurveyError>, ExitCode> {
         let mut settings = self.for_run().load()?.settings;
-        let lists_consumers = self.is_durable_derived && needs_consumers(&settings);
         let exact_start = self.exact_start();
         let survey = block_on(Box::pin(async {
             let connection = connect(&mut settings, "setup", Arc::new(())).await?;
-            let survey = Survey::read(&connection, &settings, exact_start, lists_consumers).await;
+            let survey = Survey::read(&connection, &settings, exact_start).await;
             connection.close(CLOSE_TIMEOUT).await;
             survey
         }))?;
@@ -220,7 +217,6 @@ impl Survey {
         connection: &Connection,
         settings: &Settings,
         exact_start: Option<Timestamp>,
-        lists_consumers: bool,
     ) -> Result<Self, NatsError> {
         let name = &settings.consumer.stream;
         let only_bind = ConsumerSettings {
@@ -249,16 +245,8 @@ impl Survey {
             }
             None => None,
         };
-        let mut other_consumers = Vec::new();
-        if lists_consumers
-            && facts.durable.found().is_none()
-            && let FetchResult::Found(consumers) = reader.consumers(name).await
-        {
-            other_consumers = consumers;
-        }
         Ok(Self {
             stream,
-            other_consumers,
             durable: facts.durable.found().cloned(),
             dead_letter_subject: subject,
             dead_letter_stream: capturing?.filter(|capturing| capturing != name),

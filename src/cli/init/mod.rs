@@ -24,12 +24,14 @@ use clap::{Arg, Args};
 pub(super) use self::proposal::{ExistingRowFlag, ProposalRequest};
 pub(super) use self::watchers::is_turned_off;
 use super::flags::{
-    EXIT_USAGE, FormatFlag, PipelineFlags, Secrets, Survey, SurveyError, Text, shell_word,
+    Draft, EXIT_USAGE, FormatFlag, PipelineFlags, Secrets, Survey, SurveyError, Text, shell_word,
     variables_alone,
 };
-use super::{DEFAULT_CONFIG, Done, fail, heading, output};
+use super::{DEFAULT_CONFIG, Done, fail, heading, output, with_connection};
 use crate::base::error::chain;
 use crate::jetstream::preflight::{never_exhausts, unwatchable};
+use crate::nats::FactsReader;
+use crate::pipeline::changes::review_start;
 
 #[derive(Debug, Args)]
 #[command(
@@ -162,7 +164,12 @@ fn write_one_file(arguments: &Arguments) -> Done {
                 warn_of_obstacles(&survey, durable);
                 false
             }
-            None => survey.dead_letter_stream.is_some(),
+            None => {
+                if survey.durable.is_none() {
+                    warn_of_new_durable(&draft)?;
+                }
+                survey.dead_letter_stream.is_some()
+            }
         },
         // A file is often written before its server can be reached.
         Err(SurveyError::Server(error)) if !arguments.propose_columns => {
@@ -226,6 +233,16 @@ pub(super) fn save(out: &Path, text: &Text) -> Result<(), ExitCode> {
     if let Some(advice) = loaded.settings.sink.search_advice() {
         output::to_stderr(&format!("{advice}\n"));
     }
+    Ok(())
+}
+
+fn warn_of_new_durable(draft: &Draft) -> Result<(), ExitCode> {
+    let settings = draft.load()?.settings;
+    let findings = with_connection(&settings, "setup", async |connection| {
+        let reader = FactsReader::new(connection, settings.connection.request_timeout);
+        review_start(&reader, &settings).await
+    })?;
+    findings.iter().for_each(output::warn_of);
     Ok(())
 }
 

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `without_file`, `directory` | prepare the pipeline of `--to`, and run those of a directory |
 //! | `proposal/` | `--propose-columns`: saves a file with proposed columns, and runs it |
-//! | `earlier_durables` | warns before a changed line sends the stream again |
+//! | `review` | warns of a changed set-up before anything is written, and lets a terminal wait |
 //! | `dlq_init` | creates the missing streams for dead letters |
 //! | `backfill` | the flags, the summary and the exit code of a backfill |
 //! | `display` | chooses between the log and the view for a terminal, and keeps the progress current |
@@ -13,8 +13,8 @@ mod backfill;
 mod directory;
 mod display;
 mod dlq_init;
-mod earlier_durables;
 mod proposal;
+mod review;
 mod without_file;
 
 use clap::{ArgGroup, Args};
@@ -43,6 +43,9 @@ pub(super) struct Arguments {
     /// init does
     #[arg(long)]
     dlq_init: bool,
+    /// `--propose-columns` has just saved the file, so no person stands behind what it lacks.
+    #[arg(long, hide = true, requires = "config")]
+    fresh_proposal: bool,
     #[command(flatten)]
     proposal: ProposalFlags,
     #[command(flatten)]
@@ -103,12 +106,16 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         ));
     }
     loaded.settings.consumer.apply |= arguments.apply;
+    loaded.settings.location.is_fresh_proposal = arguments.fresh_proposal;
     // The advisory stream must capture all partitions, even if a backfill runs only one.
     let all_partitions = loaded.settings.clone();
     if until.is_some() {
         loaded.settings.require_sink("a backfill").map_err(refuse)?;
         let chosen = arguments.partition.choose(loaded.settings, "a backfill");
         loaded.settings = chosen.map_err(|error| error.report())?;
+    }
+    if file.is_some() && output::can_ask() {
+        review::before_start(vec![&mut loaded.settings])?;
     }
     let display = RunDisplay::new(&[&loaded], list_command);
     let mut preparation = Preparation::default();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::{display, dlq_init, earlier_durables};
+use super::{display, dlq_init, review};
 use crate::cli::flags::{Draft, Survey, shell_word};
 use crate::cli::standard_output::stop_with_reader;
 use crate::cli::{EXIT_CONFIG, block_on, fail, output};
@@ -42,11 +42,9 @@ pub(super) fn prepare(
     mut draft: Draft,
     creates_streams: bool,
 ) -> Result<(Loaded, Option<String>), ExitCode> {
-    let lists_consumers = earlier_durables::has_lasting_effects;
-    let survey = draft.survey_listing(lists_consumers)?;
-    let mut survey = survey.map_err(|error| error.report())?;
-    let mut loaded = draft.for_run().load()?;
-    earlier_durables::warn(&loaded.settings, &survey.other_consumers);
+    let mut survey = draft.survey()?.map_err(|error| error.report())?;
+    let mut loaded = draft.load()?;
+    review::before_start(vec![&mut loaded.settings])?;
     draft.record_filter(&mut loaded.settings);
     if creates_streams {
         dlq_init::for_flags(&loaded.settings)?;

@@ -94,8 +94,14 @@ impl Reloader {
             check_reload(&in_use, &loaded.settings)?;
             Ok::<_, ReloadError>(loaded)
         });
-        let loaded = loaded.await??;
-        take_reloadable(&mut self.current.lock(), &loaded.settings);
+        let mut loaded = loaded.await??;
+        let mut current = self.current.lock();
+        take_reloadable(&mut current, &loaded.settings);
+        // A partition starts without the warnings of the configuration, and would take all for new.
+        let known = std::mem::replace(&mut current.warnings, loaded.settings.warnings.clone());
+        drop(current);
+        let warnings = &mut loaded.settings.warnings;
+        warnings.retain(|warning| !known.contains(warning));
         self.latest.send_replace(Arc::new(loaded));
         info!("SIGHUP: the new configuration is valid, and goes to all partitions");
         Ok(())

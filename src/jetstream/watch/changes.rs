@@ -230,10 +230,12 @@ pub(super) fn report_paused(latest: &StreamSnapshot, before: bool, report: &mut 
     }
 }
 
-/// The configuration without what the server writes into it, for instance at a pause.
+/// The configuration without what jetsink writes into it, or the server, for instance at a pause.
 fn user_configuration(durable: &ConsumerInfo) -> ConsumerConfig {
     let mut config = durable.config.clone();
-    config.metadata.retain(|key, _| !key.starts_with("_nats."));
+    config
+        .metadata
+        .retain(|key, _| !(key.starts_with("_nats.") || key.starts_with("jetsink.")));
     config
 }
 

@@ -61,6 +61,8 @@ pub struct AdvisoryReader {
     /// Whether the pipeline is a watcher: the durable belongs to an application, so advisories are
     /// the only input.
     pub(super) watches: bool,
+    /// Whether the reader's durable gets the mark that the pipeline's durable has existed.
+    pub(super) is_marking: bool,
     /// Reads the messages that the advisories name.
     pub(super) stream_reader: StreamReader,
     pub(super) to_runner: mpsc::Sender<Received>,
@@ -107,6 +109,7 @@ impl AdvisoryReader {
             settings: settings.clone(),
             may_create,
             watches: false,
+            is_marking: false,
             stream_reader,
             to_runner,
             sink,
@@ -116,6 +119,11 @@ impl AdvisoryReader {
 
     pub(crate) const fn for_watcher(mut self, watches: bool) -> Self {
         self.watches = watches;
+        self
+    }
+
+    pub(crate) const fn marking(mut self, is_marking: bool) -> Self {
+        self.is_marking = is_marking;
         self
     }
 
@@ -183,6 +191,17 @@ impl AdvisoryReader {
             Err(error) => return Err(error.into()),
         };
         let advisories = self.bind(stream).await?;
+        // The mark must not delay the reading, and a short backfill must not end before it.
+        let marking = self.mark(&advisories);
+        let mut reading = Box::pin(self.read_bound(&advisories));
+        tokio::select! {
+            biased;
+            () = marking => reading.await,
+            result = &mut reading => result,
+        }
+    }
+
+    async fn read_bound(&self, advisories: &BoundConsumer) -> Result<String, ReadFailure> {
         *self.state.bound_before.lock() = Some(advisories.stream_created());
         for warning in &advisories.warnings {
             warn!(
@@ -203,7 +222,7 @@ impl AdvisoryReader {
         };
         let (_unused_sender, given_up) = mpsc::channel(1);
         // This source survives malformed messages, whose delivery ends the connection.
-        let mut source = IsolatingSource::open(&advisories, pulls, given_up).await?;
+        let mut source = IsolatingSource::open(advisories, pulls, given_up).await?;
         source.lengthen_quiet_pulls(QUIET_PULL_LIFETIME);
         info!(
             stream = advisories.names.stream,
@@ -214,10 +233,10 @@ impl AdvisoryReader {
         self.set_bound_metric(true);
         self.note_problem(None);
         // Only before the first pull is the durable still where the last run left it.
-        self.report_backlog(&advisories).await;
+        self.report_backlog(advisories).await;
         tokio::select! {
-            failure = self.read_all(&advisories, source, budget) => Ok(failure),
-            never = self.watch_backlog(&advisories) => match never {},
+            failure = self.read_all(advisories, source, budget) => Ok(failure),
+            never = self.watch_backlog(advisories) => match never {},
         }
     }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use tracing::info;
 
 use crate::base::subject::without_partition;
-use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds, version};
+use crate::jetstream::api::{ConsumerInfo, RECORD_KEY, StreamInfo, nanoseconds, version};
 use crate::jetstream::preflight::{
     IMPOSED_REMEDY, ack_all_needs_own_api, ack_all_refused, imposed_threshold, judge_ack_all,
     unwatchable, vanished_durable, waiting_work_queue,
@@ -20,6 +20,7 @@ use crate::nats::durable::drift::differences;
 use crate::nats::durable::fields::{new_configuration, server_policy};
 use crate::nats::durable::guard::Guard;
 use crate::nats::durable::limits::send_new;
+use crate::nats::durable::metadata;
 use crate::nats::durable::namesake::refuse_name_collision;
 use crate::nats::durable::reconcile::reconcile_at_start;
 use crate::nats::durable::sole_client::refuse_other_client;
@@ -386,7 +387,13 @@ pub(super) async fn create(
     settings: &ConsumerSettings,
     wanted_ack_pending: usize,
 ) -> Result<ConsumerInfo, ApiError> {
-    let mut config = new_configuration(settings, wanted_ack_pending).into();
+    let mut config = new_configuration(settings, wanted_ack_pending);
+    if let Some(record) = &settings.record
+        && connection.has_room_for(record)
+    {
+        metadata::insert(&mut config, RECORD_KEY, record);
+    }
+    let mut config = config.into();
     // Without the action the server would change a durable that somebody else has created meanwhile
     // (measured with 2.15). Servers of 2.9 do not know the action, so there this can still happen.
     send_new(&connection.api, settings, &mut config, "create").await

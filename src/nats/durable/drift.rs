@@ -4,7 +4,7 @@ use crate::jetstream::api::ConsumerConfig;
 use crate::nats::durable::fields::{Field, PINNED_CLIENT, compare};
 use crate::nats::settings::{ConsumerSettings, HeadersOnly};
 
-/// All differences between the durable and the file, as `field: the server has …, the file says …`.
+/// All differences between the durable and the file, as `field: the server has …, the configuration says …`.
 pub(in crate::nats) fn differences(
     settings: &ConsumerSettings,
     config: &ConsumerConfig,
@@ -25,7 +25,7 @@ pub(in crate::nats) fn differences(
             && compared.field != Field::InactiveThreshold
         {
             problems.push(format!(
-                "{}: the server has {}, the file says {file}",
+                "{}: the server has {}, the configuration says {file}",
                 compared.name, compared.server
             ));
         }
@@ -50,7 +50,7 @@ pub(super) fn unusable(
     if config.ack_policy != settings.ack_policy.as_str() {
         let (server, file) = (&config.ack_policy, settings.ack_policy.as_str());
         let why = format!(
-            "the server has {server}, the file says {file}, and it cannot be changed: create another durable"
+            "the server has {server}, the configuration says {file}, and it cannot be changed: create another durable"
         );
         problems.push(("ack_policy", why));
     }
@@ -64,7 +64,7 @@ pub(super) fn unusable(
             problems.push(("headers_only", why.into()));
         }
         (false, true) => {
-            let why = "the server delivers payloads, the file expects none";
+            let why = "the server delivers payloads, the configuration expects none";
             problems.push(("headers_only", why.into()));
         }
         (true, true) | (false, false) => {}

@@ -1,18 +1,17 @@
 //! Notices commands that derive the same durable, although they skip different messages.
 
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 use crate::jetstream::api::ConsumerConfig;
+use crate::nats::durable::metadata;
 use crate::nats::settings::ConsumerSettings;
 
 const METADATA_KEY: &str = "jetsink.filter_hash";
 
-/// Adds the hash to the configuration of a new durable. Servers before 2.10 ignore metadata.
+/// Adds the hash to the configuration of a new durable.
 pub(super) fn record(settings: &ConsumerSettings, config: &mut Map<String, Value>) {
-    if let Some(hash) = &settings.filter_hash
-        && let Value::Object(metadata) = config.entry("metadata").or_insert_with(|| json!({}))
-    {
-        metadata.insert(METADATA_KEY.to_owned(), json!(hash));
+    if let Some(hash) = &settings.filter_hash {
+        metadata::insert(config, METADATA_KEY, hash);
     }
 }
 

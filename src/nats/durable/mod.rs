@@ -11,6 +11,7 @@ mod filters;
 pub(super) mod guard;
 mod high_water_mark;
 pub(super) mod limits;
+pub(super) mod metadata;
 pub(super) mod namesake;
 pub(super) mod plan;
 mod quorum;

@@ -20,7 +20,7 @@ use crate::jetstream::preflight::{
     DeadLetterFacts, Facts, FetchResult, NoJetStream, Outcome, Plan, ServerFacts, Trial,
     refused_by_server,
 };
-use crate::nats::advisories::names::advisory_subjects;
+use crate::nats::advisories::names::{advisory_durable, advisory_subjects};
 use crate::nats::client::connect::Connection;
 use crate::nats::durable::bind::refuse_what_old_server_ignores;
 use crate::nats::durable::drift::differences;
@@ -275,7 +275,7 @@ impl FactsReader {
         to_fetch_result(self.call(operation, request).await)
     }
 
-    async fn stream(&self, name: &str) -> FetchResult<StreamInfo> {
+    pub(crate) async fn stream(&self, name: &str) -> FetchResult<StreamInfo> {
         self.fetch(&format!("STREAM.INFO.{name}"), &Value::Null)
             .await
     }
@@ -384,6 +384,24 @@ impl FactsReader {
             }
         };
         DeadLetterFacts { capturing, stream }
+    }
+
+    /// The stream that captures the advisories of a durable, and the consumer that reads them there.
+    /// `configured` is the setting `advisory_stream`.
+    pub(crate) async fn advisory_reader(
+        &self,
+        configured: Option<&str>,
+        (stream, durable): (&str, &str),
+    ) -> Option<(String, ConsumerInfo)> {
+        let [exhausted, _] = advisory_subjects(stream, durable);
+        let advisories = match configured {
+            Some(name) => name.to_owned(),
+            None => self.capturing(&exhausted).await.found()?.first()?.clone(),
+        };
+        let reader = self
+            .consumer(&advisories, &advisory_durable(stream, durable))
+            .await;
+        Some((advisories, reader.found()?.clone()))
     }
 
     /// The streams that capture the advisories, and the durable that reads them.

@@ -24,6 +24,7 @@ use crate::nats::{Connection, replayed};
 use crate::operations::pacer::Pacer;
 use crate::operations::progress::{PhaseGuard, ProgressReporter};
 use crate::operations::replay::{OpenReplay, ReplayPurpose, order_warning};
+use crate::pipeline::changes::find_change;
 use crate::runner::{Added, Replay};
 use crate::sinks::ReadBackError;
 use crate::stages::authenticity::Authenticity;
@@ -152,6 +153,8 @@ impl PipelinePlan {
             catch_up = AlreadyStoredMessages::compare(sink, &contents, &mut warnings).await?;
         }
         warnings.extend(order_warning(&settings, "a restore"));
+        let change = Box::pin(find_change(connection, whole)).await;
+        warnings.extend(change.map(|change| change.to_string()));
         let age = archived_stream.age(summary, table);
         Ok(Self {
             settings,

@@ -83,7 +83,7 @@ pub struct ElasticsearchSettings {
     /// lower case. Required.
     /// Example: `"orders-{timestamp:%Y.%m}"`.
     #[serde(skip_serializing_if = "Template::is_empty")]
-    pub(super) index: Template,
+    pub(in crate::sinks) index: Template,
     /// Create an index that does not exist. With `false`, its messages wait.
     pub(super) create_index: bool,
     /// A field path or expression for the `_id`: a newer message replaces the document of an older

@@ -35,7 +35,7 @@ pub struct ExecSettings {
     /// The program and its arguments. No shell reads them. A program without a slash is searched
     /// in `PATH`. Required. Example: `["python3", "/etc/jetsink/dbapi.py", "orders.db"]`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(super) command: Vec<String>,
+    pub(in crate::sinks) command: Vec<String>,
     /// Run `command` once for each message, with the payload on its standard input, instead of
     /// keeping it running as a plug-in.
     pub(in crate::sinks) each_message: bool,

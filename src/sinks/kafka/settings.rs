@@ -42,7 +42,7 @@ pub struct KafkaSettings {
     pub(super) brokers: String,
     /// The topic, as a template. It must exist. Required. Example: `"shop.{tokens[0]}"`.
     #[serde(skip_serializing_if = "Template::is_empty")]
-    pub(super) topic: Template,
+    pub(in crate::sinks) topic: Template,
     /// The key, as a template. Records with the same key share a partition, and keep their
     /// order when writes fail. Not set: records have no key, and spread over the partitions. Example: `"{subject}"`.
     pub(super) key: Option<Template>,

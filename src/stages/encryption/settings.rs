@@ -251,6 +251,12 @@ impl EncryptionSettings {
         self.rules.iter().map(|rule| &rule.subject)
     }
 
+    /// The subject of each rule, and whether the rule is an exemption.
+    pub(crate) fn subjects_and_exemptions(&self) -> impl Iterator<Item = (&SubjectPattern, bool)> {
+        let rules = self.rules.iter();
+        rules.map(|rule| (&rule.subject, rule.method.is_none()))
+    }
+
     /// Makes the rules encrypt with throwaway keys, so that commands that only preview the output
     /// need no key files.
     pub(crate) const fn use_dummy_keys(&mut self) {

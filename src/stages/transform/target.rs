@@ -54,6 +54,11 @@ impl EditTarget {
         Ok(Self::Header(name.to_ascii_lowercase()))
     }
 
+    /// Returns whether the target lies in the body, and has no `..name`.
+    pub(super) fn is_at_fixed_depth(&self) -> bool {
+        matches!(self, Self::Body(steps) if !steps.iter().any(EditStep::is_at_any_depth))
+    }
+
     /// Returns whether the targets can select the same value, or one target a value within the
     /// other.
     pub(super) fn overlaps(&self, other: &Self) -> bool {

@@ -2,6 +2,8 @@
 //! patterns with the stream's subjects and the consumer's filters. [`SubjectWatch`] counts the
 //! matches in a sample of the actual messages.
 
+use std::collections::BTreeSet;
+
 use super::counter::{MatchCounter, MatchKind, MatchReport, Sampler};
 use super::flaws::{Flaw, FlawKind};
 use super::settings::RuleContext;
@@ -129,6 +131,15 @@ impl ReachableSubjects {
             return Vec::new();
         }
         narrowest
+    }
+
+    /// The patterns that together match every reachable subject, and no other.
+    pub(in crate::stages) fn patterns(&self) -> BTreeSet<SubjectPattern> {
+        let set = |list: &[SubjectPattern]| match list {
+            [] => BTreeSet::from([SubjectPattern::everything()]),
+            list => list.iter().cloned().collect(),
+        };
+        SubjectPattern::intersections(&set(&self.captured), &set(&self.filters))
     }
 
     /// Whether every message that reaches the stages matches the pattern.

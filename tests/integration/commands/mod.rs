@@ -14,4 +14,4 @@ mod input_files;
 mod message_tools;
 mod protobuf_columns;
 mod restore;
-mod run;
+pub(crate) mod run;

@@ -94,7 +94,7 @@ async fn a_new_rule_covers_waiting_messages_and_keys_rotate() {
     );
     let with_both = keys.decrypt("--key a.key --key b.key --raw", second).await;
     assert_eq!(with_both.assert_success().text(), body(3));
-    reload(&daemon, &plain, "payloads are now stored in plain text").await;
+    reload(&daemon, &plain, "no longer encrypted").await;
 }
 
 #[tokio::test]

@@ -24,6 +24,8 @@ pub(crate) struct Mysql {
 }
 
 impl Mysql {
+    pub(crate) const PASSWORD: &str = PASSWORD;
+
     /// Creates a new server and starts it.
     pub(crate) async fn start() -> Self {
         let mut server = Self {

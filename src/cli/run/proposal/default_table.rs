@@ -10,11 +10,12 @@ use crate::base::input::Input;
 use crate::base::text::shell_word;
 use crate::cli::columns::{self, addition};
 use crate::cli::flags::{Draft, SavedFile, Survey};
-use crate::cli::{EXIT_CONFIG, fail, output};
+use crate::cli::{EXIT_CONFIG, fail, output, with_connection};
 use crate::config::Settings;
 use crate::operations::columns::{
     AdditionPlan, ConfigEdit, DEFAULT_SAMPLE_SIZE, has_builtin_columns,
 };
+use crate::pipeline::changes::find_change;
 
 const NO_FIELDS: &str = "the table exists and keeps each payload as JSON, and no message in the stream shows a field for a \
     column. Save the flags with jetsink init, and name the fields, as in: jetsink columns --add id:integer=payload.id";
@@ -82,11 +83,23 @@ fn show_plan(request: &ProposalFlags, settings: &Settings) -> Result<AdditionPla
         return Err(fail(EXIT_CONFIG, NO_FIELDS));
     }
     addition::require_no_daemon(settings)?;
+    refuse_exposure(settings)?;
     output::to_stderr(
         "The table has each payload as JSON, so jetsink extends it with the steps of jetsink columns --add.\n",
     );
     addition::show(&plan, settings, request.will_ask())?;
     Ok(plan)
+}
+
+/// The fill reads the original messages, so flags without the pipeline's masks would expose them.
+fn refuse_exposure(settings: &Settings) -> Result<(), ExitCode> {
+    let change = with_connection(settings, "columns", async |connection| {
+        find_change(connection, settings).await
+    })?;
+    match change.filter(|change| change.losses.has_protection()) {
+        Some(change) => Err(fail(EXIT_CONFIG, &change.refusal())),
+        None => Ok(()),
+    }
 }
 
 fn add_columns(

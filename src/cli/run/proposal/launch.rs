@@ -15,6 +15,7 @@ use crate::pipeline::Until;
 /// Returns only if that fails, which has been reported.
 pub(super) fn run_file(
     path: &Path,
+    is_fresh: bool,
     draft: &Draft,
     until: Option<Until>,
     arguments: &Arguments,
@@ -24,6 +25,7 @@ pub(super) fn run_file(
             let mut command = Command::new(program);
             command.arg0(std::env::args_os().next().unwrap_or_default());
             command.args(["run", "--dlq-init", "--config"]).arg(path);
+            command.args(is_fresh.then_some("--fresh-proposal"));
             command
                 .args(until.map(end_flag))
                 .args(arguments.partition.word());

@@ -22,8 +22,10 @@ use super::Arguments;
 use crate::base::text::{on_one_line, shell_word};
 use crate::cli::flags::{Draft, EXIT_USAGE, SavedFile};
 use crate::cli::init::ExistingRowFlag;
-use crate::cli::{ConfigFile, DEFAULT_CONFIG, Done, EXIT_CONFIG, columns, fail, output};
+use crate::cli::{ConfigFile, DEFAULT_CONFIG, Done, EXIT_CONFIG, columns, fail, output, report};
+use crate::config::{self, Environment};
 use crate::pipeline::Until;
+use crate::pipeline::changes::Losses;
 
 #[derive(Debug, Args)]
 pub(super) struct ProposalFlags {
@@ -79,12 +81,13 @@ pub(super) fn run(arguments: &Arguments, until: Option<Until>) -> Done {
         draft.ok_or_else(|| fail(EXIT_USAGE, "--propose-columns needs --stream and --to"))?;
     draft.may_lack_columns = true;
     draft.is_backfill = until.is_some();
-    if path.symlink_metadata().is_ok() {
-        continue_with_saved_file(request, &mut draft)?;
-    } else {
+    let is_fresh = path.symlink_metadata().is_err();
+    if is_fresh {
         new_file::save(request, &flags, &mut draft)?;
+    } else {
+        continue_with_saved_file(request, &mut draft)?;
     }
-    Err(launch::run_file(path, &draft, until, arguments))
+    Err(launch::run_file(path, is_fresh, &draft, until, arguments))
 }
 
 /// Refuses the file if it is that of another job. Otherwise says that the file decides.
@@ -110,6 +113,9 @@ fn continue_with_saved_file(request: &ProposalFlags, draft: &mut Draft) -> Resul
         );
         return Err(fail(EXIT_CONFIG, &text));
     }
+    if command.has_rules() {
+        require_protection(path, draft)?;
+    }
     output::to_stderr(&format!(
         "Running {name}, which exists; its columns are not proposed again.\n"
     ));
@@ -125,4 +131,25 @@ fn continue_with_saved_file(request: &ProposalFlags, draft: &mut Draft) -> Resul
         default_table::continue_with(request, draft, &saved)?;
     }
     Ok(())
+}
+
+/// Refuses flags that hide or encrypt something which the saved file would store in plain text.
+fn require_protection(path: &Path, draft: &Draft) -> Result<(), ExitCode> {
+    let flags = draft.for_run().load()?.settings;
+    let mut environment = Environment::of_process();
+    environment.change(draft.variables_for_file());
+    let file = config::load(path, &environment).map_err(|error| {
+        report(&error);
+        ExitCode::from(EXIT_CONFIG)
+    })?;
+    let Some(exposed) = Losses::of_protection(&flags, &file.settings) else {
+        return Ok(());
+    };
+    let name = shell_word(&path.to_string_lossy());
+    let text = format!(
+        "{name} exists, and would run instead of the flags, but it lacks their protection ({exposed}). Nothing was \
+         written. Add the rules to [transform] or [encryption] in that file. If it lacks them on purpose, remove them \
+         from the flags"
+    );
+    Err(fail(EXIT_CONFIG, &text))
 }

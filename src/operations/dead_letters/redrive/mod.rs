@@ -21,12 +21,12 @@ mod lock;
 mod message;
 #[cfg(test)]
 mod model_test;
-mod order_warnings;
 mod overwrites;
 mod pacing;
 mod pass;
 mod pipeline;
 mod pipeline_redrive;
+mod pipeline_warnings;
 mod publish;
 mod recipients;
 mod remaining;
@@ -49,12 +49,12 @@ pub(crate) use self::forecast::{Prediction, forecast};
 pub(crate) use self::lock::Locking;
 use self::lock::RedriveLock;
 pub(crate) use self::message::{DEFAULT_MAX_REDRIVES, PublishOptions};
-use self::order_warnings::OrderWarnings;
 use self::overwrites::{OverwriteChecks, survey};
 pub(crate) use self::pass::RedriveCounts;
 use self::pass::RedrivePass;
 use self::pipeline::ThroughPipeline;
 pub(crate) use self::pipeline::longest_write_timeout;
+use self::pipeline_warnings::PipelineWarnings;
 use self::publish::CopyPublisher;
 pub(crate) use self::remaining::RemainingLetters;
 pub(crate) use self::safety::{Safety, SafetyCounts};
@@ -113,7 +113,7 @@ pub(crate) struct RedrivePlan {
     publisher: Option<Box<CopyPublisher>>,
     /// The letters that were counted for the operator's confirmation, if there was one.
     inspected: Option<PreviewedLetters>,
-    order_warnings: OrderWarnings,
+    pipeline_warnings: PipelineWarnings,
 }
 
 /// How a redrive ended.
@@ -247,7 +247,7 @@ impl RedrivePlan {
             {
                 continue;
             }
-            self.order_warnings.check(session, &letter.summary);
+            self.pipeline_warnings.check(session, &letter.summary).await;
             durables.add(&letter.summary);
             inspected.insert(&letter);
         }
@@ -327,7 +327,7 @@ impl RedrivePlan {
         let Self {
             request,
             publisher,
-            order_warnings,
+            pipeline_warnings,
             ..
         } = self;
         let mut letters = LetterReader::chosen(&request.chosen, session).await?;
@@ -344,7 +344,7 @@ impl RedrivePlan {
             safety: Safety::Safe,
             safety_counts: SafetyCounts::default(),
             durables: CountsByDurable::default(),
-            order_warnings,
+            pipeline_warnings,
         };
         let mut survey_tally = None;
         if pass.overwrites.needs_order() {
@@ -431,9 +431,9 @@ impl RedriveRequest {
         };
         Ok(RedrivePlan {
             request: self,
+            pipeline_warnings: PipelineWarnings::new(publisher.is_none()),
             publisher,
             inspected: None,
-            order_warnings: OrderWarnings::default(),
         })
     }
 
@@ -462,7 +462,9 @@ impl RedriveRequest {
             }
             selected.insert(letter.sequence);
             pass.safety = Safety::Safe;
-            pass.order_warnings.check(pass.session, &letter.summary);
+            pass.pipeline_warnings
+                .check(pass.session, &letter.summary)
+                .await;
             let destination = match sender.redrive(pass, (letter.clone(), message)).await {
                 Err(DlqError::Stalled(cause)) => {
                     let unsent = count_unsent(pass.session, letters, self.limit - sent).await?;

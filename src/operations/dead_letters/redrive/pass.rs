@@ -8,8 +8,8 @@ use tokio::time::Instant;
 
 use super::failed_letters::FailedLetters;
 use super::lock::RedriveLock;
-use super::order_warnings::OrderWarnings;
 use super::overwrites::{OverwriteChecks, OverwriteVerdict};
+use super::pipeline_warnings::PipelineWarnings;
 use super::verdicts::VerdictCounts;
 use super::{Prediction, RedriveDestination, RedriveRequest, Safety, SafetyCounts, edit};
 use crate::base::clock::{Clock as _, SystemClock};
@@ -75,7 +75,7 @@ pub(super) struct RedrivePass<'a> {
     pub(super) safety_counts: SafetyCounts,
     /// The confirmed messages, or those that a dry run would send, counted by durable.
     pub(super) durables: CountsByDurable,
-    pub(super) order_warnings: OrderWarnings,
+    pub(super) pipeline_warnings: PipelineWarnings,
 }
 
 /// A dead letter whose message is on its way.

@@ -312,6 +312,10 @@ impl<S: SqlSettings + Clone> SqlSink for S {
     }
 
     /// A sink has a connection for each table, or a single one if it has a ledger.
+    fn table_name(&self) -> String {
+        self.table().shown_name().clone()
+    }
+
     fn connections(&self) -> SinkConnections {
         let table = self.table();
         let count = match (table.ledger(), table.of_parents()) {

@@ -9,7 +9,7 @@ use crate::support::{
 };
 
 /// Starts three nodes. Returns two of them, and a sandbox with the third.
-async fn cluster(kind: ServerKind) -> (Vec<Server>, Sandbox) {
+pub(crate) async fn cluster(kind: ServerKind) -> (Vec<Server>, Sandbox) {
     let ports = [free_port(), free_port(), free_port()];
     let routes = ports
         .map(|port| format!("\"nats://127.0.0.1:{port}\""))

@@ -64,11 +64,11 @@ async fn so_is_what_only_a_new_durable_could_get() {
         .set("consumer.start_time", "2026-01-01T00:00:00Z");
     let log = Daemon::start(&settings, &[]).refuses().await;
     for difference in [
-        "metadata.team: the server has \"sales\", the file says \"billing\"",
-        "metadata.tier: the server has nothing, the file says \"one\"",
-        "max_waiting: the server has 512, the file says 64",
-        "storage: the server has file, the file says memory",
-        "deliver_policy: the server has all, the file says start at 2026-01-01T00:00:00.000000000Z",
+        "metadata.team: the server has \"sales\", the configuration says \"billing\"",
+        "metadata.tier: the server has nothing, the configuration says \"one\"",
+        "max_waiting: the server has 512, the configuration says 64",
+        "storage: the server has file, the configuration says memory",
+        "deliver_policy: the server has all, the configuration says start at 2026-01-01T00:00:00.000000000Z",
     ] {
         let logged = log.replace('\\', "");
         assert!(

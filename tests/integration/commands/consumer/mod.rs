@@ -2,7 +2,7 @@
 
 mod apply;
 mod changed;
-mod cluster;
+pub(super) mod cluster;
 mod create;
 mod documented;
 mod existing;

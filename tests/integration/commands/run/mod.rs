@@ -3,6 +3,7 @@
 mod advice;
 mod backfill;
 mod changed_lines;
+pub(crate) mod changes;
 mod closed_sink;
 mod destinations;
 mod directory;

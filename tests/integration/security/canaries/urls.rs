@@ -166,3 +166,30 @@ async fn an_endpoint_that_quotes_its_url_in_a_refusal() {
     );
     assert_silent(&mut daemon, &settings).await;
 }
+
+#[tokio::test]
+async fn no_secret_reaches_the_record_in_the_durable() {
+    let rig = Rig::start().await;
+    let mut sinks = urls("127.0.0.1:1");
+    sinks.push(("exec", String::new()));
+    for (number, (sink, url)) in sinks.into_iter().enumerate() {
+        // Only a derived name gets a digest of the address.
+        let durable = format!("{sink}-{number:012}");
+        let mut settings = settings(&rig, sink, &url);
+        if sink == "exec" {
+            let command = vec!["KEY=CANARY", "--token", "CANARY"];
+            settings
+                .unset("sink.exec.url")
+                .set("sink.exec.command", command);
+        }
+        let rule = "[{ when = 'headers.Key == \"CANARY\"', set.'payload.a?' = '\"CANARY\"' }]";
+        settings
+            .set("transform.rules", rule.parse::<toml::Value>().unwrap())
+            .set("consumer.durable", durable.as_str());
+        let apply = Jetsink::line("consumer apply --yes").env("MADE_UP_KEY", CANARY);
+        apply.run_with(&settings).await.assert_success();
+        let config = rig.client.consumer_info("SRC", &durable).await["config"].to_string();
+        assert!(config.contains("payload.a"), "{config}");
+        assert!(!config.to_uppercase().contains(CANARY), "{config}");
+    }
+}

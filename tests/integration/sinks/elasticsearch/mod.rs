@@ -150,6 +150,7 @@ async fn run_all_parts(mut server: SearchServer, api: &Api) {
         types::come_from_the_component_template(api),
         types::times_and_dotted_names(api),
         the_example_of_the_guide(api),
+        meets_each_change(api),
         types::each_payload_can_be_searched_in_a_new_index(api),
         types::batches_that_bring_a_new_field_at_once_are_all_stored(api),
         network::hosted_services(api),
@@ -162,6 +163,12 @@ async fn run_all_parts(mut server: SearchServer, api: &Api) {
     failed.extend(run(parts![networked]).await);
     failed.extend(run(parts![kills::store_each_message_once(&mut server, api)]).await);
     assert!(failed.is_empty(), "{failed:#?}");
+}
+
+async fn meets_each_change(api: &Api) {
+    let url = api.url.replacen("http", "elasticsearch", 1);
+    let to = |index: &str| format!("--to {url}/{index}");
+    crate::commands::run::changes::sinks::try_row("elasticsearch", to).await;
 }
 
 async fn the_example_of_the_guide(api: &Api) {

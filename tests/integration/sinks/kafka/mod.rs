@@ -26,6 +26,7 @@ use jetsink::sinks::{DestinationCheck, OpenError};
 use jetsink::testing::conformance::{self, large_message, message};
 
 use self::parts::{Parts, in_parallel};
+use crate::commands::run::changes;
 use crate::servers::{Isolation, Kafka, KafkaClient};
 use crate::support::{Settings, eventually};
 
@@ -49,6 +50,7 @@ pub(crate) async fn with_a_broker() {
     let overtaken = |transactional| order::a_refused_batch_is_not_overtaken(client, transactional);
     in_parallel!(
         deleted::run(client, parts),
+        parts.run("changed set-up", meets_each_change(client)),
         parts.run(
             "redrive",
             order::a_redrive_keeps_an_old_message_only_for_a_compacted_topic(client)
@@ -69,6 +71,14 @@ pub(crate) async fn with_a_broker() {
         .run("key order", order::through_restarts(&mut kafka))
         .await;
     parts.assert_passed();
+}
+
+async fn meets_each_change(client: KafkaClient) {
+    for topic in changes::sinks::names() {
+        client.create_topic(&topic, 1, &[]).await;
+    }
+    let brokers = client.brokers();
+    changes::sinks::try_row("kafka", |topic| format!("--to kafka://{brokers}/{topic}")).await;
 }
 
 /// Loads a configuration with these lines in `[sink.kafka]`.

@@ -1,0 +1,83 @@
+//! Writes jetsink's own entries into the metadata of a consumer.
+//!
+//! The server can only replace the whole configuration, and the consumer then takes on the limits
+//! that its stream has got meanwhile. An inactive threshold would delete it, so an update has
+//! conditions (adr/0041).
+
+use futures_util::future::try_join;
+use serde_json::{Map, Value, json};
+
+use crate::jetstream::api::{
+    ADVISORIES_DESCRIPTION, ConsumerInfo, PIPELINE_DESCRIPTION, StreamInfo, WholeConsumer,
+};
+use crate::nats::client::connect::Connection;
+use crate::nats::durable::bind::is_before_2_10;
+use crate::nats::error::ApiError;
+
+/// The server allows 128 KiB for all entries, the user's included.
+const MAX_VALUE_BYTES: usize = 64 << 10;
+
+/// Why the metadata of a consumer stays as it is.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum MetadataError {
+    #[error("servers before 2.10 keep no metadata")]
+    OldServer,
+    #[error("jetsink has not created the durable")]
+    ForeignConsumer,
+    #[error("an update would give the durable the inactive threshold of its stream")]
+    ImposedThreshold,
+    #[error("the entry is too large for the server")]
+    TooLarge,
+    #[error(transparent)]
+    Api(#[from] ApiError),
+}
+
+impl Connection {
+    /// Sets the entry `key` to what `value_for` makes of the present state, unless that is `None`.
+    /// The request is sent once, and only on the current subject, so that a denial stays quiet.
+    pub(crate) async fn update_metadata(
+        &self,
+        (stream, durable): (&str, &str),
+        key: &str,
+        value_for: impl FnOnce(&StreamInfo, &ConsumerInfo) -> Option<String>,
+    ) -> Result<(), MetadataError> {
+        if is_before_2_10(&self.server_version()) {
+            return Err(MetadataError::OldServer);
+        }
+        let info = format!("CONSUMER.INFO.{stream}.{durable}");
+        let consumer = self.api.call::<WholeConsumer>(&info, &Value::Null);
+        let (source, WholeConsumer { facts, mut config }) =
+            try_join(self.api.stream(stream), consumer).await?;
+        let value = value_for(&source, &facts);
+        let Some(value) = value.filter(|value| facts.config.metadata.get(key) != Some(value))
+        else {
+            return Ok(());
+        };
+        if ![PIPELINE_DESCRIPTION, ADVISORIES_DESCRIPTION].contains(&&*facts.config.description) {
+            return Err(MetadataError::ForeignConsumer);
+        }
+        if source.config.consumer_limits.inactive_threshold > 0 {
+            return Err(MetadataError::ImposedThreshold);
+        }
+        if !self.has_room_for(&value) {
+            return Err(MetadataError::TooLarge);
+        }
+        insert(&mut config, key, &value);
+        let request = json!({ "stream_name": stream, "config": config, "action": "update" });
+        let update = format!("CONSUMER.CREATE.{stream}.{durable}");
+        self.api.call::<Value>(&update, &request).await?;
+        Ok(())
+    }
+
+    /// Whether requests and responses with this value stay well within the server's limits.
+    pub(super) fn has_room_for(&self, value: &str) -> bool {
+        value.len() <= MAX_VALUE_BYTES.min(self.max_payload() / 8)
+    }
+}
+
+/// Adds an entry to the configuration of a consumer. Servers before 2.10 ignore metadata.
+pub(super) fn insert(config: &mut Map<String, Value>, key: &str, value: &str) {
+    if let Value::Object(metadata) = config.entry("metadata").or_insert_with(|| json!({})) {
+        metadata.insert(key.to_owned(), json!(value));
+    }
+}

@@ -1,0 +1,82 @@
+//! Warns, once for each pipeline, that a redriven message can set its rows back, or that the redrive
+//! writes with settings that lose something of the durable's record.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::base::text::on_one_line;
+use crate::dead_letter::Summary;
+use crate::nats::FactsReader;
+use crate::operations::dead_letters::session::DlqSession;
+use crate::operations::replay::{describe_late_messages, order_warning};
+use crate::pipeline::changes::{PipelineRecord, find_change};
+
+/// Anybody who may publish a dead letter can make up durables, and each costs a request.
+const MAX_READ_RECORDS: usize = 1000;
+const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Default)]
+pub(super) struct PipelineWarnings {
+    /// Whether the redrive itself writes to the sinks.
+    is_through_pipeline: bool,
+    /// The indices of the configured pipelines that have had a letter.
+    checked: BTreeSet<usize>,
+    /// The other durables that have had a letter, each with its stream.
+    read_records: BTreeSet<(String, String)>,
+}
+
+impl PipelineWarnings {
+    pub(super) fn new(is_through_pipeline: bool) -> Self {
+        Self {
+            is_through_pipeline,
+            ..Self::default()
+        }
+    }
+
+    /// Call this before the message of a letter is sent.
+    pub(super) async fn check(&mut self, session: &DlqSession, letter: &Summary) {
+        let Ok((index, pipeline)) = session.pipelines.of_letter(letter) else {
+            return self.check_record(session, letter).await;
+        };
+        if !self.checked.insert(index) {
+            return;
+        }
+        let command = match &pipeline.name {
+            Some(name) => format!("a redrive for pipeline {name}"),
+            None => "a redrive".to_owned(),
+        };
+        if let Some(warning) = order_warning(pipeline.settings(), &command) {
+            session.reporter.warn(&warning);
+        }
+        if self.is_through_pipeline
+            && let Some(change) =
+                Box::pin(find_change(&session.connection, pipeline.settings())).await
+        {
+            session.reporter.warn(&change.to_string());
+        }
+    }
+
+    /// Without the pipeline's file, its durable tells whether the order matters.
+    async fn check_record(&mut self, session: &DlqSession, letter: &Summary) {
+        let Some((stream, durable)) = letter.stream.as_ref().zip(letter.consumer.as_ref()) else {
+            return;
+        };
+        let is_name = |name: &str| !name.is_empty() && !name.contains(['.', '*', '>']);
+        if self.is_through_pipeline
+            || !(is_name(stream) && is_name(durable))
+            || self.read_records.len() == MAX_READ_RECORDS
+            || !self.read_records.insert((stream.clone(), durable.clone()))
+        {
+            return;
+        }
+        let reader = FactsReader::new(&session.connection, RECORD_TIMEOUT);
+        let info = Box::pin(reader.consumer(stream, durable)).await;
+        let record = info.found().and_then(PipelineRecord::read);
+        if let Some(risk) = record.and_then(|record| record.late_messages) {
+            let command = format!("a redrive for durable {}", on_one_line(durable));
+            session
+                .reporter
+                .warn(&describe_late_messages(risk, &command));
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! What a durable remembers of its pipeline. Later releases read this format, so it only grows
+//! (docs/reference/formats.md#the-record-of-a-pipeline).
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::losses::Losses;
+use crate::base::derived_durable::is_derived;
+use crate::base::text::{digested_name, short_digest};
+use crate::config::{Location, Settings};
+use crate::jetstream::api::{ConsumerInfo, RECORD_KEY};
+use crate::sinks::LateMessageRisk;
+use crate::stages::protection::Protection;
+use crate::stages::watch::ReachableSubjects;
+
+/// A longer record has digests in place of names, since every `CONSUMER.INFO` carries it.
+const MAX_BYTES_WITH_NAMES: usize = 2048;
+const SOURCE_DIGEST_BYTES: usize = 3;
+/// An address can have a secret. So short a digest notices a change, but confirms no guess.
+const ADDRESS_DIGEST_BYTES: usize = 2;
+
+/// What a changed set-up could lose.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct PipelineRecord {
+    #[serde(flatten)]
+    pub(crate) protection: Protection,
+    /// Each configured column, with a digest of its source.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) columns: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) late_messages: Option<LateMessageRisk>,
+    /// As the log shows it. `None` if each daemon has its own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) destination: Option<String>,
+    /// A digest of the whole address, if the durable has a derived name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) address: Option<String>,
+    /// Whether only flags have described the pipeline so far.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) flags: bool,
+    /// Only for advice: a file can move, and another file can take its path.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) file: Option<String>,
+}
+
+/// How far a description of a pipeline may replace a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Authority {
+    /// A file, standard input or variables, which a person has written.
+    Deliberate,
+    /// Flags or a fresh proposal, from which something is easily missing. They erase neither
+    /// protection nor the columns of a configuration.
+    Provisional,
+}
+
+impl Authority {
+    pub(super) const fn of(location: &Location) -> Self {
+        if location.flags.is_some() || location.is_fresh_proposal {
+            Self::Provisional
+        } else {
+            Self::Deliberate
+        }
+    }
+}
+
+impl PipelineRecord {
+    pub(crate) fn of(settings: &Settings) -> Self {
+        let (sink, location) = (&settings.sink, &settings.location);
+        let outline = sink.chosen().table_outline().unwrap_or_default();
+        let columns = outline.values.iter();
+        // An MQTT sink names its instance in the client id, which is not part of the destination.
+        let is_shared = !settings.has_sink_per_instance || sink.name() == "mqtt";
+        let has_address = is_shared && is_derived(&settings.consumer.durable);
+        let address = has_address.then(|| sink.secret_address()).flatten();
+        Self {
+            protection: Protection::of(&settings.gate),
+            columns: columns
+                .map(|(name, source)| (name.clone(), source_digest(&source.to_string())))
+                .collect(),
+            late_messages: outline.late_message_risk(),
+            destination: is_shared.then(|| sink.chosen().destination()),
+            address: address.map(|address| short_digest(&address, ADDRESS_DIGEST_BYTES)),
+            flags: location.flags.is_some(),
+            file: location.file().map(|file| file.display().to_string()),
+        }
+    }
+
+    /// `None` if the durable has no record that this release can read.
+    pub(crate) fn read(durable: &ConsumerInfo) -> Option<Self> {
+        serde_json::from_str(durable.config.metadata.get(RECORD_KEY)?).ok()
+    }
+
+    pub(super) fn encode(&self) -> String {
+        let text = serde_json::to_string(self).unwrap_or_default();
+        if text.len() <= MAX_BYTES_WITH_NAMES {
+            return text;
+        }
+        let mut short = self.clone();
+        short.protection.digest_names();
+        let columns = short.columns.into_iter();
+        short.columns = columns
+            .map(|(name, source)| (digested_name(&name), source))
+            .collect();
+        serde_json::to_string(&short).unwrap_or_default()
+    }
+
+    /// The text with which this pipeline replaces the durable's record. `None` if that record stays.
+    pub(super) fn replacement_for(
+        mut self,
+        durable: &ConsumerInfo,
+        authority: Authority,
+        reach: &ReachableSubjects,
+    ) -> Option<String> {
+        if let Some(recorded) = Self::read(durable) {
+            if recorded.outlasts(&Losses::between(&recorded, &self, reach), authority) {
+                return None;
+            }
+            if self.flags {
+                // The columns of a configuration remain its columns, whoever repeats them.
+                (self.flags, self.file) = (recorded.flags, recorded.file);
+            }
+        }
+        Some(self.encode()).filter(|text| durable.config.metadata.get(RECORD_KEY) != Some(text))
+    }
+
+    /// Whether this record stays when a pipeline with these `losses` runs.
+    pub(super) fn outlasts(&self, losses: &Losses, authority: Authority) -> bool {
+        authority == Authority::Provisional
+            && (losses.has_protection() || (losses.has_columns() && !self.flags))
+    }
+}
+
+/// The spaces of an expression do not count.
+fn source_digest(source: &str) -> String {
+    short_digest(
+        &source.replace(char::is_whitespace, ""),
+        SOURCE_DIGEST_BYTES,
+    )
+}

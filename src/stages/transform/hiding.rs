@@ -1,0 +1,165 @@
+//! What each transform rule keeps out of the sink, as plain data that a durable can record.
+
+use serde::{Deserialize, Serialize};
+
+use super::settings::{FieldAssignment, RedactionMethod, RuleSettings, TransformSettings};
+use super::target::EditTarget;
+use crate::base::subject::SubjectPattern;
+use crate::base::text::{digested_name, names_match};
+use crate::message::record::PathStep;
+
+/// The values that one rule hides. The rule's expressions are left out, since they can have secrets.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::stages) struct HidingRule {
+    pub(in crate::stages) subject: SubjectPattern,
+    /// The rule has `when`, so a message can pass on to a later rule.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(in crate::stages) conditional: bool,
+    /// The paths of `hash`, `mask` and `remove`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    paths: Vec<String>,
+    /// The fields whose own value `set` replaces, as it does to shorten a card number.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    replaced: Vec<String>,
+    /// The fields that `only` keeps, with those of `set`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    only: Vec<String>,
+    /// The rule skips every message.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    skips: bool,
+}
+
+/// Something that a rule keeps out of the sink.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum HiddenValue {
+    Path(String),
+    /// The original value of a field that `set` replaces.
+    Original(String),
+    /// The fields that `only` does not list.
+    UnlistedFields,
+}
+
+impl TransformSettings {
+    /// The rules in their order. Empty if no rule hides anything.
+    pub(in crate::stages) fn hiding_rules(&self) -> Vec<HidingRule> {
+        // Such a rule stores nothing, and takes no subject away from the later rules.
+        let stores_or_decides = |rule: &&RuleSettings| !(rule.skips_all() && rule.when.is_some());
+        let rules = self.rules.iter().filter(stores_or_decides);
+        let rules: Vec<_> = rules.map(HidingRule::of).collect();
+        let hides = |rule: &HidingRule| rule.skips || rule.hidden().next().is_some();
+        if rules.iter().any(hides) {
+            rules
+        } else {
+            Vec::new()
+        }
+    }
+}
+
+impl HidingRule {
+    fn of(rule: &RuleSettings) -> Self {
+        let renamed: Vec<_> = rule
+            .set
+            .iter()
+            .filter(|assignment| rule.renames(assignment))
+            .filter_map(|assignment| assignment.value.as_path())
+            .filter_map(|path| EditTarget::parse(&path.to_string()).ok())
+            .collect();
+        let redactions = rule.redactions.iter().filter(|redaction| {
+            redaction.method != RedactionMethod::Remove || !renamed.contains(&redaction.target)
+        });
+        let replacements = rule.set.iter().filter(|field| reads_own_field(field));
+        let only = rule.only.iter().flat_map(|only| {
+            let assigned = rule.set.iter().map(path_of_field);
+            only.paths.iter().cloned().chain(assigned)
+        });
+        Self {
+            subject: rule.subject.clone(),
+            conditional: rule.when.is_some(),
+            paths: redactions.map(|redaction| redaction.path.clone()).collect(),
+            replaced: replacements.map(path_of_field).collect(),
+            only: only.collect(),
+            skips: rule.skips_all(),
+        }
+    }
+
+    /// What happens to a message that matches no rule.
+    pub(in crate::stages) fn hiding_nothing() -> Self {
+        Self {
+            subject: SubjectPattern::everything(),
+            conditional: false,
+            paths: Vec::new(),
+            replaced: Vec::new(),
+            only: Vec::new(),
+            skips: false,
+        }
+    }
+
+    pub(in crate::stages) fn hidden(&self) -> impl Iterator<Item = HiddenValue> {
+        let paths = self.paths.iter().cloned().map(HiddenValue::Path);
+        let originals = self.replaced.iter().cloned().map(HiddenValue::Original);
+        let unlisted = (!self.only.is_empty()).then_some(HiddenValue::UnlistedFields);
+        paths.chain(originals).chain(unlisted)
+    }
+
+    pub(in crate::stages) fn hides(&self, value: &HiddenValue) -> bool {
+        self.skips
+            || match value {
+                HiddenValue::Path(path) => self.hides_path(path),
+                HiddenValue::Original(path) => {
+                    self.hides_path(path) || covers(&self.replaced, path)
+                }
+                HiddenValue::UnlistedFields => !self.only.is_empty(),
+            }
+    }
+
+    fn hides_path(&self, path: &str) -> bool {
+        covers(&self.paths, path) || self.leaves_out(path)
+    }
+
+    /// Whether `only` certainly drops the value.
+    fn leaves_out(&self, path: &str) -> bool {
+        let Ok(target) = EditTarget::parse(path) else {
+            return false;
+        };
+        let is_elsewhere =
+            |kept: &String| EditTarget::parse(kept).is_ok_and(|kept| !kept.overlaps(&target));
+        !self.only.is_empty() && target.is_at_fixed_depth() && self.only.iter().all(is_elsewhere)
+    }
+
+    pub(in crate::stages) fn digest_names(&mut self) {
+        let lists = [&mut self.paths, &mut self.replaced, &mut self.only];
+        for path in lists.into_iter().flatten() {
+            *path = digested_name(path);
+        }
+    }
+}
+
+/// Whether one of `paths` selects everything that the `recorded` path does.
+fn covers(paths: &[String], recorded: &str) -> bool {
+    let target = EditTarget::parse(recorded).ok();
+    paths.iter().any(|path| {
+        let targets = EditTarget::parse(path).ok().zip(target.as_ref());
+        names_match(recorded, path) || targets.is_some_and(|(wider, target)| wider.covers(target))
+    })
+}
+
+fn reads_own_field(assignment: &FieldAssignment) -> bool {
+    let names = assignment.names.iter().cloned();
+    let own: Vec<_> = names.map(PathStep::Field).collect();
+    let outline = assignment.outline();
+    let mut paths = outline.paths();
+    paths.any(|path| path.payload_steps() == Some(own.as_slice()))
+}
+
+fn path_of_field(assignment: &FieldAssignment) -> String {
+    let mut path = "payload".to_owned();
+    for name in &assignment.names {
+        let is_plain = |sign: char| sign.is_ascii_alphanumeric() || sign == '_';
+        if name.starts_with(char::is_alphabetic) && name.chars().all(is_plain) {
+            path.push_str(&format!(".{name}"));
+        } else {
+            path.push_str(&format!("[{}]", serde_json::json!(name)));
+        }
+    }
+    path
+}
