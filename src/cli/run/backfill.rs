@@ -163,7 +163,7 @@ pub(super) fn describe_losses(report: &Report, on_loss: LossFlag) -> Vec<String>
     }
     if on_loss.fail_on_loss && report.cannot_prove_loss {
         let text = "Warning: --fail-on-loss has no effect here, because jetsink cannot prove a loss with a subject \
-                    filter, or in a stream that mirrors another or keeps only last values.";
+                    filter that leaves subjects out, or in a stream that mirrors another or keeps only last values.";
         sentences.push(text.to_owned());
     }
     sentences

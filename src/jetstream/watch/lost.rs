@@ -155,9 +155,13 @@ fn warn_of_removed(warning: Warning, text: String, latest: &StreamSnapshot, repo
 /// another subject, a gap of the origin, or an old value of a key.
 pub(crate) fn can_prove_loss(latest: &StreamSnapshot) -> bool {
     let config = &latest.stream.config;
-    latest.durable.config.filters().is_empty()
-        && config.mirror.is_none()
-        && !config.keeps_last_values()
+    wants_every_message(latest) && config.mirror.is_none() && !config.keeps_last_values()
+}
+
+/// Whether the durable's filters, if it has any, leave no subject of the stream out.
+fn wants_every_message(latest: &StreamSnapshot) -> bool {
+    let filters = latest.durable.config.filters();
+    filters.is_empty() || covers_stream(&filters, &latest.stream.config)
 }
 
 /// Whether each sequence that the durable passes over in the middle of the stream is a message that
@@ -221,9 +225,8 @@ fn vanished(
         before,
         latest,
     );
-    let filters = latest.durable.config.filters();
-    if filters.is_empty() || covers_stream(&filters, &latest.stream.config) {
-        // The durable wants every message, so a limit or a purge has removed these.
+    if wants_every_message(latest) {
+        // A limit or a purge has removed these.
         let removed = std::mem::take(&mut report.vanished);
         if report.removed_unread == 0 {
             report_removed(removed, before, latest, report);
@@ -424,7 +427,7 @@ pub(super) fn removed_while_away(latest: &StreamSnapshot, in_sink: u64, report: 
     if delivered.consumer_seq == 0 {
         return;
     }
-    let is_unfiltered = latest.durable.config.filters().is_empty();
+    let is_unfiltered = wants_every_message(latest);
     if delivers_all(latest) || (is_unfiltered && latest.stream.config.removes_unsettled()) {
         let removed = first.saturating_sub(1).saturating_sub(delivered.stream_seq);
         report_removed(removed.saturating_sub(in_sink), latest, latest, report);
@@ -512,7 +515,7 @@ fn overtaken(before: &StreamSnapshot, latest: &StreamSnapshot, caught_up_to: u64
 
 /// Whether the durable delivers every stored message. An interest stream can drop messages at once.
 pub(super) fn delivers_all(latest: &StreamSnapshot) -> bool {
-    latest.stream.config.retention != "interest" && latest.durable.config.filters().is_empty()
+    latest.stream.config.retention != "interest" && wants_every_message(latest)
 }
 
 /// The decrease of pending messages that deliveries do not explain. New messages make the number too low, never too high.

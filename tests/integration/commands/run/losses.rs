@@ -68,6 +68,7 @@ async fn a_range_that_has_expired_completely_is_a_loss_in_a_directory_too() {
 async fn a_small_burst_under_a_new_durable_is_a_loss_and_with_a_filter_a_possible_loss() {
     for (filter, code, closing) in [
         ("", 1, "removed 15 messages"),
+        ("--subject 'orders.>'", 1, "removed 15 messages"),
         ("--subject orders.new", 0, "may have removed"),
     ] {
         let (shell, endpoint) = (Shell::new(ServerKind::New).await, Endpoint::start());
