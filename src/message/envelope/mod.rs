@@ -20,6 +20,9 @@ pub use header_block::HeaderBlockError;
 pub use headers::{Headers, is_command};
 pub use identity::{Identity, Incarnation, SourceNames};
 pub use metadata::{Metadata, SharedMetadata};
+pub(crate) use mqtt::RENAMED_GATEWAY_HEADER;
+#[cfg(feature = "mqtt")]
+pub(crate) use mqtt::topic_to_subject;
 pub use mqtt::{Mqtt, Qos, subject_to_topic};
 pub use origin::{ORIGIN_HEADERS, Origin};
 pub(crate) use request_key::{REQUEST_KEY_HEADER, RejectedRequest, RequestKey};
@@ -63,6 +66,8 @@ pub const MESSAGE_ID_HEADERS: [&str; 3] = ["Nats-Msg-Id", "Nats-Message-Id", "me
 pub const REDRIVE_ID: &str = "jetsink.redrive.";
 /// The header that says how often a message was redriven.
 pub(crate) const REDRIVE_COUNT_HEADER: &str = "Jetsink-Redrive-Count";
+/// The subject of the original, in a redriven or restored copy that has another subject.
+pub(crate) const ORIGINAL_SUBJECT_HEADER: &str = "Jetsink-Original-Subject";
 /// The header that marks a message whose payload an operator has replaced.
 pub(crate) const EDITED_HEADER: &str = "Jetsink-Edited";
 

@@ -19,10 +19,12 @@ use std::fmt;
 
 use bytes::Bytes;
 
-use super::Envelope;
+use super::{Envelope, ORIGINAL_SUBJECT_HEADER, Origin};
 
 /// The header that the gateway adds, in the gateway's spelling; names of NATS headers are compared with their case.
 const GATEWAY_HEADER: &str = "Nmqtt-Pub";
+/// The gateway's header in a copy that a redrive or a restore has published.
+pub(crate) const RENAMED_GATEWAY_HEADER: &str = "Jetsink-Original-nmqtt-pub";
 /// Where the gateway keeps its own messages: `$MQTT.msgs.sens.a` is not the topic `$MQTT/msgs/sens/a`.
 const GATEWAY_SUBJECTS: &str = "$MQTT.";
 /// Bytes of a topic: its length on the wire has two bytes (MQTT 3.1.1, section 1.5.3).
@@ -50,17 +52,27 @@ pub enum Qos {
 }
 
 impl Envelope {
-    /// The quality of service and the topic of a message that came through the gateway.
+    /// The quality of service and the topic of a message that came through the gateway. A redriven or restored copy has
+    /// them too, if it has the subject of its original.
     ///
     /// `None` for every other message. The gateway writes one header line whose value is the digit of the quality of
     /// service (0 to 2), followed by nothing or by one hexadecimal digit of flags; a header that is anything else, or that
     /// is there twice, was not written by the gateway.
     #[must_use]
     pub fn mqtt(&self) -> Option<Mqtt<'_>> {
-        let mut lines = self
-            .headers
-            .iter()
-            .filter(|(name, _)| *name == GATEWAY_HEADER);
+        self.mqtt_from_gateway().or_else(|| {
+            self.mqtt_in_header(RENAMED_GATEWAY_HEADER)
+                .filter(|_| self.has_original_subject())
+        })
+    }
+
+    /// As [`Self::mqtt`], but `None` for a copy.
+    pub(crate) fn mqtt_from_gateway(&self) -> Option<Mqtt<'_>> {
+        self.mqtt_in_header(GATEWAY_HEADER)
+    }
+
+    fn mqtt_in_header(&self, header: &str) -> Option<Mqtt<'_>> {
+        let mut lines = self.headers.iter().filter(|(name, _)| *name == header);
         let (Some((_, value)), None) = (lines.next(), lines.next()) else {
             return None;
         };
@@ -68,6 +80,13 @@ impl Envelope {
             qos: Qos::of_header(value)?,
             subject: &self.subject,
         })
+    }
+
+    /// The nats sink passes headers on, but chooses a subject without saying so.
+    fn has_original_subject(&self) -> bool {
+        let original = self.headers.get(ORIGINAL_SUBJECT_HEADER);
+        original.is_none_or(|subject| subject == self.subject.as_bytes())
+            && !Origin::is_copy_of_sink(&self.headers)
     }
 }
 
@@ -128,6 +147,16 @@ pub fn subject_to_topic(subject: &str) -> Option<String> {
         _ => Some(token.replace("//", ".")).filter(|level| !level.contains('/')),
     });
     Some(levels.collect::<Option<Vec<_>>>()?.join("/")).filter(|topic| is_topic(topic))
+}
+
+/// The subject on which the gateway publishes the messages of this topic.
+#[cfg(feature = "mqtt")]
+pub(crate) fn topic_to_subject(topic: &str) -> String {
+    let tokens = topic.split('/').map(|level| match level {
+        "" => "/".to_owned(),
+        _ => level.replace('.', "//"),
+    });
+    tokens.collect::<Vec<_>>().join(".")
 }
 
 /// Whether the gateway takes this topic in a PUBLISH. MQTT allows wildcards only in topic filters.
@@ -316,6 +345,33 @@ mod tests {
             if let Some(qos) = Qos::of_header(&value) {
                 prop_assert_eq!(value.first().copied(), Some(b'0' + qos.number()));
             }
+        }
+    }
+
+    #[test]
+    fn a_copy_keeps_topic_and_quality_only_with_the_subject_of_its_original() {
+        let renamed = (RENAMED_GATEWAY_HEADER, "1");
+        let id = |id| ("Nats-Msg-Id", id);
+        for (header, is_kept) in [
+            (id("jetsink.redrive.A.1.2.1.f"), true),
+            (id("jetsink.copy.A.restore-1.1.2"), true),
+            (id("jetsink.copy.A.mirror.1.2"), false),
+            ((ORIGINAL_SUBJECT_HEADER, "sens.a"), true),
+            ((ORIGINAL_SUBJECT_HEADER, "other.a"), false),
+        ] {
+            let copy = envelope("sens.a", &[renamed, header]);
+            let facts = copy.mqtt().map(|mqtt| (mqtt.qos, mqtt.topic().unwrap()));
+            let expected = is_kept.then(|| (Qos::AtLeastOnce, "sens/a".to_owned()));
+            assert_eq!(facts, expected, "{header:?}");
+            assert_eq!(copy.mqtt_from_gateway(), None);
+        }
+    }
+
+    #[cfg(feature = "mqtt")]
+    #[test]
+    fn the_subject_of_a_topic_gives_that_topic_back() {
+        for topic in ["a/b", "/a//b/", "a.b/c", "./.", "/"] {
+            assert_eq!(subject_to_topic(&topic_to_subject(topic)).unwrap(), topic);
         }
     }
 }

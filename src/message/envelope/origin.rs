@@ -113,10 +113,15 @@ impl<'a> Origin<'a> {
 
     /// The original of a message that `jetsink restore` has put back into a stream of its name.
     pub(crate) fn of_restored(headers: &'a Headers, stream: &str) -> Option<Self> {
-        let id = std::str::from_utf8(headers.get("Nats-Msg-Id")?).ok()?;
-        let durable = id.strip_prefix(COPY_ID)?.split('.').nth(1)?;
+        let (id, durable) = copy_id_and_durable(headers)?;
         Self::of_copy(id)
             .filter(|origin| origin.stream == stream && durable.starts_with(Self::RESTORE_PREFIX))
+    }
+
+    /// Whether a nats sink has published the message.
+    pub(super) fn is_copy_of_sink(headers: &Headers) -> bool {
+        copy_id_and_durable(headers)
+            .is_some_and(|(_, durable)| !durable.starts_with(Self::RESTORE_PREFIX))
     }
 
     /// The message id of a restored message has this in place of the name of a durable.
@@ -155,4 +160,10 @@ impl<'a> Origin<'a> {
             (stored_at, self.stored_at.rfc3339()),
         ]
     }
+}
+
+/// The message id of a copy, and the name of the durable in it.
+fn copy_id_and_durable(headers: &Headers) -> Option<(&str, &str)> {
+    let id = std::str::from_utf8(headers.get("Nats-Msg-Id")?).ok()?;
+    Some((id, id.strip_prefix(COPY_ID)?.split('.').nth(1)?))
 }

@@ -6,9 +6,11 @@
 use bytes::Bytes;
 
 use crate::base::subject::{LONGEST_SUBJECT, SubjectPattern, is_service};
+use crate::base::text::on_one_line;
 use crate::disposition::Refusal;
 use crate::message::envelope::{
-    COPY_ID, Envelope, Headers, ORIGIN_HEADERS, ORIGINAL_ID_HEADER, Origin, is_command,
+    COPY_ID, Envelope, Headers, ORIGIN_HEADERS, ORIGINAL_ID_HEADER, ORIGINAL_SUBJECT_HEADER,
+    Origin, RENAMED_GATEWAY_HEADER, is_command,
 };
 use crate::message::record::{BrokerRecord, Record, Template};
 
@@ -63,9 +65,12 @@ impl<'a> Copies<'a> {
     /// No stream could ever store the copy.
     pub(super) fn restored(self, record: &Record) -> Result<Copy, Refusal> {
         let first = Origin::of(&record.headers).unwrap_or_else(|| origin_of(record));
+        let subject = self.subject_of(record).map_err(Refusal::by_sink)?;
+        let mut headers = headers(record, copy_count(record).saturating_add(1), Some(first));
+        keep_mqtt_fields(record, &subject, &mut headers);
         Ok(Copy {
-            subject: self.subject_of(record).map_err(Refusal::by_sink)?,
-            headers: headers(record, copy_count(record).saturating_add(1), Some(first)),
+            subject,
+            headers,
             body: record.payload.clone(),
         })
     }
@@ -140,6 +145,18 @@ fn headers(envelope: &Envelope, copies: u32, first: Option<Origin<'_>>) -> Heade
         }
     }
     headers
+}
+
+/// Lets a restored copy have the MQTT fields of its original, unless it gets another subject.
+fn keep_mqtt_fields(original: &Envelope, subject: &str, headers: &mut Headers) {
+    let is_marked = headers.get(RENAMED_GATEWAY_HEADER).is_some();
+    if subject != original.subject {
+        if is_marked && headers.get(ORIGINAL_SUBJECT_HEADER).is_none() {
+            headers.append(ORIGINAL_SUBJECT_HEADER, on_one_line(&original.subject));
+        }
+    } else if let Some(mqtt) = original.mqtt().filter(|_| !is_marked) {
+        headers.append(RENAMED_GATEWAY_HEADER, mqtt.qos.number().to_string());
+    }
 }
 
 fn origin_of(envelope: &Envelope) -> Origin<'_> {

@@ -86,8 +86,7 @@ impl Forecasts {
             .outcome
         {
             PreviewOutcome::Stored(_) => Prediction::Passes,
-            // An earlier check found that the original is not skipped. So the `keep` condition
-            // depends on a value that the server will assign, such as the copy's time.
+            // An earlier check has held back what the `keep` condition is known to skip.
             PreviewOutcome::Skipped => Prediction::Unchecked,
             PreviewOutcome::Rejected(rejection) | PreviewOutcome::Refused(rejection) => {
                 Prediction::Rejected(Box::new(rejection))

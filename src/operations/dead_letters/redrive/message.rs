@@ -24,9 +24,9 @@ use crate::base::text::on_one_line;
 use crate::config::parse_duration;
 use crate::dead_letter::Summary;
 use crate::message::envelope::{
-    EDITED_HEADER, Headers, Identity, ORIGIN_HEADERS, ORIGINAL_ID_HEADER, Origin,
-    REDRIVE_COUNT_HEADER, REDRIVE_ID, REQUEST_KEY_HEADER, RejectedRequest, RequestKey, is_command,
-    is_id_of_jetsink,
+    EDITED_HEADER, Headers, Identity, ORIGIN_HEADERS, ORIGINAL_ID_HEADER, ORIGINAL_SUBJECT_HEADER,
+    Origin, REDRIVE_COUNT_HEADER, REDRIVE_ID, REQUEST_KEY_HEADER, RejectedRequest, RequestKey,
+    is_command, is_id_of_jetsink,
 };
 use crate::operations::dead_letters::KeepReason;
 use crate::operations::message::OperationMessage;
@@ -34,8 +34,6 @@ use crate::operations::message::OperationMessage;
 pub(crate) const DEFAULT_MAX_REDRIVES: u64 = 3;
 /// The header that counts how often a message was redriven.
 pub(super) const COUNT_HEADER: &str = REDRIVE_COUNT_HEADER;
-/// The subject of the original, in a copy that has another subject.
-const ORIGINAL_SUBJECT: &str = "Jetsink-Original-Subject";
 const RENAMED_PREFIX: &str = "Jetsink-Original-";
 pub(super) const MESSAGE_ID: &str = "Nats-Msg-Id";
 const SCHEDULE: &str = "Nats-Schedule";
@@ -181,9 +179,12 @@ pub(super) fn rebuild(
                 headers.append(name, value);
             }
         }
-        if with_optional && subject != original_subject && headers.get(ORIGINAL_SUBJECT).is_none() {
+        if with_optional
+            && subject != original_subject
+            && headers.get(ORIGINAL_SUBJECT_HEADER).is_none()
+        {
             // A malformed subject can have characters that end a header.
-            headers.append(ORIGINAL_SUBJECT, on_one_line(&original_subject));
+            headers.append(ORIGINAL_SUBJECT_HEADER, on_one_line(&original_subject));
         }
         if let Some(ttl) = &ttl {
             headers.append(TTL, ttl.clone());

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::error::chain;
 use crate::dead_letter::Summary;
 use crate::message::envelope::{Envelope, SourceNames};
@@ -48,24 +49,52 @@ impl SkipPredictor {
         letter: &Summary,
         original: &OperationMessage,
     ) -> Result<(), DlqError> {
-        let Ok((index, pipeline)) = pipelines.of_letter(letter) else {
-            return Ok(());
-        };
-        let Some(previewer) = self.previewers.get(&index) else {
-            return Ok(());
-        };
-        let consumer = &pipeline.settings().consumer;
-        let envelope = original.envelope(SourceNames::shared(&consumer.stream, &consumer.durable));
-        let envelope = Envelope {
-            stream_sequence: letter.stream_sequence.unwrap_or(envelope.stream_sequence),
-            stored_at: letter.stored_at.unwrap_or(envelope.stored_at),
-            ..envelope
-        };
-        let preview = previewer.preview(envelope, SinkCheck::Nothing);
-        if matches!(preview.outcome, PreviewOutcome::Skipped) {
+        let stored_at = letter.stored_at.unwrap_or(original.stored_at);
+        if self.skips(pipelines, letter, original, stored_at) {
             return Err(kept());
         }
         Ok(())
+    }
+
+    /// Fails if the pipeline of the letter would skip the copy, which has other headers and a later
+    /// time than its original.
+    pub(super) fn check_copy(
+        &self,
+        pipelines: &KnownPipelines,
+        letter: &Summary,
+        copy: &OperationMessage,
+    ) -> Result<(), DlqError> {
+        if self.skips(pipelines, letter, copy, SystemClock.now()) {
+            return Err(DlqError::kept(
+                "a keep condition would skip its copy, which has other headers and a later time than the \
+                 original; --through-pipeline writes the original into the sink",
+            ));
+        }
+        Ok(())
+    }
+
+    fn skips(
+        &self,
+        pipelines: &KnownPipelines,
+        letter: &Summary,
+        message: &OperationMessage,
+        stored_at: Timestamp,
+    ) -> bool {
+        let Ok((index, pipeline)) = pipelines.of_letter(letter) else {
+            return false;
+        };
+        let Some(previewer) = self.previewers.get(&index) else {
+            return false;
+        };
+        let consumer = &pipeline.settings().consumer;
+        let envelope = message.envelope(SourceNames::shared(&consumer.stream, &consumer.durable));
+        let envelope = Envelope {
+            stream_sequence: letter.stream_sequence.unwrap_or(envelope.stream_sequence),
+            stored_at,
+            ..envelope
+        };
+        let preview = previewer.preview(envelope, SinkCheck::Nothing);
+        matches!(preview.outcome, PreviewOutcome::Skipped)
     }
 }
 

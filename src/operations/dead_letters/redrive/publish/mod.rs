@@ -227,6 +227,8 @@ impl CopyPublisher {
             origin(summary).map(|origin| original_id(origin, &original, &self.options));
         let copy = self.copy_of(pass, original_id).await?;
         let message = self.message(pass, &letter, summary, original, copy.is_some())?;
+        self.skips
+            .check_copy(&pass.session.pipelines, summary, &message)?;
         if pass.request.edit.is_some() {
             let prediction = Forecasts::default().predict(pass.session, summary, &message);
             edit::require_accepted(pass.session, summary, &prediction)?;

@@ -111,6 +111,9 @@ impl CopyPublisher {
             .cloned();
         self.skips
             .check(&pass.session.pipelines, summary, &original)?;
+        let message = self.message(pass, letter, summary, original, true)?;
+        self.skips
+            .check_copy(&pass.session.pipelines, summary, &message)?;
         let is_received = self.is_receiver(origin.stream, summary).await;
         Ok(copy.filter(|copy| is_received && copy.stream() == Some(origin.stream)))
     }
