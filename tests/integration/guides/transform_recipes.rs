@@ -72,3 +72,39 @@ async fn each_recipe_has_at_most_two_lines_and_gives_what_the_page_shows() {
     assert_eq!(transform["steps"][0]["step"], "set_headers");
     assert_eq!(transform["record"]["headers"]["X-Customer"], json!(["17"]));
 }
+
+#[tokio::test]
+async fn the_recipe_for_card_numbers_hides_each_usual_spelling() {
+    let mut lines = section().lines();
+    let recipe = lines.find(|line| line.starts_with("set.note")).unwrap();
+    let mut cases = String::new();
+    for (note, expected) in [
+        ("4111111111111111", "****1111"),
+        ("4222222222222", "****2222"),
+        ("4222 2222 2222 2", "****222 2"),
+        ("3782 822463 10005", "****0005"),
+        ("5555-5555-5555-4444", "****4444"),
+        ("5555\u{a0}5555\u{a0}5555\u{a0}4444", "****4444"),
+        ("6205 5000 0000 0000 004", "****0 004"),
+        (
+            "no.4111111111111111, 5555555555554444.",
+            "no.****1111, ****4444.",
+        ),
+        ("order 12345678 4111111111111111", "order ****1111"),
+        (
+            "call 030 1234567 on 2027-01-04",
+            "call 030 1234567 on 2027-01-04",
+        ),
+    ] {
+        cases += &format!(
+            "[[case]]\nname = '{note}'\nsubject = 'a'\nexpect = 'pass'\n\
+             payload = '{{\"note\":\"{note}\"}}'\nstored_payload = '{{\"note\":\"{expected}\"}}'\n"
+        );
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let configuration = format!("{PIPELINE}[[transform.rules]]\n{recipe}\n");
+    std::fs::write(folder.path().join("jetsink.toml"), configuration).unwrap();
+    std::fs::write(folder.path().join("cases.toml"), cases).unwrap();
+    let (has_passed, report) = outcome_in(folder.path(), "test cases.toml").await;
+    assert!(has_passed && report.contains("10 passed"), "{report}");
+}
