@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use super::{Environment, Settings};
 use crate::base::input::{Input, expand_home};
 use crate::base::text::shell_word;
-use crate::diagnostics::{FlagCommands, FlagOrigin, PipelineForm};
+use crate::diagnostics::{Code, FlagCommands, FlagOrigin, PipelineForm};
 use crate::nats::BindMode;
 
 const WITH_VARIABLES: &str = " with the daemon's JETSINK_ variables";
@@ -25,8 +25,8 @@ pub struct Location {
     pub(crate) flags: Option<Box<FlagOrigin>>,
     /// The file was proposed just now, for this run.
     pub(crate) is_fresh_proposal: bool,
-    /// The command has compared the pipeline with its durable, and printed the warnings.
-    pub(crate) is_reviewed: bool,
+    /// The warnings that the command has printed before the start, which the pipeline does not repeat.
+    pub(crate) reviewed: Vec<Code>,
     /// Set if the flags of `jetsink run` describe the whole pipeline.
     pub(crate) flag_commands: Option<Box<FlagCommands>>,
     /// For such a pipeline: the `jetsink dlq ui` for its server and its dead-letter stream.

@@ -189,6 +189,9 @@ codes! {
     /// subjects that match no transform rule. Such messages are stored unchanged. To cover them,
     /// add a last rule without `subject` and `when`.
     SubjectUnmasked = "subject_unmasked", "info";
+    /// A rule encrypts payloads, but the pipeline can also receive subjects that match no encryption
+    /// rule. Such messages are stored unencrypted. To cover them, add a last rule without `subject`.
+    SubjectUnencrypted = "subject_unencrypted", "info";
     /// A field path names a field that the Protobuf schema lacks.
     PathNotInSchema = "path_not_in_schema", "warning";
     /// An expression compares a value with a literal of another type, or an enum with a name that
@@ -214,6 +217,15 @@ codes! {
     /// The durable is new, and would [send messages
     /// again](docs/guides/changes.md#a-new-durable) that an earlier durable has delivered.
     EffectsRepeated = "effects_repeated", "warning";
+    /// The durable is new, and its directory has segments of the stream without their index, so it
+    /// would [store those messages again](docs/guides/file-sink.md#moving-an-archive).
+    SegmentsUnindexed = "segments_unindexed", "warning";
+    /// The durable is new, and its bucket or directory has data files that jetsink has not named.
+    /// jetsink [cannot recognize messages](docs/guides/object-storage.md#each-message-once) in them.
+    ForeignFiles = "foreign_files", "info";
+    /// The MQTT sink publishes to the gateway of its own server, with topics that [return to the
+    /// source stream](docs/guides/mqtt.md#topics).
+    GatewayLoop = "gateway_loop", "warning";
     /// The durable is paused.
     DurablePaused = "durable_paused", "warning";
     /// The durable is [ahead of its

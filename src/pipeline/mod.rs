@@ -13,6 +13,7 @@
 //! | `backfill/` | finds the last message of a range, and reports progress |
 //! | `comparison.rs` | compares stream, durable and sink at each bind and afterwards, and turns the sink's notices into warnings |
 //! | `changes/` | compares the pipeline with the record in its durable, and keeps that record |
+//! | `gateway_loop.rs` | warns of an MQTT sink whose messages would return to the source stream |
 //! | `quiet.rs` | the slower pace of a pipeline that has nothing to do |
 //! | `watcher.rs` | warns of a watched durable that is absent, and of a filling account |
 //! | `lost_interest.rs` | warns of an interest stream whose durable was deleted, and creates that durable at a reload |
@@ -28,6 +29,7 @@ pub(crate) mod changes;
 mod comparison;
 mod creation;
 mod deletes;
+mod gateway_loop;
 mod interest_watch;
 mod lost_interest;
 pub(crate) mod memory;
@@ -59,6 +61,7 @@ use self::changes::RecordKeeper;
 use self::comparison::StartAudit;
 pub(crate) use self::creation::create_durable;
 use self::deletes::Deletes;
+pub(crate) use self::gateway_loop::review_gateway;
 pub(crate) use self::open_sink::{OpenSinkError, check_sink, open_sink, sink_of};
 pub(crate) use self::preflight::{adapt_remedies, plan, wanted_ack_pending};
 pub(crate) use self::rule_watch::{filters_in_effect, reach, review_rules};

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use tracing::{debug, error, info, warn};
 
-use super::changes::repeated_effects;
+use super::changes::review_new_durable;
 use super::comparison::Comparison;
+use super::gateway_loop::review_gateway;
 use super::open_sink::sink_of;
 use super::restored::repeated_by_new_durable;
 use crate::config::Settings;
@@ -205,9 +206,12 @@ pub(super) async fn check_before_binding(
     {
         return Err(refusal);
     }
-    if facts.durable == FetchResult::Missing && !settings.location.is_reviewed {
-        let repeats = Box::pin(repeated_effects(&reader, settings, facts.stream.found()));
-        repeats.await.iter().for_each(log);
+    let is_other_review = |code: &Code| *code == Code::GatewayLoop;
+    if facts.durable == FetchResult::Missing
+        && settings.location.reviewed.iter().all(is_other_review)
+    {
+        let review = Box::pin(review_new_durable(&reader, settings, facts.stream.found()));
+        review.await.iter().for_each(log);
     }
     Ok(())
 }
@@ -243,6 +247,7 @@ pub(super) async fn check_bound(
         findings: destination_findings,
         remembers_for,
         copies,
+        may_be_gateway,
         // The open sink has reported these itself.
         to_be_created: _,
         ..
@@ -265,6 +270,9 @@ pub(super) async fn check_bound(
     let mut findings = inspect(&plan, &facts);
     adapt_remedies(&mut findings, settings, &facts);
     findings.extend(destination_findings);
+    if may_be_gateway && !settings.location.reviewed.contains(&Code::GatewayLoop) {
+        findings.extend(Box::pin(review_gateway(connection, settings)).await);
+    }
     if let Some(copies) = copies {
         let filters = super::filters_in_effect(settings, Some(&bound.info));
         let can_end_loop = comparison.is_backfill() || settings.gate.transform.can_skip();
@@ -367,7 +375,12 @@ fn log(finding: &Finding) {
             debug!(code, "{text}");
         }
         // As findings they are only for information, so that `check --connect` keeps its exit code.
-        Level::Info if matches!(finding.code, Code::ParameterType | Code::ReplicaIdentity) => {
+        Level::Info
+            if matches!(
+                finding.code,
+                Code::ForeignFiles | Code::ParameterType | Code::ReplicaIdentity
+            ) =>
+        {
             warn!(code, "{text}")
         }
         Level::Info => info!(code, "{text}"),

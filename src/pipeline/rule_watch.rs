@@ -19,6 +19,7 @@ use crate::diagnostics::Warning;
 use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::{ConsumerInfo, StreamInfo};
 use crate::stages::Gate;
+use crate::stages::encryption::EncryptionSettings;
 use crate::stages::transform::{TransformSettings, UNFILTERED_DELETE_WARNING};
 use crate::stages::watch::unmapped::FieldsWithoutColumn;
 use crate::stages::watch::{
@@ -67,7 +68,28 @@ pub(crate) fn review_rules(settings: &Settings, reach: &ReachableSubjects) -> Ve
         reach,
     ));
     let unmasked = unmasked_subjects(&settings.gate.transform, reach);
-    flaws.into_iter().map(finding).chain(unmasked).collect()
+    let unencrypted = unencrypted_subjects(&settings.gate.encryption, reach);
+    let findings = flaws.into_iter().map(finding);
+    findings.chain(unmasked).chain(unencrypted).collect()
+}
+
+/// Names the subjects that no encryption rule covers, not even an exemption.
+fn unencrypted_subjects(
+    encryption: &EncryptionSettings,
+    reach: &ReachableSubjects,
+) -> Option<Finding> {
+    let uncovered = reach.outside(&encryption.subjects().collect::<Vec<_>>());
+    let encrypts = encryption
+        .subjects_and_exemptions()
+        .any(|(_, is_exempt)| !is_exempt);
+    (encrypts && !uncovered.is_empty()).then(|| {
+        let text = format!(
+            "messages of {} can match no encryption rule, and are then stored unencrypted; to \
+             encrypt them too, add a last rule without a subject",
+            uncovered.join(", ")
+        );
+        Finding::info(Code::SubjectUnencrypted, text)
+    })
 }
 
 /// Names the subjects that no masking rule covers. They may have nothing to hide, so the finding is

@@ -4,6 +4,7 @@
 //! has messages that are not stored. The connection and the binding can end earlier.
 
 use std::panic::AssertUnwindSafe;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,6 +33,7 @@ use crate::config::Settings;
 use crate::delivery::Sink;
 use crate::nats::{OwnPulls, SharedPolls};
 use crate::runner::{Ports, Runner, Turns};
+use crate::sinks::refresh_state_times;
 use crate::stages::Gate;
 use crate::telemetry::{Health, MessageTotals, Metrics, Spans};
 
@@ -127,6 +129,10 @@ impl Task {
                     return Err(PipelineError::Configuration);
                 }
             };
+            if let Some(directory) = settings.sink.output_directory() {
+                refresh_state_times(directory.to_owned()).await;
+                timers.spawn(refresh_state_daily(directory.to_owned()));
+            }
             if backfill.is_none()
                 && let Some(pace) = quiet::pace(&settings, &*sink)
             {
@@ -226,6 +232,14 @@ async fn expire_data_keys(gate: Arc<Gate>) {
     loop {
         tokio::time::sleep(DATA_KEY_LIFETIME).await;
         gate.forget_data_keys();
+    }
+}
+
+async fn refresh_state_daily(directory: PathBuf) {
+    const DAY: Duration = Duration::from_secs(24 * 3600);
+    loop {
+        tokio::time::sleep(DAY).await;
+        refresh_state_times(directory.clone()).await;
     }
 }
 

@@ -21,6 +21,7 @@ pub mod elasticsearch;
 pub mod example_sink;
 pub mod exec;
 pub mod file;
+mod file_destination;
 pub mod files;
 mod fill;
 #[cfg(test)]
@@ -36,6 +37,7 @@ pub mod kit;
 mod last_write;
 #[cfg(feature = "mqtt")]
 pub mod mqtt;
+mod mqtt_publisher;
 #[cfg(feature = "mysql")]
 pub mod mysql;
 pub mod nats;
@@ -64,8 +66,10 @@ pub(crate) use absent::NO_SINK;
 pub use copy_route::CopyRoute;
 pub(crate) use exec::shell_syntax::ShellSyntax;
 pub(crate) use exec::tester as plugin_tester;
+pub(crate) use file_destination::UnrecognizedContents;
 pub use fill::{ColumnFill, Filled};
 pub use kit::disk::Partition;
+pub(crate) use kit::disk::refresh_state_times;
 #[cfg(feature = "object_store")]
 pub(crate) use kit::parquet::file::{ParquetFile, ParquetFileError};
 #[cfg(feature = "otlp")]

@@ -367,6 +367,9 @@ pub struct DestinationCheck {
     pub has_builtin_columns: bool,
     /// The destination is a stream, which the pipeline compares with its source.
     pub copies: Option<super::CopyRoute>,
+    /// The destination is an MQTT broker that was reached with version 3.1.1, as the gateway of
+    /// nats-server is.
+    pub may_be_gateway: bool,
 }
 
 type TryRecord = dyn Fn(&Record) -> Result<Vec<Finding>, Refusal> + Send + Sync;

@@ -37,7 +37,8 @@ use crate::operations::trial;
 use crate::pipeline::memory::Peak;
 use crate::pipeline::restored::repeated_by_new_durable;
 use crate::pipeline::{
-    adapt_remedies, changes, check_sink, filters_in_effect, plan, reach, review_rules,
+    adapt_remedies, changes, check_sink, filters_in_effect, plan, reach, review_gateway,
+    review_rules,
 };
 use crate::sinks::DestinationCheck;
 use crate::stages::authenticity::{Authenticity, KeySettings};
@@ -459,6 +460,9 @@ async fn inspect_server(
         let filters = filters_in_effect(&settings, durable);
         if let Some(copies) = &destination.copies {
             findings.extend(copies.assess(stream, &filters, settings.gate.transform.can_skip()));
+        }
+        if destination.may_be_gateway {
+            findings.extend(Box::pin(review_gateway(&connection, &settings)).await);
         }
         findings.extend(review_rules(&settings, &reach(&settings, stream, durable)));
         findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));

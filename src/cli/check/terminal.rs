@@ -6,10 +6,11 @@ use crate::config::Settings;
 use crate::diagnostics::{Code, Finding, Level};
 
 /// Findings for information that often mean a mistake, or that a part was not checked.
-const WORTH_A_LOOK: [Code; 12] = [
+const WORTH_A_LOOK: [Code; 14] = [
     Code::DeadLetterNotConfigured,
     Code::DurableToBeChanged,
     Code::DurableUnwatched,
+    Code::ForeignFiles,
     Code::NotSeen,
     Code::ParameterType,
     Code::PermissionMissing,
@@ -18,6 +19,7 @@ const WORTH_A_LOOK: [Code; 12] = [
     Code::SampleMismatch,
     Code::SampleMissing,
     Code::SinkDown,
+    Code::SubjectUnencrypted,
     Code::SubjectUnmasked,
 ];
 

@@ -144,7 +144,7 @@ impl Draft {
             return Err(SurveyError::WorkQueue(consumer.stream.clone()));
         }
         if let Some(syntax) = self.shell_syntax()
-            && syntax != ShellSyntax::Doubtful
+            && syntax.is_certain()
             && survey.durable.is_none()
         {
             return Err(SurveyError::NeedsShell(syntax));

@@ -14,6 +14,7 @@ use crate::config::Settings;
 use crate::diagnostics::Finding;
 use crate::nats::FactsReader;
 use crate::pipeline::changes::review_start;
+use crate::pipeline::review_gateway;
 
 const TIME_TO_INTERRUPT: Duration = Duration::from_secs(10);
 /// The daemon waits for a server that is down, and the review does not.
@@ -51,8 +52,12 @@ async fn at_server(mut login: Settings, pipelines: Vec<&mut Settings>) -> Vec<Fi
     };
     let reader = &FactsReader::new(&connection, REQUEST_TIMEOUT);
     let reviews = pipelines.into_iter().map(async |settings| {
-        let findings = review_start(reader, settings).await;
-        settings.location.is_reviewed = !findings.is_empty();
+        let mut findings = review_start(reader, settings).await;
+        // Only a terminal can use this warning earlier than the pipeline gives it.
+        if output::can_ask() {
+            findings.extend(Box::pin(review_gateway(&connection, settings)).await);
+        }
+        settings.location.reviewed = findings.iter().map(|finding| finding.code).collect();
         findings
     });
     let findings: Vec<_> = stream::iter(reviews).buffered(CONCURRENCY).collect().await;

@@ -2,6 +2,7 @@
 
 use crate::base::value::InvalidValue;
 use crate::config::{Problem, Settings};
+use crate::jetstream::preflight::overlaps;
 
 use super::PipelineFile;
 
@@ -13,6 +14,22 @@ pub(crate) fn conflict(file: &PipelineFile, other: &str, theirs: &Settings) -> O
         .or_else(|| shared_destination(ours, theirs))?;
     let what = format!("the pipeline {other} uses {resource} too");
     Some(file.problem(&key, InvalidValue::new(what, remedy)))
+}
+
+/// Whether each pipeline would take the other's objects for its own, and so skip their messages.
+/// Partitions and conditions can keep the messages of two pipelines apart.
+pub(super) fn mixes_objects(ours: &Settings, theirs: &Settings) -> bool {
+    let both = |has: fn(&Settings) -> bool| has(ours) && has(theirs);
+    let our_subjects = &ours.consumer.filter_subjects;
+    let their_subjects = &theirs.consumer.filter_subjects;
+    let is_shared = |ours: &String| their_subjects.iter().any(|theirs| overlaps(ours, theirs));
+    reads_same_stream(ours, theirs)
+        && (our_subjects.is_empty()
+            || their_subjects.is_empty()
+            || our_subjects.iter().any(is_shared))
+        && !both(|settings| settings.consumer.partitions.count.is_some())
+        && !both(|settings| settings.gate.transform.can_skip())
+        && ours.sink.shares_bucket_url(&theirs.sink)
 }
 
 /// The key that names a resource, the resource in words, and the remedy.

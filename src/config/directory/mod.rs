@@ -101,6 +101,7 @@ impl ConfigDirectory {
         directory.process.logging =
             directory.choose_by_majority("logging", |settings| &settings.logging, logging);
         directory.refuse_conflicts();
+        directory.warn_of_mixed_objects();
         Ok(directory)
     }
 
@@ -160,6 +161,24 @@ impl ConfigDirectory {
         };
         let refused: Vec<_> = self.valid().filter_map(first_conflict).collect();
         self.pipelines.extend(refused);
+    }
+
+    /// Only a warning, because one pipeline can continue another in a new format.
+    fn warn_of_mixed_objects(&mut self) {
+        let warning = |(name, file): (&String, &PipelineFile)| {
+            let ours = &file.loaded.settings;
+            let mut earlier = self.valid().take_while(|(other, _)| *other != name);
+            let (other, _) = earlier
+                .find(|(_, theirs)| conflict::mixes_objects(ours, &theirs.loaded.settings))?;
+            Some(format!(
+                "the pipelines {other} and {name} both write messages of stream {} {}, so each skips what the other has \
+                 stored, also in another format; give each its own sink.object_store.url",
+                ours.consumer.stream,
+                ours.sink.chosen().destination()
+            ))
+        };
+        let warnings: Vec<_> = self.valid().filter_map(warning).collect();
+        self.warnings.extend(warnings);
     }
 }
 

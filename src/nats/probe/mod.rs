@@ -5,5 +5,7 @@ mod ahead;
 mod exhausted;
 pub(in crate::nats) mod facts;
 mod filtered;
+#[cfg(feature = "mqtt")]
+mod mqtt_sessions;
 mod outside;
 pub(in crate::nats) mod permissions;

@@ -60,7 +60,7 @@ impl RecordKeeper {
             self.update_due.notify_one();
         }
         let finding = self.compare(&PipelineRecord::read(durable)?, &self.current.lock())?;
-        if !self.location.is_reviewed {
+        if !self.location.reviewed.contains(&finding.code) {
             return Some(finding);
         }
         // The command has printed the warning, so only the status lacks it.

@@ -9,11 +9,13 @@
 //! | `losses` | compares two records, and words the result |
 //! | `keeper` | warns and keeps the record current while a pipeline runs |
 //! | `new_durable` | warns before a new durable repeats what an earlier one has done |
+//! | `stored_again` | warns before a new durable doubles the files of a directory or a bucket |
 
 mod keeper;
 mod losses;
 mod new_durable;
 mod record;
+mod stored_again;
 #[cfg(test)]
 mod tests;
 
@@ -21,7 +23,7 @@ use futures_util::future::join;
 
 pub(super) use self::keeper::RecordKeeper;
 pub(crate) use self::losses::{Losses, PipelineChange, describe_hidden, describe_subjects};
-pub(crate) use self::new_durable::repeated_effects;
+pub(crate) use self::new_durable::review_new_durable;
 pub(crate) use self::record::{Authority, PipelineRecord};
 use crate::config::Settings;
 use crate::diagnostics::Finding;
@@ -54,7 +56,9 @@ pub(crate) async fn review(
             .map(|change| change.finding(&settings.location))
             .into_iter()
             .collect(),
-        FetchResult::Missing => Box::pin(repeated_effects(reader, settings, stream)).await,
+        FetchResult::Missing => {
+            Vec::from_iter(Box::pin(review_new_durable(reader, settings, stream)).await)
+        }
         FetchResult::Unseen(_) | FetchResult::NotAsked => Vec::new(),
     }
 }

@@ -2,6 +2,7 @@
 //! line derives another durable, and a backup of a stream can lack its durables.
 
 use super::record::PipelineRecord;
+use super::stored_again::stored_again;
 use crate::base::clock::Timestamp;
 use crate::base::derived_durable::is_derived;
 use crate::base::text::{counted, on_one_line};
@@ -14,35 +15,51 @@ use crate::nats::{DeliverPolicy, FactsReader, is_marked_for};
 const MAX_NAMED: usize = 5;
 
 /// The warning, if there is one, for a durable that is missing.
-pub(crate) async fn repeated_effects(
+pub(crate) async fn review_new_durable(
     reader: &FactsReader,
     settings: &Settings,
     stream: Option<&StreamInfo>,
-) -> Vec<Finding> {
+) -> Option<Finding> {
     let consumer = &settings.consumer;
-    let gets_old_messages = consumer.deliver_policy != Some(DeliverPolicy::New);
-    if !(settings.sink.has_lasting_effects() && consumer.may_create() && gets_old_messages) {
-        return Vec::new();
+    if !consumer.may_create() || consumer.deliver_policy == Some(DeliverPolicy::New) {
+        return None;
     }
+    if settings.sink.has_lasting_effects() {
+        repeated_effects(reader, settings, stream).await
+    } else {
+        stored_again(reader, settings, stream?).await
+    }
+}
+
+async fn repeated_effects(
+    reader: &FactsReader,
+    settings: &Settings,
+    stream: Option<&StreamInfo>,
+) -> Option<Finding> {
+    let consumer = &settings.consumer;
     if let Some(stream) = stream
         && has_existed(reader, settings, stream).await
     {
-        return vec![lost_durable(settings)];
+        return Some(lost_durable(settings));
     }
     let is_name_derived = match &settings.location.flags {
         Some(flags) => flags.derives_durable,
         None => is_derived(&consumer.durable),
     };
     if !is_name_derived {
-        return Vec::new();
+        return None;
     }
     let consumers = reader.consumers(&consumer.stream).await;
     let consumers = consumers.found().map_or(&[][..], Vec::as_slice);
-    let mut earlier = earlier_durables(consumers, settings.sink.name(), &consumer.filter_subjects);
+    let mut earlier = earlier_durables(
+        consumers,
+        settings.sink.name(),
+        &settings.consumer.filter_subjects,
+    );
     if let Some(start) = consumer.start_sequence {
         earlier.retain(|consumer| consumer.ack_floor.stream_seq >= start);
     }
-    Vec::from_iter((!earlier.is_empty()).then(|| changed_line(&earlier, settings)))
+    (!earlier.is_empty()).then(|| changed_line(&earlier, settings))
 }
 
 /// Whether the durable has existed on a stream that can still have its messages.
@@ -75,7 +92,7 @@ fn lost_durable(settings: &Settings) -> Finding {
 
 /// Returns the derived durables of this sink that can have delivered messages of these subjects,
 /// the most advanced first.
-fn earlier_durables<'a>(
+pub(super) fn earlier_durables<'a>(
     consumers: &'a [ConsumerInfo],
     sink: &str,
     subjects: &[String],
@@ -99,6 +116,15 @@ fn changed_line(earlier: &[&ConsumerInfo], settings: &Settings) -> Finding {
         counted(earlier.len(), "durable"),
         if earlier.len() == 1 { "has" } else { "have" }
     );
+    Finding::warning(
+        Code::EffectsRepeated,
+        seen,
+        continuations(earlier, settings),
+    )
+}
+
+/// How to continue after each of these durables.
+pub(super) fn continuations(earlier: &[&ConsumerInfo], settings: &Settings) -> String {
     let mut remedy =
         "if it replaces an earlier pipeline, continue at the old position instead, with:\n"
             .to_owned();
@@ -108,7 +134,7 @@ fn changed_line(earlier: &[&ConsumerInfo], settings: &Settings) -> Finding {
     remedy.push_str(
         "Do not share a durable with a pipeline that still runs: each would get only some messages",
     );
-    Finding::warning(Code::EffectsRepeated, seen, remedy)
+    remedy
 }
 
 /// The setting that continues after an earlier durable, with a comment.

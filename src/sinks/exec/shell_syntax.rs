@@ -5,6 +5,12 @@ use crate::base::text::shell_word;
 
 /// These programs pass their arguments to a shell, or expand the variables themselves.
 const EXPANDING_PROGRAMS: [&str; 2] = ["ssh", "envsubst"];
+const MESSAGE_VARIABLES: [&str; 2] = ["$MESSAGE_", "${MESSAGE_"];
+const PAYLOAD_TEMPLATE: &str = "{payload.";
+const TEMPLATES: [&str; 3] = [PAYLOAD_TEMPLATE, "{subject}", "{tokens["];
+const SHELLS: [&str; 9] = [
+    "ash", "bash", "csh", "dash", "fish", "ksh", "sh", "tcsh", "zsh",
+];
 
 /// No text quotes the command, which can contain a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,6 +19,12 @@ pub(crate) enum ShellSyntax {
     Background,
     Assignment,
     MessageVariable,
+    /// `{payload.…}`, which other settings take as a template.
+    Template,
+    /// `$MESSAGE_…` beside the `-c` of another program than a shell. `flock FILE -c` does expand it.
+    VariableBesideOption,
+    /// `{payload.…}` for a shell, or `{subject}`, which is also a filter of jq.
+    DoubtfulTemplate,
     /// Such as `$HOME`, `~/file` or `a&&b`. The program may want that text, so it gets only a warning.
     Doubtful,
 }
@@ -23,31 +35,59 @@ impl ShellSyntax {
             return Some(Self::Assignment);
         }
         let has_and = |word: &String| word.contains("&&") && !word.contains("://");
-        if is_expanded_later(command) {
+        let has = |texts: &[&str]| command.iter().any(|word| contains_any(word, texts));
+        let doubtful_template = has(&TEMPLATES).then_some(Self::DoubtfulTemplate);
+        if may_expand_later(command) {
             // Even `sh -c` reads only the next word as its script.
-            let is_remote = command.iter().any(|word| file_name(word) == "ssh");
-            let is_joined = command.iter().any(|word| word == "&&");
-            return (is_joined && !is_remote).then_some(Self::Doubtful);
+            let is_joined = command.iter().any(|word| word == "&&") && !runs_any(command, &["ssh"]);
+            let expands = runs_any(command, &SHELLS) || runs_any(command, &EXPANDING_PROGRAMS);
+            return if is_joined {
+                Some(Self::Doubtful)
+            } else if has(&MESSAGE_VARIABLES) && !expands {
+                Some(Self::VariableBesideOption)
+            } else {
+                doubtful_template
+            };
         }
         let certain = command.iter().find_map(|word| match word.as_str() {
             "&&" => Some(Self::And),
             "&" => Some(Self::Background),
-            _ => (word.contains("$MESSAGE_") || word.contains("${MESSAGE_"))
-                .then_some(Self::MessageVariable),
+            _ if contains_any(word, &MESSAGE_VARIABLES) => Some(Self::MessageVariable),
+            _ => word.contains(PAYLOAD_TEMPLATE).then_some(Self::Template),
         });
         let is_doubtful =
             |word: &String| has_and(word) || word.starts_with('$') || word.starts_with("~/");
-        certain.or_else(|| command.iter().any(is_doubtful).then_some(Self::Doubtful))
+        let doubtful = command.iter().any(is_doubtful).then_some(Self::Doubtful);
+        certain.or(doubtful_template).or(doubtful)
+    }
+
+    /// Whether the command cannot work as it is meant. Otherwise it gets only a warning.
+    pub(crate) const fn is_certain(self) -> bool {
+        !matches!(
+            self,
+            Self::Doubtful | Self::DoubtfulTemplate | Self::VariableBesideOption
+        )
     }
 
     /// Returns the text that follows `--to`. `durable` has the position of a job that exists.
     pub(crate) fn advice(self, durable: Option<&str>) -> String {
-        let (syntax, example) = match self {
-            Self::And => ("the word &&", "./store.sh && ./notify.sh"),
-            Self::Background => ("the word &", "./store.sh"),
-            Self::Assignment => ("a first word NAME=value", "NAME=value ./store.sh"),
-            Self::MessageVariable => ("a variable $MESSAGE_…", r#"./store.sh "$MESSAGE_SUBJECT""#),
-            Self::Doubtful => ("&&, $ or ~", r#"./store.sh "$HOME/out" && ./notify.sh"#),
+        let for_shell = |syntax: &str| {
+            format!(
+                "{syntax}, which only a shell understands, and no shell reads the text after command:"
+            )
+        };
+        let (problem, example) = match self {
+            Self::And => (for_shell("the word &&"), "./store.sh && ./notify.sh"),
+            Self::Background => (for_shell("the word &"), "./store.sh"),
+            Self::Assignment => (for_shell("a first word NAME=value"), "NAME=value ./store.sh"),
+            Self::MessageVariable | Self::VariableBesideOption => {
+                (for_shell("a variable $MESSAGE_…"), r#"./store.sh "$MESSAGE_SUBJECT""#)
+            }
+            Self::Doubtful => (for_shell("&&, $ or ~"), r#"./store.sh "$HOME/out" && ./notify.sh"#),
+            Self::Template | Self::DoubtfulTemplate => (
+                "a template such as {payload.name}, which a command gets as plain text; the payload is on its standard input".to_owned(),
+                r#"./store.sh "$(jq -r .name)" "$MESSAGE_SUBJECT""#,
+            ),
         };
         let position = durable.map_or_else(String::new, |durable| {
             format!(
@@ -56,8 +96,7 @@ impl ShellSyntax {
             )
         });
         format!(
-            "has {syntax}, which only a shell understands, and no shell reads the text after command:. \
-             Put the line into a script, such as handle.sh with\n  {example}\nand use --to 'command:sh handle.sh'{position}"
+            "has {problem}. Put the line into a script, such as handle.sh with\n  {example}\nand use --to 'command:sh handle.sh'{position}"
         )
     }
 }
@@ -76,16 +115,30 @@ fn file_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or_default()
 }
 
-fn is_expanded_later(command: &[String]) -> bool {
-    let expands = |word: &String| word == "-c" || EXPANDING_PROGRAMS.contains(&file_name(word));
+fn contains_any(word: &str, texts: &[&str]) -> bool {
+    texts.iter().any(|text| word.contains(text))
+}
+
+fn runs_any(command: &[String], programs: &[&str]) -> bool {
+    command
+        .iter()
+        .any(|word| programs.contains(&file_name(word)))
+}
+
+fn may_expand_later(command: &[String]) -> bool {
     // As in `bash -ec`.
     let has_joined_flag = |pair: &[String]| matches!(pair, [shell, flags] if shell.ends_with("sh") && flags.starts_with('-') && flags.ends_with('c'));
-    command.iter().any(expands) || command.windows(2).any(has_joined_flag)
+    command.iter().any(|word| word == "-c")
+        || runs_any(command, &EXPANDING_PROGRAMS)
+        || command.windows(2).any(has_joined_flag)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::ShellSyntax::{And, Assignment, Background, Doubtful, MessageVariable};
+    use super::ShellSyntax::{
+        And, Assignment, Background, Doubtful, DoubtfulTemplate, MessageVariable, Template,
+        VariableBesideOption,
+    };
     use super::*;
 
     #[test]
@@ -101,6 +154,16 @@ mod tests {
             ("./a.sh ~/out", Some(Doubtful)),
             ("./a.sh $HOME && ./b.sh", Some(And)),
             ("./a.sh $HOME", Some(Doubtful)),
+            ("./record {payload.src}", Some(Template)),
+            ("ssh host record {payload.src}", Some(DoubtfulTemplate)),
+            ("jq {subject}", Some(DoubtfulTemplate)),
+            (
+                "./a.sh -c conf $MESSAGE_SUBJECT",
+                Some(VariableBesideOption),
+            ),
+            ("flock a -c ./$MESSAGE_STREAM", Some(VariableBesideOption)),
+            ("flock a /bin/sh -c ./$MESSAGE_STREAM", None),
+            ("jq -c {payload:.}", None),
             ("curl http://h/?a=1&&b=$2", None),
             ("env TOKEN=x ./a.sh", None),
             ("./a=b.sh", None),

@@ -31,6 +31,7 @@ mod shorthand;
 
 #[cfg(test)]
 pub(super) mod tests;
+mod unindexed;
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;

@@ -47,7 +47,7 @@ pub(super) fn restore_if_removed(
             segment = stem,
             %partition,
             "an open segment was truncated; the truncated records are lost unless you have a copy. \
-             Never truncate a segment, and do not use logrotate's copytruncate"
+             jetsink audit finds them. Never truncate a segment, and do not use logrotate's copytruncate"
         );
         return;
     }

@@ -467,7 +467,8 @@ impl SegmentStore {
         if !segment.is_removed(&self.base_dir) {
             tracing::warn!(
                 segment = segment.stem,
-                "an open segment was moved or changed; jetsink leaves this file as it is, and writes new records to a new one"
+                "an open segment was moved or changed; jetsink leaves this file as it is, and writes new records to a new one. \
+                 If the file was truncated, as by logrotate's copytruncate, records can be lost: jetsink audit finds them"
             );
         }
         if segment.ends.data == 0 {

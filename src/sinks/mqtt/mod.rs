@@ -7,6 +7,7 @@ mod connector;
 mod copies;
 mod error;
 mod fields;
+mod gateway;
 mod link;
 mod packet;
 mod properties;
@@ -124,7 +125,7 @@ impl Writer for MqttSink {
         if !record.headers.is_empty()
             && self.facts.borrow().refused_mqtt_5
             && record
-                .mqtt()
+                .mqtt_from_gateway()
                 .and_then(|mqtt| mqtt.topic())
                 .is_some_and(|original| target.publishes_to(&original))
         {

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::MqttSink;
 use super::connector::Connector;
 use super::error::LinkError;
+use super::packet::Protocol;
 use super::reason::Reason;
 use super::topic::{Topics, fault_of};
 use crate::base::secret::server_url;
@@ -226,6 +227,15 @@ impl MqttSettings {
         }
     }
 
+    /// These settings with another client id, since the same id would end the connection of the running sink.
+    pub(super) fn for_check(&self, suffix: &str) -> Self {
+        Self {
+            client_id: format!("{}-{suffix}", self.client_id),
+            status_topic: None,
+            ..self.clone()
+        }
+    }
+
     /// Whether the error can mean that the broker admits only the configured client id. Brokers give the same responses to a wrong
     /// password and to a client id that they do not know.
     fn may_be_bound_to_client_id(&self, error: &LinkError) -> bool {
@@ -367,18 +377,15 @@ impl SinkSettings for MqttSettings {
         source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, DestinationCheck> {
         Box::pin(async move {
-            // The same client id would end the connection of the running sink.
-            let client_id = format!("{}-check", self.client_id);
-            let settings = Self {
-                client_id,
-                status_topic: None,
-                ..self.clone()
-            };
-            let connector = Connector::new(&settings, source);
+            let connector = Connector::new(&self.for_check("check"), source);
             match connector.connect(None).await {
                 Ok(link) => {
+                    let may_be_gateway = link.protocol() == Protocol::V311;
                     link.disconnect().await;
-                    DestinationCheck::default()
+                    DestinationCheck {
+                        may_be_gateway,
+                        ..DestinationCheck::default()
+                    }
                 }
                 Err(error) if self.may_be_bound_to_client_id(&error) => {
                     let seen = format!(

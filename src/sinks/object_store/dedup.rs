@@ -10,7 +10,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{StreamExt as _, stream};
+use futures_util::{StreamExt as _, TryFutureExt as _, stream};
 use object_store::path::Path;
 use object_store::{Error, ObjectMeta, ObjectStore, ObjectStoreExt as _};
 use parking_lot::Mutex;
@@ -87,6 +87,13 @@ pub(super) struct WantedMessage<'a> {
     pub(super) subject: Option<&'a str>,
 }
 
+/// An object that has some of the wanted messages.
+pub(super) struct Match {
+    pub(super) object: Path,
+    /// Their positions among the wanted messages.
+    pub(super) positions: Vec<usize>,
+}
+
 /// Messages to count, whose exact times are not known.
 #[derive(Clone, Debug)]
 pub(super) struct MessageRange {
@@ -112,12 +119,12 @@ impl DedupIndex {
         Some(Arc::clone(summary))
     }
 
-    /// The positions in `messages` of those that are stored within the scope.
+    /// The objects within the scope that have some of `messages`.
     pub(super) async fn find(
         &self,
         scope: SearchScope<'_>,
         messages: &[WantedMessage<'_>],
-    ) -> Result<Vec<usize>, Fault> {
+    ) -> Result<Vec<Match>, Fault> {
         let sequences = || messages.iter().map(|message| message.identity.sequence);
         let (Some(first), Some(last)) = (sequences().min(), sequences().max()) else {
             return Ok(Vec::new());
@@ -136,18 +143,19 @@ impl DedupIndex {
             let object = object.map_err(|error| fault(&error))?;
             let name = object.location.filename().and_then(Name::parse);
             if let Some(name) = name.filter(|name| name.overlaps(first, last)) {
-                searches.push(self.search(
-                    &*scope.store,
-                    object,
-                    name.stream() == scope.stream,
-                    messages,
-                ));
+                let path = object.location.clone();
+                let has_same_tag = name.stream() == scope.stream;
+                let search = self.search(&*scope.store, object, has_same_tag, messages);
+                searches.push(search.map_ok(|positions| Match {
+                    object: path,
+                    positions,
+                }));
             }
         }
         let mut searches = stream::iter(searches).buffer_unordered(MAX_CONCURRENT_READS);
         let mut found = Vec::new();
-        while let Some(positions) = searches.next().await {
-            found.extend(positions?);
+        while let Some(searched) = searches.next().await {
+            found.extend(Some(searched?).filter(|object| !object.positions.is_empty()));
         }
         Ok(found)
     }

@@ -9,6 +9,7 @@ mod columns;
 mod dedup;
 mod download;
 mod error;
+mod foreign;
 mod format;
 mod listing;
 mod local;
@@ -29,8 +30,8 @@ pub(super) mod whole_records;
 mod writer;
 
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use object_store::path::Path;
@@ -39,14 +40,17 @@ pub use format::Format;
 pub use settings::ObjectStoreSettings;
 pub use value_column::{Column, ColumnType};
 
-use self::dedup::{DedupIndex, MessageRange, SearchScope, WantedMessage};
+use self::dedup::{DedupIndex, Match, MessageRange, SearchScope, WantedMessage};
 use self::format::Encoding;
 use self::name::{Name, StreamTag};
 use self::store::Store;
 use self::trial::Access;
 use self::writer::BatchWriter;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
+use crate::base::text::on_one_line;
+use crate::delivery::{
+    BoxFuture, Guarantee, Sink, SinkLimits, SinkNotice, SinkNotices, Turn, WriteBatch, WriteReport,
+};
 use crate::disposition::Fault;
 use crate::message::envelope::{Identity, SourceNames};
 use crate::sinks::kit::{disk, driver};
@@ -67,6 +71,8 @@ struct Bucket {
     /// Whether a write has found the sink down since the last probe.
     has_failed: AtomicBool,
     dedup: DedupIndex,
+    notices: SinkNotices,
+    other_format_notice: Once,
 }
 
 impl Bucket {
@@ -79,6 +85,8 @@ impl Bucket {
             may_read: AtomicBool::new(false),
             has_failed: AtomicBool::new(false),
             dedup: DedupIndex::default(),
+            notices: SinkNotices::default(),
+            other_format_notice: Once::new(),
         }
     }
 
@@ -111,14 +119,14 @@ impl Bucket {
         )
     }
 
-    /// The positions in `messages` of those that are stored in the directory at `path`. Empty
-    /// without the read permission.
+    /// The objects in the directory at `path` that have some of `messages`. Empty without the read
+    /// permission.
     async fn find(
         &self,
         path: &str,
         is_recursive: bool,
         messages: &[WantedMessage<'_>],
-    ) -> Result<Vec<usize>, Fault> {
+    ) -> Result<Vec<Match>, Fault> {
         if self.access() == Access::WriteOnly {
             return Ok(Vec::new());
         }
@@ -130,6 +138,24 @@ impl Bucket {
             stream: self.stream(),
         };
         self.dedup.find(scope, messages).await
+    }
+
+    /// Notes that a write leaves messages out because `object` has them. In another format, that
+    /// object is probably another pipeline's.
+    fn note_skip(&self, object: &Path) {
+        let extension = object.filename().and_then(|name| name.split_once('.'));
+        if extension.is_none_or(|(_, found)| found == self.store.settings.extension()) {
+            return;
+        }
+        self.other_format_notice.call_once(|| {
+            let detail = format!(
+                "jetsink skips messages because an object of another format has them, such as {}. That is right if you \
+                 have changed the format of this pipeline. A second pipeline needs its own sink.object_store.url, and then a \
+                 new durable",
+                on_one_line(object.as_ref())
+            );
+            self.notices.add(SinkNotice::NeedsAttention { detail });
+        });
     }
 
     /// Where the listings for a count begin. Names are listed in order, which for most partitions
@@ -246,6 +272,10 @@ impl Sink for Bucket {
                 disk::save_stream(local.base_dir().path().to_owned(), stream_created).await;
             }
         })
+    }
+
+    fn take_notices(&self) -> Vec<SinkNotice> {
+        self.notices.take()
     }
 
     fn close(&self, _deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {

@@ -175,6 +175,15 @@ impl ObjectStoreSettings {
         Ok(directory)
     }
 
+    /// What follows the first dot in the name of an object.
+    pub(super) fn extension(&self) -> String {
+        let extension = self.format.extension();
+        match self.record {
+            RecordContent::Raw => extension.replace("ndjson", "txt"),
+            RecordContent::Full | RecordContent::Payload => extension.to_owned(),
+        }
+    }
+
     /// The pipeline as the owner of a local directory.
     pub(super) fn owner(&self, source: &SourceNames) -> Owner {
         Owner::of_objects(source, self.record)

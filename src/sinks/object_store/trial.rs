@@ -16,6 +16,8 @@ use crate::disposition::Fault;
 const TEST_OBJECT: &str = ".jetsink-trial";
 /// A directory that does not exist, so listing it is cheap.
 const EMPTY_DIRECTORY: &str = ".jetsink-probe";
+/// The objects of one response to a listing.
+pub(super) const PAGE_SIZE: usize = 1000;
 
 /// What the key may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,7 +113,7 @@ async fn list_empty_directory(store: &Store) -> Result<(), Error> {
 /// Whether jetsink has written nothing below the URL yet, as far as the first thousand objects
 /// show.
 pub(super) async fn is_new(store: &Store) -> Result<bool, Fault> {
-    let mut listed = store.client().list(Some(&store.root)).take(1000);
+    let mut listed = store.client().list(Some(&store.root)).take(PAGE_SIZE);
     while let Some(object) = listed.next().await {
         let path = object.map_err(|error| fault(&error))?.location;
         if path.filename().and_then(Name::parse).is_some() {

@@ -10,7 +10,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::Bucket;
-use super::dedup::{ObjectSummary, WantedMessage};
+use super::dedup::{Match, ObjectSummary, WantedMessage};
 use super::format::{Encoding, Object};
 use super::name::Name;
 use super::settings::ObjectStoreSettings;
@@ -82,9 +82,8 @@ impl<'a> BatchWriter<'a> {
         let bytes = bytes.map_err(|error| cannot_encode(&error))?;
         let store = &self.bucket.store;
         let directory = store.directory(&upload.directory);
-        let mut file_name = format!("{name}.{}", self.settings.format.extension());
+        let file_name = format!("{name}.{}", self.settings.extension());
         if self.settings.record == RecordContent::Raw {
-            file_name = file_name.replace(".ndjson", ".txt");
             let index =
                 text_index::encode(&messages).map_err(|error| cannot_encode(&error.to_string()))?;
             store
@@ -113,12 +112,17 @@ impl<'a> BatchWriter<'a> {
             subject: Some(&message.subject),
         });
         let wanted: Vec<_> = wanted.collect();
-        let mut found = self.bucket.find(directory, false, &wanted).await?;
+        let mut objects = self.bucket.find(directory, false, &wanted).await?;
         let legacy = messages
             .first()
             .and_then(|first| self.settings.partition.legacy_table_directory_of(first));
         if let Some(legacy) = legacy.filter(|legacy| legacy != directory) {
-            found.extend(self.bucket.find(&legacy, false, &wanted).await?);
+            objects.extend(self.bucket.find(&legacy, false, &wanted).await?);
+        }
+        let mut found = Vec::new();
+        for Match { object, positions } in objects {
+            self.bucket.note_skip(&object);
+            found.extend(positions);
         }
         found.sort_unstable();
         let mut missing = Vec::with_capacity(messages.len());

@@ -134,7 +134,7 @@ impl ReachableSubjects {
     }
 
     /// The patterns that together match every reachable subject, and no other.
-    pub(in crate::stages) fn patterns(&self) -> BTreeSet<SubjectPattern> {
+    pub(crate) fn patterns(&self) -> BTreeSet<SubjectPattern> {
         let set = |list: &[SubjectPattern]| match list {
             [] => BTreeSet::from([SubjectPattern::everything()]),
             list => list.iter().cloned().collect(),

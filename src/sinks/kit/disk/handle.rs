@@ -302,6 +302,22 @@ impl DirectoryHandle {
         }
     }
 
+    /// Sets the times of a file to now. A missing file is no error.
+    pub(super) fn touch(&self, name: &str) -> Result<(), FileFailure> {
+        let now = fs::Timespec {
+            tv_sec: 0,
+            tv_nsec: fs::UTIME_NOW,
+        };
+        let times = fs::Timestamps {
+            last_access: now,
+            last_modification: now,
+        };
+        match fs::utimensat(&self.fd, name, &times, AtFlags::SYMLINK_NOFOLLOW) {
+            Ok(()) | Err(Errno::NOENT) => Ok(()),
+            Err(errno) => Err(self.failure("touch", name, errno)),
+        }
+    }
+
     /// Removes unfinished files of an earlier run. Returns the names of the other regular files.
     pub(in crate::sinks) fn clean_and_list_files(&self) -> Result<Vec<String>, FileFailure> {
         let mut names = self.files()?;

@@ -22,6 +22,7 @@ use super::handle::DirectoryHandle;
 use super::name::STATE_DIRECTORY;
 use super::origin::STREAM_FILE;
 use super::{Layout, OutputDirectory};
+use crate::base::text::shell_word;
 use crate::message::envelope::SourceNames;
 #[cfg(feature = "object_store")]
 use crate::message::record::RecordContent;
@@ -107,11 +108,25 @@ impl Owner {
         } else {
             ". Its files have only payloads, and no records for an audit or a restore"
         };
+        let can_continue = (&self.stream, &self.record, &self.layout)
+            == (
+                &this_pipeline.stream,
+                &this_pipeline.record,
+                &this_pipeline.layout,
+            );
+        let continuation = if can_continue {
+            format!(
+                "to continue that pipeline, as after moving its directory, use --durable {} (or consumer.durable); otherwise ",
+                shell_word(&self.consumer)
+            )
+        } else {
+            String::new()
+        };
         let directory = base_dir.path().display();
         let owner = self.describe();
         let this_pipeline = this_pipeline.describe();
         let text = format!(
-            "{directory} belongs to {owner}; this pipeline is {this_pipeline}; give this sink a directory of its own{hint}"
+            "{directory} belongs to {owner}; this pipeline is {this_pipeline}; {continuation}give this sink a directory of its own{hint}"
         );
         OpenError::Refused(text.into())
     }

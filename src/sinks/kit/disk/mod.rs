@@ -22,6 +22,7 @@ mod outcome;
 mod partition;
 pub(in crate::sinks) mod segment_names;
 mod sink;
+mod state_times;
 pub(in crate::sinks) mod walk;
 
 use std::path::PathBuf;
@@ -35,10 +36,12 @@ pub(in crate::sinks) use failure_probe::FailureProbe;
 pub(in crate::sinks) use fsync_pool::{FileJob, FsyncPool, parallel_map};
 pub(in crate::sinks) use handle::{DirectoryHandle, temporary_name, with_parents};
 pub(in crate::sinks) use lock::{Lock, holds_objects, stream_of_objects};
-pub(in crate::sinks) use name::{message_file, stem, stream_prefix};
+pub(in crate::sinks) use name::{first_of_segment, message_file, stem, stream_prefix};
+pub(in crate::sinks) use origin::stream_created_at;
 pub(in crate::sinks) use outcome::CommitResults;
 pub use partition::Partition;
 pub(in crate::sinks) use sink::{DiskSink, LockedDirectory, Store, check_directory, open};
+pub(crate) use state_times::refresh_state_times;
 #[cfg(feature = "object_store")]
 pub(in crate::sinks) use {
     failure_probe::looks_writable,

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 
 use percent_encoding::percent_decode_str;
 
+use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
 
 /// Longest name a file system takes, in bytes.
@@ -70,6 +71,19 @@ pub(in crate::sinks) fn stem(stream: &str, first: Identity, attempt: u32) -> Str
     stem
 }
 
+/// Reverses [`stem`] for a file with any extension. The time has only whole seconds.
+pub(in crate::sinks) fn first_of_segment(stream_prefix: &str, file_name: &str) -> Option<Identity> {
+    let rest = file_name.strip_prefix(stream_prefix)?.strip_prefix('-')?;
+    let (sequence, rest) = rest.split_once('-')?;
+    let (time, _) = rest.split_once('Z')?;
+    let time = jiff::civil::DateTime::strptime("%Y%m%dT%H%M%S", time).ok()?;
+    let time = jiff::tz::Offset::UTC.to_timestamp(time).ok()?;
+    Some(Identity {
+        sequence: sequence.parse().ok().filter(|_| sequence.len() == 20)?,
+        stored_at: Timestamp(time.as_nanosecond().try_into().ok()?),
+    })
+}
+
 /// The name of the file of one message. It depends only on the identity of the message, so a second
 /// delivery finds the file.
 pub(in crate::sinks) fn message_file(
@@ -103,7 +117,6 @@ mod tests {
     use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
 
     use super::*;
-    use crate::base::clock::Timestamp;
 
     #[test]
     fn a_hostile_name_is_one_harmless_component() {
@@ -158,5 +171,22 @@ mod tests {
             prop_assert!(!escaped.is_empty() && !escaped.starts_with('.'));
             prop_assert!(!escaped.contains(|c: char| c == '/' || c == '\\' || c.is_control()));
         }
+    }
+
+    #[test]
+    fn the_name_of_a_segment_tells_its_first_message_to_its_own_stream_only() {
+        let first = Identity {
+            sequence: 21,
+            stored_at: Timestamp(1_800_000_000_000_000_000),
+        };
+        for (attempt, extension) in [(0, "ndjson"), (2, "ndjson.open"), (0, "txt.gz")] {
+            let name = format!("{}.{extension}", stem("A-1", first, attempt));
+            assert_eq!(first_of_segment("A-1", &name), Some(first));
+            assert_eq!(first_of_segment("A", &name), None);
+        }
+        assert_eq!(
+            first_of_segment("A", &message_file("A", first, "json")),
+            None
+        );
     }
 }

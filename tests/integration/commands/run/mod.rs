@@ -1,6 +1,7 @@
 //! `jetsink run --to`, `jetsink init` and backfills, as a user types them.
 
 mod advice;
+mod archives;
 mod backfill;
 mod changed_lines;
 pub(crate) mod changes;

@@ -1,6 +1,7 @@
 //! The MQTT sink with real brokers: mosquitto, and nats-server's gateway.
 
 mod blame;
+mod gateway;
 mod hang_ups;
 mod responses;
 mod scripted_broker;

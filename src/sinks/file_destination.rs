@@ -1,0 +1,83 @@
+//! What is particular to the sinks that write files or objects: their state files, and what their
+//! destination can hold from other writers.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use tokio::task::spawn_blocking;
+
+use super::{SinkTable, SinkType};
+use crate::base::clock::Timestamp;
+use crate::message::envelope::SourceNames;
+
+/// Data in which the sink would not recognize the stream's messages.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum UnrecognizedContents {
+    /// Segments of this stream, without their index.
+    Segments {
+        /// The highest sequence with which a segment begins.
+        last_named: u64,
+        /// The highest sequence of a record. `None` if the lines have only payloads.
+        last_stored: Option<u64>,
+    },
+    /// Data files with names that jetsink does not give, as a compaction leaves them.
+    #[cfg_attr(
+        not(feature = "object_store"),
+        expect(dead_code, reason = "only that sink finds any")
+    )]
+    ForeignFiles { example: String },
+}
+
+impl SinkTable {
+    /// The directory whose subdirectory `.jetsink` has the sink's state.
+    pub(crate) fn output_directory(&self) -> Option<&Path> {
+        #[cfg(feature = "object_store")]
+        if self.is(SinkType::object_store) {
+            return self.object_store.directory.as_deref();
+        }
+        let directories = [
+            (SinkType::file, &self.file.directory),
+            (SinkType::files, &self.files.directory),
+        ];
+        let (_, directory) = directories.into_iter().find(|(kind, _)| self.is(*kind))?;
+        Some(directory)
+    }
+
+    /// Whether both sinks write their objects below one URL of one store.
+    pub(crate) fn shares_bucket_url(&self, other: &Self) -> bool {
+        let ours = self.bucket_address();
+        ours.is_some() && ours == other.bucket_address()
+    }
+
+    /// Looks at the destination of a new durable, whose stream has existed `since` that time.
+    /// `None` also if the destination does not tell.
+    pub(crate) async fn unrecognized_contents(
+        &self,
+        source: Arc<SourceNames>,
+        since: Timestamp,
+    ) -> Option<UnrecognizedContents> {
+        #[cfg(feature = "object_store")]
+        if self.is(SinkType::object_store) {
+            return Box::pin(self.object_store.foreign_files()).await;
+        }
+        let settings = self.is(SinkType::file).then(|| self.file.clone())?;
+        let search = move || settings.unindexed_segments(&source, since);
+        spawn_blocking(search).await.ok()?
+    }
+
+    /// The URL and the endpoint of a bucket.
+    fn bucket_address(&self) -> Option<(String, Option<String>)> {
+        #[cfg(feature = "object_store")]
+        if self.is(SinkType::object_store) && self.object_store.directory.is_none() {
+            let endpoint = self.object_store.endpoint.as_ref();
+            let endpoint = endpoint.map(|url| url.expose().trim_end_matches('/').to_owned());
+            let url = self.secret_address()?.trim_end_matches('/').to_owned();
+            return Some((url, endpoint));
+        }
+        None
+    }
+
+    pub(super) fn is(&self, kind: SinkType) -> bool {
+        self.kind == kind && !self.is_absent
+    }
+}

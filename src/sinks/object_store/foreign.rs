@@ -1,0 +1,70 @@
+//! Finds data files that jetsink has not named, such as those of a compaction job. The sink
+//! recognizes stored messages only in objects with its own names.
+
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use tokio::time::timeout;
+
+use super::name::Name;
+use super::settings::ObjectStoreSettings;
+use super::store::Store;
+use super::trial::PAGE_SIZE;
+use crate::base::text::on_one_line;
+use crate::message::record::RecordContent;
+use crate::sinks::UnrecognizedContents;
+use crate::sinks::kit::format::{FileFormat, is_text};
+
+const LISTING_TIMEOUT: Duration = Duration::from_secs(3);
+
+impl ObjectStoreSettings {
+    /// Lists one page, and downloads nothing.
+    pub(in crate::sinks) async fn foreign_files(&self) -> Option<UnrecognizedContents> {
+        let store = Store::open_to_read(self).ok()?;
+        let mut listed = store.client().list(Some(&store.root)).take(PAGE_SIZE);
+        let search = async {
+            while let Some(object) = listed.next().await {
+                let path = object.ok()?.location;
+                if path
+                    .filename()
+                    .is_some_and(|name| is_foreign(name, self.record))
+                {
+                    return Some(on_one_line(path.as_ref()));
+                }
+            }
+            None
+        };
+        let example = timeout(LISTING_TIMEOUT, search).await.ok()??;
+        Some(UnrecognizedContents::ForeignFiles { example })
+    }
+}
+
+/// Query engines skip the names that begin with a dot or an underscore.
+fn is_foreign(file_name: &str, record: RecordContent) -> bool {
+    let has_data = match record {
+        RecordContent::Raw => is_text(file_name),
+        RecordContent::Full | RecordContent::Payload => FileFormat::of(file_name).is_some(),
+    };
+    has_data && !file_name.starts_with(['.', '_']) && Name::parse(file_name).is_none()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_visible_data_file_with_another_name_is_foreign() {
+        let own = "00000000000000001500-00000000000000001001-6a3b12c4-1f0e9d8c7b6a5948.parquet";
+        for (name, expected) in [
+            ("part-0.snappy.parquet", true),
+            ("2027-01.ndjson.gz", true),
+            (own, false),
+            ("README.txt", false),
+            ("manifest.json", false),
+            ("_checkpoint.parquet", false),
+        ] {
+            assert_eq!(is_foreign(name, RecordContent::Full), expected, "{name}");
+        }
+        assert!(is_foreign("all.txt.gz", RecordContent::Raw));
+    }
+}

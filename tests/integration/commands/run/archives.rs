@@ -1,0 +1,292 @@
+//! Archives meet ordinary changes: moved files, a second format, a compaction and a retention job.
+
+use std::fs;
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use crate::servers::Bucket;
+use crate::support::shell::{Shell, assert_ended, durable};
+use crate::support::{CommandOutput, ServerKind, sequences};
+
+const RUN: &str = "jetsink run --stream ORDERS --until-end";
+const UNINDEXED: &str = "but no index";
+
+async fn shell_with_orders() -> Shell {
+    let shell = Shell::new(ServerKind::New).await;
+    shell.publish("orders.eu", 20).await;
+    shell
+}
+
+#[track_caller]
+fn assert_stored_quietly(ran: &CommandOutput, count: u32) {
+    assert_ended(ran, 0, &format!("complete: {count} stored"));
+    assert!(!ran.err.to_lowercase().contains("warn"), "{}", ran.err);
+}
+
+#[tokio::test]
+async fn moved_segments_get_a_warning_with_the_flag_that_continues() {
+    for (settings, keeps_durable) in [
+        ("", true),
+        ("--set sink.file.partition=subject", false),
+        ("--set sink.file.compression=gzip", false),
+    ] {
+        let shell = shell_with_orders().await;
+        shell.publish("orders.us", 2).await;
+        let old = durable(&shell.run(&format!("{RUN} --to old {settings}")).await);
+        shell
+            .run("mkdir new && mv old/* new")
+            .await
+            .assert_success();
+        shell.publish("orders.eu", 5).await;
+        let flag = if keeps_durable {
+            format!("--durable {old}")
+        } else {
+            let request = format!("CONSUMER.DELETE.ORDERS.{old}");
+            shell.client.api(&request, &Value::Null).await;
+            "--from-sequence 23".to_owned()
+        };
+
+        let check = format!("jetsink check --connect --stream ORDERS --to new {settings} >&2");
+        assert_ended(&shell.run(&check).await, 2, &flag);
+        let mut terminal = shell.on_terminal(&format!("exec {RUN} --to new {settings}"));
+        terminal.shows("Ctrl-C stops it").await;
+        assert!(terminal.text().contains(&flag), "{}", terminal.text());
+        terminal.signal(Signal::INT);
+        terminal.ends().await;
+
+        assert_stored_quietly(
+            &shell
+                .run(&format!("{RUN} --to new {settings} {flag}"))
+                .await,
+            5,
+        );
+        assert_eq!(sequences(&shell.path("new")), Vec::from_iter(1..=27));
+    }
+}
+
+#[tokio::test]
+async fn a_daemon_with_a_file_logs_moved_text_segments_once_before_it_binds() {
+    let shell = shell_with_orders().await;
+    let old = durable(&shell.run(&format!("{RUN} --to old --format text")).await);
+    let init = "mkdir new && mv old/* new && jetsink init --stream ORDERS --to new --format text";
+    assert_ended(&shell.run(init).await, 0, UNINDEXED);
+    let ran = shell.run("jetsink run --until-end --dlq-init").await;
+    let (before, after) = ran.err.split_once("has bound the durable").unwrap();
+    assert!(
+        before.contains(UNINDEXED) && before.contains(&old),
+        "{}",
+        ran.err
+    );
+    assert!(!after.contains(UNINDEXED), "{}", ran.err);
+}
+
+#[tokio::test]
+async fn the_segments_of_an_earlier_or_another_stream_get_no_warning() {
+    let shell = shell_with_orders().await;
+    assert_stored_quietly(&shell.run(&format!("{RUN} --to old")).await, 20);
+    shell.client.api("STREAM.DELETE.ORDERS", &Value::Null).await;
+    for name in ["ORDERS", "ORDER"] {
+        let subject = name.to_lowercase();
+        let stream = json!({ "name": name, "subjects": [subject] });
+        shell.client.create_stream(&stream).await;
+        shell.publish(&subject, 3).await;
+        let line = format!(
+            "mkdir {name} && cp old/* {name} && jetsink run --stream {name} --to {name} --until-end"
+        );
+        assert_stored_quietly(&shell.run(&line).await, 3);
+    }
+}
+
+#[tokio::test]
+async fn the_refusal_of_a_moved_directory_names_the_durable_that_continues() {
+    for format in ["ndjson", "parquet"] {
+        let shell = shell_with_orders().await;
+        let run = format!("{RUN} --format {format}");
+        let flag = format!(
+            "--durable {}",
+            durable(&shell.run(&format!("{run} --to old")).await)
+        );
+        shell.publish("orders.eu", 5).await;
+        assert_ended(
+            &shell.run(&format!("mv old new && {run} --to new")).await,
+            78,
+            &flag,
+        );
+        assert_stored_quietly(&shell.run(&format!("{run} --to new {flag}")).await, 5);
+        let other_record = shell.run(&format!("{RUN} --to new --format text")).await;
+        assert_ended(&other_record, 78, "a directory of its own");
+        assert!(!other_record.err.contains(&flag), "{}", other_record.err);
+    }
+}
+
+/// The `find` command of a guide, for this directory.
+fn retention_job(guide: &str, directory: &str) -> String {
+    let line = guide
+        .lines()
+        .find(|line| line.starts_with("find "))
+        .unwrap();
+    let (_, conditions) = line.split_once(" -name ").unwrap();
+    format!("find {directory} -name {conditions}")
+}
+
+#[tokio::test]
+async fn a_start_refreshes_the_state_files_and_the_jobs_of_the_guides_spare_them() {
+    for (format, guide) in [
+        (
+            "ndjson",
+            include_str!("../../../../docs/guides/file-sink.md"),
+        ),
+        (
+            "parquet",
+            include_str!("../../../../docs/guides/object-storage.md"),
+        ),
+    ] {
+        let shell = shell_with_orders().await;
+        let run = format!("{RUN} --to out --format {format}");
+        assert_stored_quietly(&shell.run(&run).await, 20);
+        let files = async |condition: &str| {
+            let listed = shell
+                .run(&format!("find out -type f {condition} | sort"))
+                .await;
+            String::from_utf8(listed.out).unwrap()
+        };
+        let state = files("-path 'out/.jetsink/*'").await;
+        let age = "find out -type f -exec touch -t 202001010000 {} +";
+        let job = format!("{age} && {}", retention_job(guide, "out"));
+        shell.run(&job).await.assert_success();
+        assert_eq!(files("").await, state);
+
+        shell.publish("orders.eu", 1).await;
+        assert_stored_quietly(&shell.run(&run).await, 1);
+        assert_eq!(files("-mtime +1").await, "");
+    }
+}
+
+fn to_bucket(bucket: &Bucket, prefix: &str, format: &str) -> String {
+    format!(
+        "--to s3://events/{prefix} --set sink.object_store.format={format} --set sink.object_store.endpoint={} \
+         --set sink.object_store.access_key_id=jetsink --set sink.object_store.secret_access_key_file={}",
+        bucket.endpoint(),
+        bucket.key().display()
+    )
+}
+
+#[tokio::test]
+async fn a_second_format_at_one_url_gets_a_warning_from_the_check_and_from_the_sink() {
+    let (shell, bucket) = tokio::join!(shell_with_orders(), Bucket::start());
+    let condition = "--set transform.where=true";
+    for (number, (first, prefix, second, is_mixed)) in [
+        ("", "a", "--subject orders.eu", true),
+        ("", "a/", condition, true),
+        ("", "b", "", false),
+        ("--subject orders.us", "a", "--subject orders.eu", false),
+        (condition, "a", condition, false),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let init = |name: &str, prefix, format, flags| {
+            let to = to_bucket(&bucket, prefix, format);
+            format!(
+                "jetsink init --stream ORDERS --durable {name} {to} {flags} -o {number}/{name}.toml"
+            )
+        };
+        let (lines, columns) = (
+            init("lines", "a", "ndjson", first),
+            init("columns", prefix, "parquet", second),
+        );
+        shell
+            .run(&format!("mkdir {number} && {lines} && {columns}"))
+            .await
+            .assert_success();
+        let checked = shell
+            .run(&format!("jetsink check -c {number}"))
+            .await
+            .combined();
+        assert_eq!(
+            checked.contains("its own sink.object_store.url"),
+            is_mixed,
+            "{number}: {checked}"
+        );
+    }
+
+    let run = async |durable: &str, format| {
+        let to = to_bucket(&bucket, "a", format);
+        shell
+            .run(&format!(
+                "{RUN} --durable {durable} {to} --set delivery.batch_size=5"
+            ))
+            .await
+    };
+    assert_stored_quietly(&run("first", "ndjson").await, 20);
+    assert_stored_quietly(&run("again", "ndjson").await, 20);
+    let skipping = run("second", "parquet").await;
+    let warnings = skipping.err.lines().filter(|line| line.contains("WARN"));
+    assert_eq!(
+        warnings
+            .filter(|line| line.contains("another format"))
+            .count(),
+        1,
+        "{}",
+        skipping.err
+    );
+    // A pipeline that changes its format continues.
+    shell.publish("orders.eu", 5).await;
+    assert_stored_quietly(&run("first", "parquet").await, 5);
+}
+
+#[tokio::test]
+async fn only_a_new_durable_warns_of_foreign_data_files() {
+    let (shell, bucket) = tokio::join!(shell_with_orders(), Bucket::start());
+    let to = to_bucket(&bucket, "lake", "parquet");
+    let add = async |name: &str| {
+        let write = |objects: &std::path::Path| {
+            fs::create_dir_all(objects.join("lake")).unwrap();
+            fs::write(objects.join("lake").join(name), "other").unwrap();
+        };
+        bucket.edit(write).await;
+    };
+    add("README.txt").await;
+    assert_stored_quietly(&shell.run(&format!("{RUN} {to} --durable first")).await, 20);
+    add("compacted.ndjson").await;
+    assert_stored_quietly(&shell.run(&format!("{RUN} {to} --durable first")).await, 0);
+
+    let check = format!("jetsink check --connect --stream ORDERS {to} --durable second >&2");
+    let checked = shell.run(&check).await;
+    assert!(
+        checked.err.contains("info foreign_files"),
+        "{}",
+        checked.err
+    );
+    let ran = shell.run(&format!("{RUN} {to} --durable second")).await;
+    assert_eq!(
+        ran.err.matches("lake/compacted.ndjson").count(),
+        1,
+        "{}",
+        ran.err
+    );
+    assert_ended(&ran, 0, "Warning");
+}
+
+#[tokio::test]
+async fn the_check_names_subjects_outside_all_encryption_rules() {
+    let shell = shell_with_orders().await;
+    let keygen = "jetsink keygen --algorithm x25519 --key-id k --output k.key --public k.pub";
+    shell.run(keygen).await.assert_success();
+    for (subject, is_named) in [("orders.*", true), ("orders.>", false)] {
+        let rules = format!(
+            r#"[{{subject="{subject}", recipients=[{{key_id="k", public_key_file="k.pub"}}]}}]"#
+        );
+        let check = format!(
+            "jetsink check --connect --stream ORDERS --to out --set 'encryption.rules={rules}'"
+        );
+        let checked = shell.run(&check).await.combined();
+        assert!(checked.contains("stream_state"), "{checked}");
+        assert_eq!(
+            checked.contains("orders.> can match no encryption rule"),
+            is_named,
+            "{checked}"
+        );
+    }
+}
