@@ -65,7 +65,7 @@ fn printed<'a>(text: &'a str, beginning: &str) -> &'a str {
     let start = text
         .find(beginning)
         .unwrap_or_else(|| panic!("{beginning} is not in: {text}"));
-    let line = text[start..].lines().next().unwrap();
+    let line = text.split_at(start).1.lines().next().unwrap();
     // A log line has its line breaks as escapes, and ends with a quote.
     line.split("\\n").next().unwrap().trim_end_matches('"')
 }

@@ -144,8 +144,8 @@ async fn try_cell(sink: &str, change: Change, expected: Expected, [first, other]
     let cell = format!("{sink}, {change:?}: {}", ran.err);
     match expected {
         Warning(text) => {
-            let first_pull = ran.err.find("has bound the durable").expect(&cell);
-            assert!(ran.err[..first_pull].contains(text), "{cell}");
+            let (before_first_pull, _) = ran.err.split_once("has bound the durable").expect(&cell);
+            assert!(before_first_pull.contains(text), "{cell}");
             assert_eq!(ran.code, Some(0), "{cell}");
         }
         Refusal(code) => {
