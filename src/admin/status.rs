@@ -25,6 +25,9 @@ pub struct Pipeline {
     pub durable: String,
     /// Where records go, such as `into table orders`.
     pub destination: String,
+    /// Whether the sink records its messages in a ledger. Absent if it does not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_ledger: bool,
 }
 
 /// The response of `/status`. Times have the form of RFC 3339.

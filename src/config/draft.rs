@@ -29,11 +29,11 @@ impl<'a> Draft<'a> {
         })
     }
 
-    /// Whether the configuration stays valid, and keeps its sink, with this text at its end.
-    pub(crate) fn can_append(&self, more: &str) -> bool {
+    /// The configuration with this text at its end, if it stays valid and keeps its sink.
+    pub(crate) fn with_appended(&self, more: &str) -> Option<Loaded> {
         let text = format!("{}{more}", self.text.expose());
-        parse(&text, self.name, self.environment)
-            .is_ok_and(|longer| longer.settings.sink.name() == self.loaded.settings.sink.name())
+        let longer = parse(&text, self.name, self.environment).ok();
+        longer.filter(|longer| longer.settings.sink.name() == self.loaded.settings.sink.name())
     }
 }
 

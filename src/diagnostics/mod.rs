@@ -16,6 +16,7 @@ mod condition;
 pub(crate) mod connection_limit;
 mod finding;
 mod flag_commands;
+mod ledger_steps;
 mod lost_commits;
 mod not_ready;
 mod remedy_context;
@@ -28,6 +29,7 @@ pub use self::code::Code;
 pub(crate) use self::condition::{EVENT_LIFETIME, Lifetime, Part, Row};
 pub use self::finding::{Finding, Level};
 pub(crate) use self::flag_commands::{FlagCommands, FlagOrigin};
+pub(crate) use self::ledger_steps::LEDGER_STEPS;
 pub(crate) use self::lost_commits::{
     ROWS_SET_BACK, describe_lost_commits, describe_unexplained_gap,
 };

@@ -141,7 +141,8 @@ pub(crate) fn describe_late_messages(risk: LateMessageRisk, command: &str) -> St
         LateMessageRisk::SetsRowsBack => format!("{command} {ROWS_SET_BACK}"),
         LateMessageRisk::BeyondMergeKey => format!(
             "merge_key guards only the values that jetsink has written with that setting, so {command} can \
-             overwrite earlier values and your application's own writes, and can insert a deleted row again"
+             overwrite earlier values and your application's own writes, and can insert a deleted row again. It also \
+             takes keys for different that differ only in case, accents or trailing spaces, even if the table's collation does not"
         ),
     }
 }

@@ -16,7 +16,7 @@ use crate::base::subject::without_partition;
 use crate::base::text::counted;
 use crate::config::Settings;
 use crate::diagnostics::Warning;
-use crate::diagnostics::{Code, Finding};
+use crate::diagnostics::{Code, Finding, LEDGER_STEPS};
 use crate::jetstream::api::{ConsumerInfo, StreamInfo};
 use crate::stages::Gate;
 use crate::stages::encryption::EncryptionSettings;
@@ -143,6 +143,19 @@ fn finding(flaw: Flaw) -> Finding {
     Finding::warning(code, flaw.seen, flaw.remedy)
 }
 
+/// How to store the fields that have no column.
+pub(super) fn new_field_advice(settings: &Settings) -> String {
+    if settings.sink.chosen().has_ledger() {
+        return format!(
+            "jetsink check --connect prints a line for each field. To store a field, {LEDGER_STEPS}"
+        );
+    }
+    format!(
+        "to list and add such fields, run: {}",
+        settings.location.add_columns_command()
+    )
+}
+
 /// Reports the mismatches that the stages of one pipeline have counted.
 #[derive(Debug)]
 pub(super) struct RuleWatch {
@@ -151,7 +164,8 @@ pub(super) struct RuleWatch {
     metrics: Arc<Metrics>,
     deletes: Deletes,
     unfiltered_delete_warning: Once,
-    add_columns_command: String,
+    /// How to store the fields that have no column.
+    new_field_advice: String,
 }
 
 impl RuleWatch {
@@ -160,7 +174,7 @@ impl RuleWatch {
         health: Health,
         metrics: Arc<Metrics>,
         deletes: Deletes,
-        add_columns_command: String,
+        new_field_advice: String,
     ) -> Self {
         Self {
             gate,
@@ -168,7 +182,7 @@ impl RuleWatch {
             metrics,
             deletes,
             unfiltered_delete_warning: Once::new(),
-            add_columns_command,
+            new_field_advice,
         }
     }
 
@@ -234,9 +248,9 @@ impl RuleWatch {
         let count = self.health.fields_in_payload().len();
         (count > 0).then(|| {
             format!(
-                "the messages have {} that the table stores only within the payload; to list and add such fields, run: {}",
+                "the messages have {} that the table stores only within the payload; {}",
                 counted(count, "field"),
-                self.add_columns_command
+                self.new_field_advice
             )
         })
     }
@@ -246,9 +260,9 @@ impl RuleWatch {
         let count = self.health.missing_columns().len();
         (count > 0).then(|| {
             format!(
-                "the messages have {} that no column stores; to list and add such fields, run: {}",
+                "the messages have {} that no column stores; {}",
                 counted(count, "field"),
-                self.add_columns_command
+                self.new_field_advice
             )
         })
     }

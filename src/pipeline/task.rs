@@ -23,7 +23,7 @@ use super::deletes::Deletes;
 use super::lost_interest::LostInterest;
 use super::open_sink::{OpenSinkError, open_sink};
 use super::quiet;
-use super::rule_watch::RuleWatch;
+use super::rule_watch::{RuleWatch, new_field_advice};
 use super::state::{PipelineError, State};
 use crate::base::backoff::Rng;
 use crate::base::clock::SystemClock;
@@ -113,7 +113,7 @@ impl Task {
             health.clone(),
             Arc::clone(&metrics),
             Deletes::of(&settings),
-            settings.location.add_columns_command(),
+            new_field_advice(&settings),
         ));
         if !settings.consumer.watches() {
             timers.spawn(Arc::clone(&rule_watch).follow(backfill.is_some()));

@@ -25,6 +25,13 @@ pub(crate) trait TableCatalog: Send + Sync {
         name: &'a str,
     ) -> BoxFuture<'a, Result<Option<ExistingTable>, ReadBackError>>;
 
+    /// Counts the rows of the configured table that have one of these numbers in this column.
+    fn count_rows<'a>(
+        &'a self,
+        column: &'a str,
+        numbers: &'a [i64],
+    ) -> BoxFuture<'a, Result<u64, ReadBackError>>;
+
     /// The directory of a database file, if that directory does not exist.
     fn missing_directory(&self) -> Option<&Path>;
 

@@ -10,7 +10,6 @@ pub(crate) mod archive;
 pub(crate) mod catalog;
 #[cfg(feature = "clickhouse")]
 pub mod clickhouse;
-pub(crate) mod column_defaults;
 pub(crate) mod connection_limits;
 mod copy_route;
 #[cfg(feature = "elasticsearch")]
@@ -53,6 +52,7 @@ mod settings;
 mod shorthand;
 pub(crate) mod sql_failure;
 pub(crate) mod sql_sink;
+pub(crate) mod sql_text;
 #[cfg(feature = "sqlite")]
 pub mod sqlite;
 pub mod stdout;

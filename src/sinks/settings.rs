@@ -399,6 +399,12 @@ impl RowCheck {
             None => Ok(Vec::new()),
         }
     }
+
+    /// As [`Self::try_record`], for the first table or for the statements of a ledger.
+    pub(crate) fn try_first(&self, record: &Record) -> Result<Vec<Finding>, Refusal> {
+        let first = self.tables.first();
+        first.map_or_else(|| Ok(Vec::new()), |(_, try_record)| try_record(record))
+    }
 }
 
 impl std::fmt::Debug for RowCheck {

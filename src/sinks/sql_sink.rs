@@ -34,7 +34,16 @@ pub(crate) trait SqlSink: Send + Sync + fmt::Debug {
 
     /// The statement with which an operator sets the NULLs of `column` from the stored payloads.
     /// `None` if no column has the payload, or if SQL cannot convert the field as jetsink does.
-    fn update_from_payload(&self, column: &str) -> Option<String>;
+    /// `type_name` is the column's type, unless jetsink has just added the column.
+    fn update_from_payload(&self, column: &str, type_name: Option<&str>) -> Option<PayloadUpdate>;
+}
+
+/// The result of [`SqlSink::update_from_payload`].
+#[derive(Debug)]
+pub(crate) struct PayloadUpdate {
+    pub(crate) sql: String,
+    /// The values that jetsink would store, and that the statement skips or stores differently.
+    pub(crate) limit: Option<&'static str>,
 }
 
 /// Why a sink has not opened.

@@ -306,6 +306,7 @@ mod tests {
                 stream: "ORDERS".into(),
                 durable: durable.into(),
                 destination: "to https://a".into(),
+                has_ledger: false,
             };
             let metrics = Metrics::new().unwrap();
             let status = Status::now(&metrics, &Health::new(), &History::default(), &names);
@@ -324,6 +325,7 @@ mod tests {
             stream: markup.into(),
             durable: markup.into(),
             destination: markup.into(),
+            has_ledger: false,
         };
         let metrics = Metrics::new().unwrap();
         let status = Status::now(&metrics, &health, &History::default(), &names);

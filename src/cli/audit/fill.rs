@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use super::{Arguments, CLOSE_TIMEOUT, CommandError, changes};
 use crate::base::text::counted;
-use crate::cli::connect;
 use crate::cli::output::{self, Format};
 use crate::cli::progress::TerminalProgress;
+use crate::cli::{columns, connect};
 use crate::config::Settings;
 use crate::operations::audit::{AuditError, AuditRequest, FillPlan, FillReport};
+use crate::sinks::catalog::{ColumnFallback, ExistingTable};
 
 pub(super) async fn run(
     arguments: &Arguments,
@@ -23,6 +24,8 @@ pub(super) async fn run(
         let columns = &arguments.fill;
         let plan = FillPlan::new(&connection, &settings, request, columns, &progress).await?;
         changes::compare(&connection, &settings).await?;
+        let table = settings.sink.existing_table().await;
+        note_defaults(table.unwrap_or_default().as_ref(), columns);
         let (first, last) = plan.sequences();
         let question = format!(
             "Replace the NULLs in {} by the values of messages {first} to {last}, writing {}",
@@ -60,4 +63,16 @@ pub(in crate::cli) fn text(report: &FillReport) -> String {
         text += &format!("; still NULL in {}\n", counted(column.nulls, "row"));
     }
     text
+}
+
+/// Names the columns whose rows have a default in place of NULL, which no fill replaces.
+pub(in crate::cli) fn note_defaults(table: Option<&ExistingTable>, names: &[String]) {
+    let columns = names.iter().filter_map(|name| table?.column(name));
+    for column in columns.filter(|column| column.fallback == ColumnFallback::Default) {
+        columns::note(&format!(
+            "column {} has a default, and the fill changes only NULLs; to fill the rows that have got the default, set them \
+             to NULL, and repeat the fill",
+            column.name
+        ));
+    }
 }

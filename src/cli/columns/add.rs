@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use super::{Arguments, addition, by_hand, note};
 use crate::base::input::Input;
 use crate::base::text::shell_word;
-use crate::cli::flags::EXIT_USAGE;
+use crate::cli::flags::{CommandLine, EXIT_USAGE};
 use crate::cli::{Done, EXIT_CONFIG, fail, output, refuse, report};
 use crate::config::{self, Environment, Settings};
 use crate::operations::arguments::ColumnFlag;
@@ -40,14 +40,12 @@ pub(super) fn run(arguments: &Arguments, fields: &[ColumnFlag]) -> Done {
         output::to_stderr(NOTHING_TO_ADD);
         return Ok(ExitCode::SUCCESS);
     }
-    let command = format!(
-        "jetsink columns -c {} --add {} --yes",
-        shell_word(&path.to_string_lossy()),
-        addition::field_words(&plan)
-    );
+    // Once the file has the lines, they have the types, which the user may change there.
+    let command = command_for(path, &addition::field_words(&plan, &[]));
+    let agreement = command_for(path, &addition::field_words(&plan, fields));
     if plan.new_lines.is_empty() {
         addition::warn_of_change(&settings)?;
-        confirm(arguments, fields, &plan, &settings, &command)?;
+        confirm(arguments, fields, &plan, &settings, &agreement)?;
         addition::alter_table(&plan, &settings)?;
         if addition::durable_in_use(&settings)?.is_some() {
             note(
@@ -62,7 +60,7 @@ pub(super) fn run(arguments: &Arguments, fields: &[ColumnFlag]) -> Done {
     extended.location = settings.location.clone();
     addition::require_no_daemon(&settings)?;
     addition::warn_of_change(&extended)?;
-    confirm(arguments, fields, &plan, &settings, &command)?;
+    confirm(arguments, fields, &plan, &settings, &agreement)?;
     // The answer can take long, and a supervisor can have started the daemon again.
     if !arguments.yes {
         addition::require_no_daemon(&settings)?;
@@ -70,10 +68,13 @@ pub(super) fn run(arguments: &Arguments, fields: &[ColumnFlag]) -> Done {
     addition::alter_table(&plan, &extended)?;
     let file = path.display();
     edit.save().map_err(|error| {
-        fail(
-            1,
-            &format!("{file} was not changed, because {error}; repeat the command"),
-        )
+        output::to_stdout(&new_lines(&plan));
+        let sink = settings.sink.name();
+        let text = format!(
+            "{file} was not changed, because {error}. Repeat the command, or add these lines to sink.{sink}.columns \
+             yourself, and run:\n  {command}"
+        );
+        fail(1, &text)
     })?;
     addition::record_columns(&extended)?;
     output::to_stderr(&format!(
@@ -87,6 +88,21 @@ pub(super) fn run(arguments: &Arguments, fields: &[ColumnFlag]) -> Done {
     fill(&plan, &extended, &command)
 }
 
+/// Returns the command that adds these fields without a question, with the user's other flags.
+fn command_for(path: &Path, fields: &str) -> String {
+    let mut others = CommandLine::of_process();
+    for flag in ["config", "add", "yes"] {
+        others.remove(flag);
+    }
+    let file = shell_word(&path.to_string_lossy());
+    format!("jetsink columns -c {file} --add {fields} --yes") + &others.flags_as_suffix()
+}
+
+fn new_lines(plan: &AdditionPlan) -> String {
+    let lines = plan.new_lines.iter();
+    lines.map(|line| format!("{line}\n")).collect()
+}
+
 /// Returns the edit and the settings that it leads to. If jetsink cannot edit the file, it prints
 /// the lines instead.
 fn prepare_edit(
@@ -98,12 +114,7 @@ fn prepare_edit(
 ) -> Result<(ConfigEdit, Settings), ExitCode> {
     let sink = settings.sink.name();
     let print_lines = |cause: &str| {
-        let lines: String = plan
-            .new_lines
-            .iter()
-            .map(|line| format!("{line}\n"))
-            .collect();
-        output::to_stdout(&lines);
+        output::to_stdout(&new_lines(plan));
         let text = format!(
             "jetsink has changed nothing: it cannot edit {}, because {cause}. Stop the daemon, add these lines to \
              sink.{sink}.columns, and run:\n  {command}",

@@ -1,6 +1,7 @@
 //! The steps that give a table further columns. `jetsink columns --add` takes them, and so does
 //! `jetsink run --propose-columns` for the default table. Each step reports its own failure.
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use super::note;
@@ -12,12 +13,14 @@ use crate::cli::progress::TerminalProgress;
 use crate::cli::{EXIT_UNAVAILABLE, block_on, fail, output, refuse, unavailable, with_connection};
 use crate::config::Settings;
 use crate::message::envelope::SourceNames;
+use crate::message::proposal::column::ProposedColumn;
 use crate::nats::{NatsError, has_client};
 use crate::operations::arguments::ColumnFlag;
 use crate::operations::audit::{AuditError, AuditRequest, FillPlan, FillReport};
 use crate::operations::columns::{AdditionError, AdditionPlan, ColumnProposer};
 use crate::pipeline::changes::{self, Authority};
 use crate::sinks::TableOutline;
+use crate::sinks::sql_sink::PayloadUpdate;
 
 pub(in crate::cli) fn plan(
     settings: &Settings,
@@ -149,12 +152,14 @@ pub(in crate::cli) fn fill_rows(
         advise_update(
             "jetsink cannot fill the existing rows in this database",
             &names,
+            plan,
             extended,
         );
         return Ok(true);
     }
     let report = fill(&names, extended)?;
     output::to_stderr(&fill::text(&report));
+    fill::note_defaults(plan.table.as_ref(), &names);
     let unreached: Vec<_> = report
         .beyond_stream()
         .map(|column| column.name.clone())
@@ -163,6 +168,7 @@ pub(in crate::cli) fn fill_rows(
         advise_update(
             "Messages have left the stream, so their rows were not filled",
             &unreached,
+            plan,
             extended,
         );
     }
@@ -194,7 +200,7 @@ fn fill(names: &[String], extended: &Settings) -> Result<FillReport, ExitCode> {
 }
 
 /// Prints the statements that take the values of these columns from the stored payloads.
-fn advise_update(problem: &str, names: &[String], settings: &Settings) {
+fn advise_update(problem: &str, names: &[String], plan: &AdditionPlan, settings: &Settings) {
     let outline = outline(settings);
     let Some((sink, payload)) = settings.sink.sql_sink().zip(outline.payload_column()) else {
         return output::to_stderr(&format!(
@@ -204,9 +210,15 @@ fn advise_update(problem: &str, names: &[String], settings: &Settings) {
     };
     let mut statements = String::new();
     let mut others = Vec::new();
+    let mut limits = BTreeSet::new();
     for name in names.iter().filter(|name| *name != payload) {
-        match sink.update_from_payload(name) {
-            Some(sql) => statements.push_str(&format!("{sql}\n")),
+        // The other columns have just been added, with their configured types.
+        let earlier = plan.table.as_ref().and_then(|table| table.column(name));
+        match sink.update_from_payload(name, earlier.map(|column| column.type_name.as_str())) {
+            Some(PayloadUpdate { sql, limit }) => {
+                statements.push_str(&format!("{sql}\n"));
+                limits.extend(limit);
+            }
             None => others.push(on_one_line(name)),
         }
     }
@@ -216,22 +228,31 @@ fn advise_update(problem: &str, names: &[String], settings: &Settings) {
             "This SQL takes their values from column {payload}, if they have the type of their column:\n"
         ));
         output::to_stdout(&statements);
+        limits.into_iter().for_each(note);
     }
     if !others.is_empty() {
         output::to_stderr(&format!(
-            "For {}, write an UPDATE from column {payload} yourself; jetsink has one only for fields that are texts, \
-             numbers or booleans.\n",
+            "For {}, write an UPDATE from column {payload} yourself; jetsink has none for their types or \
+             options in this database.\n",
             others.join(", ")
         ));
     }
 }
 
-/// Returns the columns of the plan as the FIELDs of a command line.
-pub(super) fn field_words(plan: &AdditionPlan) -> String {
-    let columns = plan.columns.iter();
-    let words: Vec<_> = columns
-        .map(|column| shell_word(&format!("{}={}", column.name, column.from)))
-        .collect();
+/// Returns the columns of the plan as the FIELDs of a command line, with the types of the `written` fields.
+pub(super) fn field_words(plan: &AdditionPlan, written: &[ColumnFlag]) -> String {
+    let word = |column: &ProposedColumn| {
+        let has_type = |field: &&ColumnFlag| {
+            field.data_type.is_some() && field.value.to_string() == column.from
+        };
+        let data_type = written
+            .iter()
+            .find(has_type)
+            .and(column.options.data_type.as_ref());
+        let data_type = data_type.map(|name| format!(":{name}")).unwrap_or_default();
+        shell_word(&format!("{}{data_type}={}", column.name, column.from))
+    };
+    let words: Vec<_> = plan.columns.iter().map(word).collect();
     words.join(" ")
 }
 

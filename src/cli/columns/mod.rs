@@ -25,7 +25,8 @@ use crate::config::Settings;
 use crate::config::draft::Draft;
 use crate::operations::arguments::ColumnFlag;
 use crate::operations::columns::{
-    ColumnProposer, DEFAULT_SAMPLE_SIZE, Proposal, ProposedSetting, UnsuitableConfiguration,
+    ColumnProposer, DEFAULT_SAMPLE_SIZE, Proposal, ProposalTrial, ProposedSetting,
+    UnsuitableConfiguration,
 };
 
 /// Stands for the name of the sink in a proposal without a destination.
@@ -77,6 +78,16 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     let proposal = propose(proposer, &settings, arguments.messages)?;
     report_notes(&proposal);
     proposal.own_columns_note().inspect(|text| note(text));
+    if proposal.table.is_some() && proposal.misfit.is_none() {
+        let mut text = draft.for_run();
+        text.add_proposal(sink, &proposal);
+        warn_of_trial(
+            &proposal,
+            &settings,
+            &text.load()?.settings,
+            arguments.messages,
+        )?;
+    }
     Ok(output::to_stdout(&proposal.text(sink)))
 }
 
@@ -98,11 +109,12 @@ fn for_file(arguments: &Arguments) -> Done {
     report_notes(&proposal);
     proposal.own_columns_note().inspect(|text| note(text));
     let text = proposal.text(sink);
-    if draft.can_append(&text) {
+    if let Some(proposed) = draft.with_appended(&text) {
+        warn_of_trial(&proposal, settings, &proposed.settings, arguments.messages)?;
         return Ok(output::to_stdout(&text));
     }
     let (columns, left_out) = proposal.text_without_settings(sink);
-    if draft.can_append(&columns) {
+    if draft.with_appended(&columns).is_some() {
         for ProposedSetting { key, value, .. } in left_out {
             note(&format!(
                 "add {key} = {value} to [sink.{sink}] by hand, because the file does not end in that section"
@@ -120,10 +132,7 @@ fn for_file(arguments: &Arguments) -> Done {
 
 pub(super) fn report_notes(proposal: &Proposal) {
     proposal.notes.iter().for_each(|text| note(text));
-    if let Some(erased) = &proposal.erased {
-        let erased = on_one_line(&erased.to_string());
-        output::to_stderr(&format!("warning: {erased}\n"));
-    }
+    warn(proposal.erased.as_ref().map(ToString::to_string));
     if let Some(misfit) = &proposal.misfit {
         note(&format!("{misfit}; complete the columns by hand"));
     }
@@ -131,6 +140,12 @@ pub(super) fn report_notes(proposal: &Proposal) {
 
 pub(super) fn note(text: &str) {
     output::to_stderr(&format!("note: {}\n", on_one_line(text)));
+}
+
+pub(super) fn warn(text: Option<String>) {
+    if let Some(text) = text {
+        output::to_stderr(&format!("warning: {}\n", on_one_line(&text)));
+    }
 }
 
 /// Samples the stream. A failure has been reported.
@@ -144,6 +159,38 @@ pub(super) fn propose(
         proposer.propose(connection, settings, messages).await
     })?;
     proposal.map_err(unavailable)
+}
+
+/// Tries a proposal for an existing table. `proposed` are the `settings` with that proposal.
+pub(super) fn try_proposal(
+    proposal: &Proposal,
+    settings: &Settings,
+    proposed: &Settings,
+    messages: u64,
+) -> Result<ProposalTrial, ExitCode> {
+    if proposal.table.is_none() {
+        return Ok(ProposalTrial::default());
+    }
+    let proposer = ColumnProposer::open(settings).map_err(refuse)?;
+    let trial = with_connection(settings, "columns", async |connection| {
+        proposer
+            .try_proposal(proposal, connection, proposed, messages)
+            .await
+    })?;
+    trial.map_err(unavailable)
+}
+
+/// This command only prints lines, which the user can correct. So it warns where others refuse.
+fn warn_of_trial(
+    proposal: &Proposal,
+    settings: &Settings,
+    proposed: &Settings,
+    messages: u64,
+) -> Result<(), ExitCode> {
+    let trial = try_proposal(proposal, settings, proposed, messages)?;
+    warn(trial.describe_refusals());
+    warn(trial.describe_overwrites());
+    Ok(())
 }
 
 /// Whether the shell has redirected standard output to this file.

@@ -183,6 +183,19 @@ impl CommandLine {
         format!("export {}, and run", self.variables.join(" and "))
     }
 
+    /// The flags alone, each after a space, and a comment about the variables that they need.
+    pub(in crate::cli) fn flags_as_suffix(&self) -> String {
+        let flags = Self {
+            arguments: self.arguments.clone(),
+            ..Self::default()
+        };
+        let mut text = flags.to_string().split_off(" ".len());
+        if !self.variables.is_empty() {
+            text += &format!("  # needs {}", self.variables.join(" and "));
+        }
+        text
+    }
+
     pub(in crate::cli) fn is_run(&self) -> bool {
         self.subcommand == "run"
     }

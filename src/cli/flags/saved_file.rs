@@ -9,11 +9,12 @@ use std::path::Path;
 use toml::{Table, Value};
 
 use super::Text;
-use super::saved_statements::SavedStatements;
+use super::saved_statements::{Agreement, SavedStatements};
 use crate::base::input::{Input, SMALL_FILE};
 use crate::operations::columns::{ExistingRow, ExplicitNull};
 use crate::sinks::Address;
 use crate::sinks::setting_flags::chooses_destination;
+use crate::sinks::sql_text::{Grammar, WrittenStatement};
 
 /// The settings of a file, as they are written.
 #[derive(Debug, PartialEq)]
@@ -71,6 +72,7 @@ impl SavedFile {
         &self,
         command: &Self,
         choice: Option<ExistingRow>,
+        null: ExplicitNull,
     ) -> Option<JobDifference> {
         let differs = |path| self.texts(path) != command.texts(path);
         let differences = [
@@ -86,15 +88,23 @@ impl SavedFile {
             ),
         ];
         let first = differences.into_iter().find(|(differs, _)| *differs);
-        first
-            .map(|(_, difference)| difference)
-            .or_else(|| self.table_difference(command, choice))
+        first.map(|(_, difference)| difference).or_else(|| {
+            let mut agreements = self.table_agreements(command, choice, null).into_iter();
+            let different = agreements.find(|(.., agreement)| *agreement == Agreement::Differs);
+            different.map(|(_, difference, _)| difference)
+        })
     }
 
-    /// Returns a difference if the file would ignore the nulls that are to clear their columns.
-    pub(in crate::cli) fn null_difference(&self, null: ExplicitNull) -> Option<JobDifference> {
-        let can_clear = self.statements().any(|sql| sql.contains("CASE WHEN"));
-        (null == ExplicitNull::Clears && !can_clear).then_some(JobDifference::IgnoredNulls)
+    /// Returns the flags of which jetsink cannot tell whether the file's statements follow them.
+    pub(in crate::cli) fn unverified_flags(
+        &self,
+        command: &Self,
+        choice: Option<ExistingRow>,
+        null: ExplicitNull,
+    ) -> Vec<&'static str> {
+        let agreements = self.table_agreements(command, choice, null).into_iter();
+        let unknown = agreements.filter(|(.., agreement)| *agreement == Agreement::Unknown);
+        unknown.map(|(flag, ..)| flag).collect()
     }
 
     /// Returns the keys for which the file has other values than the `command`.
@@ -128,46 +138,73 @@ impl SavedFile {
             && is_parquet(self) == is_parquet(command)
     }
 
-    fn table_difference(
+    /// Compares each flag about the table with the file.
+    fn table_agreements(
         &self,
         command: &Self,
         choice: Option<ExistingRow>,
-    ) -> Option<JobDifference> {
+        null: ExplicitNull,
+    ) -> Vec<(&'static str, JobDifference, Agreement)> {
         let table = command.sink_value("table").and_then(Value::as_str);
-        let wanted_key = command.texts(&command.sink_path("key"));
-        let key = match (self.sink_value("sql"), choice) {
-            (None, Some(ExistingRow::Partial(_)))
-            | (Some(_), None | Some(ExistingRow::Replace)) => {
-                return Some(JobDifference::ExistingRow);
-            }
-            (None, _) if self.sink_value("table").and_then(Value::as_str) != table => {
-                return Some(JobDifference::Table);
-            }
-            (None, _) => self
-                .texts(&self.sink_path("key"))
-                .into_iter()
-                .map(str::to_owned)
-                .collect(),
-            (Some(_), Some(ExistingRow::Partial(write))) => {
-                let Some(statements) =
-                    SavedStatements::of_table(self.statements(), table.unwrap_or_default())
-                else {
-                    return Some(JobDifference::Table);
-                };
-                let parameters = self
-                    .sink_value("columns")
-                    .and_then(Value::as_table)
-                    .map_or(0, Table::len);
-                if !statements.are(write, parameters > statements.key.len()) {
-                    return Some(JobDifference::ExistingRow);
-                }
-                statements.key
+        let key_of = |side: &Self| -> BTreeSet<String> {
+            let names = side.texts(&side.sink_path("key")).into_iter();
+            names.map(str::to_lowercase).collect()
+        };
+        let key = key_of(command);
+        let equal = |is_equal| {
+            if is_equal {
+                Agreement::Follows
+            } else {
+                Agreement::Differs
             }
         };
+        let [of_table, of_choice, of_key, of_nulls] = match (self.sink_value("sql"), choice) {
+            (None, Some(ExistingRow::Partial(_)))
+            | (Some(_), None | Some(ExistingRow::Replace)) => [true, false, true, true].map(equal),
+            (None, _) => {
+                let is_same_table = self.sink_value("table").and_then(Value::as_str) == table;
+                [is_same_table, true, key_of(self) == key, true].map(equal)
+            }
+            (Some(_), Some(ExistingRow::Partial(write))) => {
+                let statements = self.saved_statements(table.unwrap_or_default());
+                let parameters = self.sink_value("columns").and_then(Value::as_table);
+                let merge_key = self.texts(&self.sink_path("merge_key"));
+                [
+                    statements.with_table(),
+                    statements.with_choice(write, parameters.map_or(0, Table::len)),
+                    if merge_key.is_empty() || merge_key.len() == key.len() {
+                        statements.with_key(&key)
+                    } else {
+                        Agreement::Differs
+                    },
+                    statements.with_null_clears(),
+                ]
+            }
+        };
+        let mut agreements = vec![
+            ("--table", JobDifference::Table, of_table),
+            ("--existing-row", JobDifference::ExistingRow, of_choice),
+        ];
         // Without `--key`, the command leaves the key to the proposal.
-        let key: BTreeSet<_> = key.iter().map(|name| name.to_lowercase()).collect();
-        let wanted_key: BTreeSet<_> = wanted_key.iter().map(|name| name.to_lowercase()).collect();
-        (!wanted_key.is_empty() && key != wanted_key).then_some(JobDifference::Key)
+        if !key.is_empty() {
+            agreements.push(("--key", JobDifference::Key, of_key));
+        }
+        if null == ExplicitNull::Clears {
+            agreements.push(("--null-clears", JobDifference::IgnoredNulls, of_nulls));
+        }
+        agreements
+    }
+
+    fn saved_statements<'a>(&'a self, table: &'a str) -> SavedStatements<'a> {
+        let sink = self.value("sink.type").and_then(Value::as_str);
+        let grammar = sink.and_then(Grammar::of_sink).unwrap_or(Grammar::Sqlite);
+        let statements = self
+            .statements()
+            .map(|sql| WrittenStatement::new(sql, grammar));
+        SavedStatements {
+            statements: statements.collect(),
+            table,
+        }
     }
 
     fn statements(&self) -> impl Iterator<Item = &str> {
@@ -250,6 +287,7 @@ fn collect_differences(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::operations::columns::ExplicitNull::{Clears, Keeps};
     use crate::operations::columns::PartialWrite::{Keep, Merge, Update};
 
     const COMMAND: &str = "nats.servers = ['a:1']\nconsumer.stream = 'S'\nsink.type = 'db'\n\
@@ -287,11 +325,15 @@ mod tests {
             ("table", "key = ['name']\ntable", Some(JobDifference::Key)),
         ] {
             let command = file(&COMMAND.replacen(old, new, 1));
-            assert_eq!(saved.job_difference(&command, None), expected, "{new}");
+            assert_eq!(
+                saved.job_difference(&command, None, Keeps),
+                expected,
+                "{new}"
+            );
         }
         let merge = Some(ExistingRow::Partial(Merge));
         assert_eq!(
-            saved.job_difference(&file(COMMAND), merge),
+            saved.job_difference(&file(COMMAND), merge, Keeps),
             Some(JobDifference::ExistingRow)
         );
         assert_eq!(saved.overruled_keys(&file(COMMAND)), ["nats.servers"]);
@@ -310,15 +352,75 @@ mod tests {
         ] {
             let command = file(&COMMAND.replace("'t'", new));
             assert_eq!(
-                saved.job_difference(&command, Some(ExistingRow::Partial(write))),
+                saved.job_difference(&command, Some(ExistingRow::Partial(write)), Keeps),
                 expected,
                 "{new}"
             );
         }
         assert_eq!(
-            saved.job_difference(&file(COMMAND), None),
+            saved.job_difference(&file(COMMAND), None, Keeps),
             Some(JobDifference::ExistingRow)
         );
         assert!(saved.overruled_keys(&file(COMMAND)).is_empty());
+    }
+
+    #[test]
+    fn only_a_certain_difference_is_refused_and_a_doubt_is_named() {
+        let command = file(&COMMAND.replace("'t'", "'t'\nkey = ['id']"));
+        let insert = "INSERT INTO t SELECT :id WHERE NOT EXISTS (SELECT 1 FROM t WHERE id = :id)";
+        let all = ["--existing-row", "--null-clears"];
+        for (update, null, difference, unverified) in [
+            (
+                "-- why\nupdate public.T set s = coalesce(:s, s) where id=:id",
+                Keeps,
+                None,
+                &[][..],
+            ),
+            (
+                "UPDATE t SET s = CASE WHEN :has_s THEN :s ELSE s END WHERE id = :id",
+                Clears,
+                None,
+                &[],
+            ),
+            (
+                "UPDATE t SET s = coalesce(:s, s), n = CASE WHEN n < 9 THEN n + 1 END WHERE id = :id",
+                Clears,
+                Some(JobDifference::IgnoredNulls),
+                &[],
+            ),
+            (
+                "UPDATE t SET s = :s WHERE id = :id",
+                Clears,
+                None,
+                &["--null-clears"],
+            ),
+            (
+                "UPDATE t SET s = :s WHERE id = :id AND n = :n",
+                Keeps,
+                None,
+                &["--key"],
+            ),
+            (
+                "WITH a AS (SELECT 1) UPDATE t SET s = :s WHERE id = :id",
+                Clears,
+                None,
+                &all,
+            ),
+        ] {
+            let sql = Value::from(vec![insert, update]);
+            let statements = format!("columns = {{ id = 'x', s = 'y' }}\nsql = {sql}");
+            let saved = file(&COMMAND.replace("table = 't'", &statements));
+            let merge = Some(ExistingRow::Partial(Merge));
+            assert_eq!(
+                saved.job_difference(&command, merge, null),
+                difference,
+                "{update}"
+            );
+            assert_eq!(
+                saved.unverified_flags(&command, merge, null),
+                unverified,
+                "{update}"
+            );
+        }
     }
 }

@@ -1,58 +1,100 @@
-//! Recognizes the statements of `--existing-row` in a saved file, which has no `table` and no `key`.
-//! The user can have edited them, so only their beginnings and their conditions count.
+//! Compares the flags of a repeated command with the statements in its saved file, which has no
+//! `table` and no `key`. The user can have edited them, so only a certain difference counts.
+
+use std::collections::BTreeSet;
 
 use crate::operations::columns::PartialWrite;
+use crate::sinks::sql_text::WrittenStatement;
 
-/// The statements that write one table.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct SavedStatements {
-    inserts: bool,
-    updates: bool,
-    /// The columns by which the last of them finds its row.
-    pub(super) key: Vec<String>,
+/// Whether the statements do what a flag asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Agreement {
+    Follows,
+    Differs,
+    /// The statements no longer have the form in which jetsink writes them.
+    Unknown,
 }
 
-impl SavedStatements {
-    /// `None` if no statement writes the table.
-    pub(super) fn of_table<'a>(
-        statements: impl Iterator<Item = &'a str>,
-        table: &str,
-    ) -> Option<Self> {
-        let mut found = None;
-        for statement in statements {
-            let words: Vec<_> = statement.split_whitespace().collect();
-            let statement = words.join(" ").replace(['"', '`'], "");
-            let inserts = statement.starts_with(&format!("INSERT INTO {table} "));
-            let updates = statement.starts_with(&format!("UPDATE {table} "));
-            if inserts || updates {
-                let earlier: Option<&Self> = found.as_ref();
-                found = Some(Self {
-                    inserts: inserts || earlier.is_some_and(|earlier| earlier.inserts),
-                    updates: updates || earlier.is_some_and(|earlier| earlier.updates),
-                    key: compared_columns(&statement),
-                });
-            }
+/// The setting `sql`, and the table that the command names.
+pub(super) struct SavedStatements<'a> {
+    pub(super) statements: Vec<WrittenStatement<'a>>,
+    pub(super) table: &'a str,
+}
+
+impl Agreement {
+    const fn of(follows: bool, differs: bool) -> Self {
+        match (follows, differs) {
+            (true, _) => Self::Follows,
+            (false, true) => Self::Differs,
+            (false, false) => Self::Unknown,
         }
-        found
+    }
+}
+
+impl SavedStatements<'_> {
+    pub(super) fn with_table(&self) -> Agreement {
+        let is_known = self.writers().next().is_some();
+        Agreement::of(is_known, self.are_plain())
     }
 
-    /// Whether they write in this way. `has_values` says that the file has parameters beside the key;
-    /// without any, a merge has no `UPDATE`.
-    pub(super) const fn are(&self, write: PartialWrite, has_values: bool) -> bool {
+    /// `parameters` is the number of entries in `columns`. With only the key, a merge has no `UPDATE`.
+    pub(super) fn with_choice(&self, write: PartialWrite, parameters: usize) -> Agreement {
+        let inserts = self
+            .writers()
+            .any(|statement| statement.inserts_into(self.table));
+        let updates = self
+            .writers()
+            .any(|statement| statement.updates(self.table));
+        let are_plain = self.are_plain();
         match write {
-            PartialWrite::Merge => self.inserts && (self.updates || !has_values),
-            PartialWrite::Keep => self.inserts && !self.updates,
-            PartialWrite::Update => self.updates && !self.inserts,
+            PartialWrite::Merge => {
+                let has_values = parameters > self.key().len();
+                Agreement::of(inserts && (updates || !has_values), are_plain)
+            }
+            PartialWrite::Keep => Agreement::of(inserts && !updates && are_plain, updates),
+            PartialWrite::Update => Agreement::of(updates && !inserts, inserts),
         }
     }
-}
 
-fn compared_columns(statement: &str) -> Vec<String> {
-    let condition = statement
-        .rsplit_once(" WHERE ")
-        .map_or("", |(_, condition)| condition);
-    let equations = condition
-        .split(" AND ")
-        .filter_map(|part| part.split_once(" = :"));
-    equations.map(|(column, _)| column.to_owned()).collect()
+    /// `wanted` is in lower case. A condition can compare more than the key, such as a version.
+    pub(super) fn with_key(&self, wanted: &BTreeSet<String>) -> Agreement {
+        let is_absent = |name: &String| {
+            !self
+                .writers()
+                .any(|statement| statement.has_in_condition(name))
+        };
+        Agreement::of(
+            self.key() == *wanted,
+            self.are_plain() && wanted.iter().any(is_absent),
+        )
+    }
+
+    pub(super) fn with_null_clears(&self) -> Agreement {
+        let updates = || {
+            self.writers()
+                .filter(|statement| statement.updates(self.table))
+        };
+        let keeps_values = updates().all(WrittenStatement::coalesces_every_value);
+        Agreement::of(
+            updates().any(WrittenStatement::tests_parameter),
+            self.are_plain() && keeps_values,
+        )
+    }
+
+    fn writers(&self) -> impl Iterator<Item = &WrittenStatement<'_>> {
+        let statements = self.statements.iter();
+        statements
+            .filter(|statement| statement.inserts_into(self.table) || statement.updates(self.table))
+    }
+
+    /// Whether the beginning of each statement tells all that it does to a table.
+    fn are_plain(&self) -> bool {
+        self.statements.iter().all(WrittenStatement::is_plain)
+    }
+
+    fn key(&self) -> BTreeSet<String> {
+        self.writers()
+            .flat_map(WrittenStatement::compared_columns)
+            .collect()
+    }
 }

@@ -189,6 +189,7 @@ fn write_one_file(arguments: &Arguments) -> Done {
             existing_row: arguments.existing_row,
             command,
             out: &arguments.out,
+            will_ask: false,
         };
         let (text, _) = request.propose(&draft)?;
         // The proposal has already compared the flags with the stream and the table.

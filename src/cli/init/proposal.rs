@@ -7,17 +7,17 @@ use std::process::ExitCode;
 
 use clap::Args;
 
-use crate::base::text::on_one_line;
+use crate::base::text::{counted, on_one_line};
 use crate::base::value::ColumnOptions;
 use crate::cli::flags::{CommandLine, Draft, EXIT_USAGE, Text};
-use crate::cli::{EXIT_CONFIG, block_on, columns, fail, one_of, output};
-use crate::diagnostics::{Code, Level};
+use crate::cli::{EXIT_CONFIG, columns, fail, one_of, output};
+use crate::config::Settings;
+use crate::diagnostics::{Code, Finding, Level};
 use crate::message::proposal::column::{ColumnSyntax, ProposedColumn};
 use crate::operations::columns::{
     ChoiceObstacle, ColumnProposer, DEFAULT_SAMPLE_SIZE, ExistingRow, ExplicitNull, PartialWrite,
-    Proposal, TableMisfit,
+    Proposal, ProposalTrial, ProposedStatements, TableMisfit,
 };
-use crate::pipeline::check_sink;
 
 const FLAG: &str = "existing-row";
 const NULL_FLAG: &str = "null-clears";
@@ -66,6 +66,8 @@ pub(in crate::cli) struct ProposalRequest<'a> {
     pub(in crate::cli) command: CommandLine,
     /// The file that the command will write.
     pub(in crate::cli) out: &'a Path,
+    /// Whether a person will be asked about the proposal.
+    pub(in crate::cli) will_ask: bool,
 }
 
 impl ProposalRequest<'_> {
@@ -82,40 +84,98 @@ impl ProposalRequest<'_> {
         });
         let proposal = columns::propose(proposer, &settings, DEFAULT_SAMPLE_SIZE)?;
         self.refuse_nested_row(&proposal)?;
-        let mut text = draft.for_file();
-        match self.existing_row.choice {
-            Some(ExistingRow::Partial(write)) => {
-                self.add_statements(&mut text, sink, write, &proposal)?
-            }
+        let statements = match self.existing_row.choice {
+            Some(ExistingRow::Partial(write)) => Some(self.statements(write, &proposal)?),
             Some(choice @ ExistingRow::Replace) if !has_key && proposal.key.is_empty() => {
                 return Err(refuse(choice, &proposal.missing_key()));
             }
-            Some(ExistingRow::Replace) | None => self.add_mirror(&mut text, sink, &proposal)?,
+            Some(ExistingRow::Replace) | None => {
+                self.require_mirror(&proposal)?;
+                None
+            }
+        };
+        let with_proposal = |mut text: Text| {
+            match &statements {
+                Some(statements) => text.add_statements(sink, &proposal.heading, statements),
+                None => text.add_proposal(sink, &proposal),
+            }
+            text
+        };
+        let proposed = with_proposal(draft.for_run()).load()?.settings;
+        let trial = columns::try_proposal(&proposal, &settings, &proposed, DEFAULT_SAMPLE_SIZE)?;
+        refuse_unfit_values(&trial)?;
+        match &statements {
+            Some(statements) => self.describe_statements(statements, &proposal),
+            None => self.describe_mirror(&proposal),
         }
-        if let Some(note) = proposal.own_columns_note() {
-            report_missing_sql(draft, sink, &proposal, &note)?;
+        note_added_columns(&proposal, &settings);
+        columns::warn(trial.describe_refusals());
+        // The other choices say what they do to an existing row.
+        if matches!(
+            self.existing_row.choice,
+            None | Some(ExistingRow::Replace | ExistingRow::Partial(PartialWrite::Merge))
+        ) {
+            columns::warn(trial.describe_overwrites());
         }
+        self.report_findings(&trial.findings, &proposal, &proposed);
+        let text = with_proposal(draft.for_file());
         Ok((text, proposal))
     }
 
-    /// Stops if the rows are in a nested object, and prints the command that reads them there.
+    /// Stops if the rows are in a nested object, and prints a command for each object that can have them.
     fn refuse_nested_row(&self, proposal: &Proposal) -> Result<(), ExitCode> {
-        let Some(misfit @ TableMisfit::NestedRow { columns, .. }) = &proposal.misfit else {
+        let Some(
+            misfit @ TableMisfit::NestedRow {
+                objects, messages, ..
+            },
+        ) = &proposal.misfit
+        else {
             return Ok(());
         };
-        let mut command = self.command.clone();
-        columns
-            .iter()
-            .for_each(|column| add_column(&mut command, column));
-        let text = format!(
-            "{}.\n{}\nOtherwise name the key's value yourself, as in --column id=payload.id, or choose another --key.",
-            on_one_line(&misfit.to_string()),
-            command.advice("To store that object")
-        );
-        Err(fail(EXIT_CONFIG, &text))
+        let mut lines = vec![format!("{}.", on_one_line(&misfit.to_string()))];
+        for object in objects {
+            let mut command = self.command.clone();
+            object
+                .columns
+                .iter()
+                .for_each(|column| add_column(&mut command, column));
+            lines.push(command.advice(&format!(
+                "To store {}, which has the key in {} of {}",
+                on_one_line(&object.path),
+                object.messages,
+                counted(*messages, "sampled message")
+            )));
+        }
+        lines.push("Otherwise name the key's value yourself, as in --column id=payload.id, or choose another --key.".to_owned());
+        Err(fail(EXIT_CONFIG, &lines.join("\n")))
     }
 
-    fn add_mirror(&self, text: &mut Text, sink: &str, proposal: &Proposal) -> Result<(), ExitCode> {
+    /// Prints the SQL that gives the table jetsink's own columns. Before a question, it also prints the
+    /// warnings that the run would give only after the answer.
+    fn report_findings(&self, findings: &[Finding], proposal: &Proposal, proposed: &Settings) {
+        let warnings = findings
+            .iter()
+            .filter(|finding| finding.level == Level::Warning);
+        let mut warnings: Vec<_> = warnings
+            .filter(|finding| finding.code == Code::SinkTable)
+            .collect();
+        if let Some(note) = proposal.own_columns_note() {
+            match warnings.pop() {
+                Some(problem) => {
+                    output::to_stderr(&format!("Before the first run: {}\n", problem.text()))
+                }
+                None => columns::note(&note),
+            }
+        }
+        if self.will_ask {
+            let texts = warnings.into_iter().map(Finding::text);
+            texts
+                .chain(proposed.warnings.clone())
+                .for_each(|text| columns::warn(Some(text)));
+        }
+    }
+
+    fn require_mirror(&self, proposal: &Proposal) -> Result<(), ExitCode> {
         self.require_fit(proposal)?;
         let can_merge = self.can_write(proposal, PartialWrite::Merge);
         // `init` only warns, because its user can still read the file before any row changes.
@@ -133,6 +193,10 @@ impl ProposalRequest<'_> {
             );
             return Err(fail(EXIT_CONFIG, &lines.join("\n")));
         }
+        Ok(())
+    }
+
+    fn describe_mirror(&self, proposal: &Proposal) {
         for setting in proposal.settings() {
             output::to_stderr(&format!(
                 "With {} = {}: {}.\n",
@@ -140,23 +204,19 @@ impl ProposalRequest<'_> {
             ));
         }
         columns::report_notes(proposal);
-        if self.existing_row.choice.is_none() && can_merge {
+        if self.existing_row.choice.is_none() && self.can_write(proposal, PartialWrite::Merge) {
             output::to_stderr(&match proposal.erased {
                 Some(_) => self.merge_advice(),
                 None => format!("To treat existing rows in another way, add --{FLAG}.\n"),
             });
         }
-        text.add_proposal(sink, proposal);
-        Ok(())
     }
 
-    fn add_statements(
+    fn statements(
         &self,
-        text: &mut Text,
-        sink: &str,
         write: PartialWrite,
         proposal: &Proposal,
-    ) -> Result<(), ExitCode> {
+    ) -> Result<ProposedStatements, ExitCode> {
         let choice = ExistingRow::Partial(write);
         let statements = proposal
             .statements(write, self.existing_row.null())
@@ -165,9 +225,14 @@ impl ProposalRequest<'_> {
         if write != PartialWrite::Update {
             self.require_fit(proposal)?;
         }
+        Ok(statements)
+    }
+
+    fn describe_statements(&self, statements: &ProposedStatements, proposal: &Proposal) {
+        let write = statements.write;
         output::to_stderr(&format!(
             "With --{FLAG} {} and the key {}: {}.\nThe file has the SQL and its limits.\n",
-            choice.as_str(),
+            ExistingRow::Partial(write).as_str(),
             on_one_line(&statements.key.join(", ")),
             write.effect()
         ));
@@ -176,8 +241,6 @@ impl ProposalRequest<'_> {
         if write != PartialWrite::Keep && self.existing_row.null() == ExplicitNull::Keeps {
             self.warn_of_ignored_nulls(&proposal.nulled_columns);
         }
-        text.add_statements(sink, &proposal.heading, &statements);
-        Ok(())
     }
 
     fn can_write(&self, proposal: &Proposal, write: PartialWrite) -> bool {
@@ -191,12 +254,17 @@ impl ProposalRequest<'_> {
         }
         let mut command = self.command.clone();
         command.add(NULL_FLAG, None);
+        // Without a question, the run goes on at once.
+        let purpose = if self.command.is_run() && !self.will_ask {
+            "This run stores them so, and no flag corrects stored rows. To let a null clear them in later messages"
+        } else {
+            "To let a null clear them"
+        };
         output::to_stderr(&format!(
             "Warning: some messages have null where an earlier message of their key has a value. A null counts as \
              a missing value, so these columns keep their old values: {}\n{}\n",
             on_one_line(&columns.join(", ")),
-            self.with_other_file(command, "nulls")
-                .advice("To let a null clear them")
+            self.with_other_file(command, "nulls").advice(purpose)
         ));
     }
 
@@ -257,27 +325,35 @@ impl ProposalRequest<'_> {
     }
 }
 
-/// Prints the SQL that gives the table jetsink's own columns, or else the `note` about it.
-fn report_missing_sql(
-    draft: &Draft,
-    sink: &str,
-    proposal: &Proposal,
-    note: &str,
-) -> Result<(), ExitCode> {
-    let mut text = draft.for_run();
-    text.add_proposal(sink, proposal);
-    let settings = text.load()?.settings;
-    let findings = block_on(Box::pin(check_sink(&settings)))?
-        .destination
-        .findings;
-    let mut problems = findings
-        .iter()
-        .filter(|finding| finding.code == Code::SinkTable && finding.level == Level::Warning);
-    match problems.next_back() {
-        Some(problem) => output::to_stderr(&format!("Before the first run: {}\n", problem.text())),
-        None => columns::note(note),
+/// Stops if the table would take none of the sampled messages.
+fn refuse_unfit_values(trial: &ProposalTrial) -> Result<(), ExitCode> {
+    let Some(refusals) = trial
+        .describe_refusals()
+        .filter(|_| trial.refuses_everything())
+    else {
+        return Ok(());
+    };
+    let text = format!(
+        "{}.\nGive such a column another value with --column NAME=EXPRESSION, or change its type in the table. To leave \
+         it out, remove its field with --set 'transform.rules=[{{ remove = [\"payload.FIELD\"] }}]'",
+        on_one_line(&refusals)
+    );
+    Err(fail(EXIT_CONFIG, &text))
+}
+
+/// Users can take `--column` for a selection.
+fn note_added_columns(proposal: &Proposal, settings: &Settings) {
+    let configured = settings.sink.chosen().table_outline().unwrap_or_default();
+    if !proposal.adds_fields_to(&configured) {
+        return;
     }
-    Ok(())
+    let selection = match proposal.table {
+        Some(_) => "save the file with jetsink init, and delete the other lines",
+        None => "give each a type, and leave out --propose-columns",
+    };
+    columns::note(&format!(
+        "--column adds to the proposal, which also stores other fields; to store only the named fields, {selection}"
+    ));
 }
 
 fn add_column(command: &mut CommandLine, column: &ProposedColumn) {

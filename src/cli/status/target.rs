@@ -46,6 +46,7 @@ impl Target {
         let settings = file.load()?.settings;
         let pipeline = Pipeline {
             destination: settings.sink.chosen().destination(),
+            has_ledger: settings.sink.chosen().has_ledger(),
             stream: settings.consumer.stream,
             durable: settings.consumer.durable,
         };

@@ -6,6 +6,7 @@ use crate::admin::Status;
 use crate::admin::human::{self, count};
 use crate::base::terminal::{self, shortened};
 use crate::cli::output::on_one_line;
+use crate::diagnostics::LEDGER_STEPS;
 
 /// The characters of a small chart.
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
@@ -100,9 +101,11 @@ fn of_pipeline(status: &Status) -> Vec<String> {
         if !fields.is_empty() {
             lines.push(format!("These fields have no column, and {problem}:"));
             lines.extend(fields.iter().map(|line| format!("  {line}")));
-            lines.push(
-                "To give them columns, stop jetsink, and run jetsink columns --add.".to_owned(),
-            );
+            lines.push(if status.pipeline.has_ledger {
+                format!("To store a field, {LEDGER_STEPS}.")
+            } else {
+                "To give them columns, stop jetsink, and run jetsink columns --add.".to_owned()
+            });
             lines.push(String::new());
         }
     }

@@ -25,6 +25,7 @@ pub(super) fn title_of(pipelines: &KnownPipelines, stream: &str, durable: &str) 
         stream: stream.to_owned(),
         durable: durable.to_owned(),
         destination,
+        has_ledger: false,
     };
     Some(names.route())
 }

@@ -29,6 +29,11 @@ impl ColumnLines {
         self.0.push(ColumnLine::Comment(comment.into()));
     }
 
+    /// Removes the columns for which `is_kept` is false.
+    pub(super) fn retain(&mut self, is_kept: impl Fn(&ProposedColumn) -> bool) {
+        self.0.retain(|line| line.column().is_none_or(&is_kept));
+    }
+
     pub(super) fn append(&mut self, other: Self) {
         self.0.extend(other.0);
     }

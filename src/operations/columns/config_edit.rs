@@ -25,7 +25,9 @@ pub(crate) struct ConfigEdit {
 /// Why jetsink does not change a file.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum EditError {
-    #[error("it is not a TOML file in UTF-8 with a section for its own sink")]
+    #[error(
+        "it is not a TOML file in UTF-8 with a section for its own sink, or its columns are an empty section or part of an inline table"
+    )]
     Unsuitable,
     #[error("it has a hard link, which would keep the old content")]
     HardLink,

@@ -56,12 +56,21 @@ impl<'a> TableFit<'a> {
         let has_rows = self.outline.rows.is_some();
         let values = SuppliedValues::new(self.sample, &lines, has_rows, self.is_bucket);
         let mut supplied_columns = self.supplied_columns(&values);
-        let key = self.key(&supplied_columns).unwrap_or_default();
+        let natural_key = self.natural_key(&supplied_columns);
+        let key = match natural_key {
+            Some((generated, unique)) => {
+                supplied_columns.retain(|(column, _)| column.name != *generated);
+                self.may_get_key().then(|| vec![unique.clone()])
+            }
+            None => self.key(&supplied_columns),
+        };
+        let key = key.unwrap_or_default();
         let nested_row = self.nested_row(&key, &supplied_columns);
         let withheld_columns: Vec<_> = supplied_columns
             .extract_if(.., |column| self.withholds(column, &key))
             .collect();
         let mut proposal = Proposal {
+            has_chosen_key: key.iter().any(|name| self.is_configured(name)),
             key,
             ledger: self.needs_ledger().then_some(ledger),
             misfit: nested_row.or_else(|| self.misfit(&supplied_columns, &values)),
@@ -98,6 +107,12 @@ impl<'a> TableFit<'a> {
             self.list_withheld_columns(&withheld_columns, &mut proposal);
             self.list_unstored_fields(&lines, &supplied_columns, &mut proposal);
         }
+        if let Some((generated, unique)) = natural_key {
+            proposal.notes.push(format!(
+                "the database generates {generated}, because the unique column {unique} takes the field of that name; to \
+                 write {generated} too, name it with --column"
+            ));
+        }
         let primary_key = &self.table.primary_key;
         if self.may_get_key()
             && proposal.key != *primary_key
@@ -113,7 +128,33 @@ impl<'a> TableFit<'a> {
         proposal
     }
 
-    /// Returns the nested object that has the rows, unless the user has chosen the key's values.
+    /// Returns a primary key that the database generates, and the unique column to which the user has
+    /// given the field of its name. That field is then no number of the table's own.
+    fn natural_key(
+        &self,
+        supplied_columns: &[SuppliedColumn<'_>],
+    ) -> Option<(&'a String, &'a String)> {
+        let name = only(&self.table.primary_key)?;
+        let (column, value) = supplied_columns
+            .iter()
+            .find(|(column, _)| column.name == *name)?;
+        let is_generated = column.sql.is_auto_increment
+            || column.sql.is_identity
+            || column.fallback == ColumnFallback::Default;
+        let is_chosen = self.is_configured(name) || self.outline.key.contains(name);
+        if !is_generated || is_chosen || self.sample.has_changes {
+            return None;
+        }
+        let takes_field = |unique: &&String| {
+            let mut values = self.outline.values.iter();
+            values.any(|(name, from)| name == *unique && from.to_string() == value.path)
+        };
+        let indexes = self.table.unique_indexes.iter();
+        let unique = indexes.filter_map(|index| only(index)).find(takes_field)?;
+        Some((name, unique))
+    }
+
+    /// Returns the nested objects that can have the rows, unless the user has chosen the key's values.
     fn nested_row(
         &self,
         proposed_key: &[String],
@@ -129,14 +170,18 @@ impl<'a> TableFit<'a> {
         let fields = supplied_columns
             .iter()
             .filter(|(_, value)| value.field.is_some());
-        let mut row = self
-            .sample
-            .nested_objects
-            .row_for(self.table, key, fields.count())?;
-        if let TableMisfit::NestedRow { columns, .. } = &mut row {
-            columns.retain(|column| !self.is_configured(&column.name));
+        let nested = &self.sample.nested_objects;
+        let mut objects = nested.rows_for(self.table, key, fields.count());
+        for object in &mut objects {
+            object
+                .columns
+                .retain(|column| !self.is_configured(&column.name));
         }
-        Some(row)
+        (!objects.is_empty()).then(|| TableMisfit::NestedRow {
+            table: self.table.name.clone(),
+            messages: self.sample.messages(),
+            objects,
+        })
     }
 
     /// Returns the configured columns whose plain paths need a `unit` or a `format`.
@@ -447,8 +492,13 @@ impl<'a> TableFit<'a> {
         if unstored.is_empty() {
             return;
         }
+        let command = if self.uses_ledger() {
+            ""
+        } else {
+            ", and jetsink columns --add"
+        };
         proposal.notes.push(format!(
-            "table {} has no column for {} of the messages; see the comments below the columns, and jetsink columns --add",
+            "table {} has no column for {} of the messages; see the comments below the columns{command}",
             self.table.name,
             counted(unstored.len(), "field")
         ));

@@ -26,15 +26,27 @@ pub(crate) enum TableMisfit {
         columns: Vec<UnsuppliedColumn>,
     },
     #[error(
-        "the rows of table {table} seem to be in {path}, which has the key and more of the columns than the top \
-         level of the payload has"
+        "the rows of table {table} seem to be in {}, which has the key and more of the columns than the top \
+         level of the payload has",
+        paths_of(objects)
     )]
     NestedRow {
         table: String,
-        path: String,
-        /// The columns that the object supplies.
-        columns: Vec<ProposedColumn>,
+        /// The size of the sample.
+        messages: usize,
+        /// The object with the most values first.
+        objects: Vec<NestedRow>,
     },
+}
+
+/// An object within the payloads that can be the table's row.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct NestedRow {
+    pub(crate) path: String,
+    /// How many sampled messages have the key there.
+    pub(crate) messages: usize,
+    /// The columns that the object supplies.
+    pub(crate) columns: Vec<ProposedColumn>,
 }
 
 /// A column that needs a value, and for which none is proposed.
@@ -88,4 +100,9 @@ fn hints_of(columns: &[UnsuppliedColumn]) -> String {
         Some(format!(" (for {}, {})", column.name, column.hint.as_ref()?))
     };
     columns.iter().filter_map(hint).collect()
+}
+
+fn paths_of(objects: &[NestedRow]) -> String {
+    let paths: Vec<_> = objects.iter().map(|object| object.path.as_str()).collect();
+    paths.join(" or ")
 }

@@ -5,6 +5,7 @@
 //! The module `proposal` collects the fields of the messages, and `lines` turns them into the
 //! columns of a new table. `existing` and `supply` match them with an existing table instead.
 //! `misfit` says why such a table would take no row, and `nested_row` finds rows within events.
+//! `trial` tries the finished proposal for such a table on the sample.
 //! `payload_column` keeps the whole payload in a new table.
 //! `erasures` finds the values that a mirror would erase. `existing_row` has the alternatives to a
 //! mirror, `statements` their SQL, and `presence` the expressions for `--null-clears`.
@@ -42,6 +43,7 @@ mod supply;
 #[cfg(test)]
 mod tests;
 mod text;
+mod trial;
 mod types;
 
 use std::sync::Arc;
@@ -57,6 +59,7 @@ use self::proposal::{MAX_DEPTH, MessageSample, SampledField};
 pub(crate) use self::statements::ProposedStatements;
 use self::statements::StatementTarget;
 pub(crate) use self::text::{LEDGER_PURPOSE, Proposal, ProposedSetting};
+pub(crate) use self::trial::ProposalTrial;
 use self::types::completed_options;
 use super::preview::{PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck};
 use super::sample::{self, SampleRequest};
@@ -69,6 +72,7 @@ use crate::dead_letter::Redaction;
 use crate::message::envelope::{SourceNames, bucket_of, is_command};
 use crate::message::expression::RowExpression;
 use crate::message::proposal::column::ProposedColumn;
+use crate::message::proposal::names::letters_of;
 use crate::message::record::{PathStep, Record, Spelling};
 use crate::nats::{Connection, NatsError};
 use crate::sinks::catalog::{ExistingTable, TableCatalog, read_configured_table};
@@ -511,6 +515,11 @@ impl ColumnProposer {
             ending.add_comment(ROWS_ADVICE);
         }
         proposal.columns = sample.proposal(&table, is_bucket);
+        if existing.is_none() {
+            proposal
+                .columns
+                .retain(|column| !repeats_configured(column, &table));
+        }
         proposal.columns.append(ending);
         if is_undecided && !is_bucket && self.suits_rows(sample) {
             table.rows = RowExpression::parse("payload").ok();
@@ -563,6 +572,16 @@ impl ColumnProposer {
             sample.add_items(&array, record.stored_at);
         }
     }
+}
+
+/// Whether a configured column has the field of this column, under another spelling of its name.
+fn repeats_configured(column: &ProposedColumn, table: &TableOutline) -> bool {
+    let is_same = |(name, value): &(String, RowExpression)| {
+        *name != column.name
+            && letters_of(name) == letters_of(&column.name)
+            && value.to_string() == column.from
+    };
+    !table.key.contains(&column.name) && table.values.iter().any(is_same)
 }
 
 /// Whether jetsink has created the table without the setting `columns`.

@@ -13,7 +13,7 @@ use crate::message::proposal::column::ProposedColumn;
 use crate::message::proposal::names::{numbered, snake_case};
 use crate::sinks::TableOutline;
 use crate::sinks::catalog::{ColumnContent, ColumnFallback, ExistingColumn, ExistingTable};
-use crate::sinks::column_defaults::with_column_values;
+use crate::sinks::sql_text::with_column_values;
 
 const NULL_LIMIT: &str = "A null counts as a missing value, so a message cannot clear a column. --null-clears changes that.";
 const PRESENCE_RULE: &str = "A null clears a column, or gives a NOT NULL column its default. The parameter \

@@ -20,6 +20,8 @@ pub(crate) const LEDGER_PURPOSE: &str = "jetsink records the applied messages in
 pub(crate) struct Proposal {
     /// The columns of the setting `key`. Empty if none is proposed.
     pub(crate) key: Vec<String>,
+    /// Whether the user has named the field of a column of that key.
+    pub(super) has_chosen_key: bool,
     /// The proposed name of a ledger, the table that lists the applied messages.
     pub(crate) ledger: Option<String>,
     /// Whether the table needs `follow_source`, because `columns` has only the key.
@@ -105,6 +107,18 @@ impl Proposal {
             }
         }
         columns
+    }
+
+    /// Whether the proposal has columns for fields besides the `configured` columns.
+    pub(crate) fn adds_fields_to(&self, configured: &TableOutline) -> bool {
+        let is_added = |column: &ProposedColumn| {
+            column.from.starts_with("payload")
+                && configured
+                    .values
+                    .iter()
+                    .all(|(name, _)| *name != column.name)
+        };
+        !configured.values.is_empty() && self.columns.columns().any(is_added)
     }
 
     /// Returns the settings that the proposed columns need: any of `rows`, `key` and `ledger`.

@@ -22,7 +22,7 @@ use super::sample::{self, SampleRequest};
 use crate::base::error::chain;
 use crate::base::text::counted;
 use crate::config::Settings;
-use crate::diagnostics::{Code, Finding};
+use crate::diagnostics::{Code, Finding, LEDGER_STEPS};
 use crate::disposition::Refusal;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
@@ -83,6 +83,7 @@ pub(crate) async fn run(
 struct SampleTrial {
     previewer: Previewer,
     tables: RowCheck,
+    has_ledger: bool,
     table_warnings: Vec<Finding>,
     /// The subjects that go to each table, if no column stores the subject; otherwise `None`.
     dropped_subjects: Option<BTreeMap<String, BTreeSet<String>>>,
@@ -113,6 +114,7 @@ impl SampleTrial {
         Ok(Self {
             previewer: Previewer::open(settings, PreviewStages::All, PreviewKeys::SignaturesOnly)?,
             tables: RowCheck::default(),
+            has_ledger: settings.sink.chosen().has_ledger(),
             table_warnings: Vec::new(),
             dropped_subjects: table
                 .filter(TableOutline::drops_subject)
@@ -181,7 +183,13 @@ impl SampleTrial {
 
     /// Checks the record against the table's real columns, and notes the warnings and the subject.
     fn try_in_table(&mut self, table: &str, record: &Record) -> Result<(), Refusal> {
-        for warning in self.tables.try_record(table, record)? {
+        // With `sql`, no table has the name that the rows have.
+        let warnings = if self.has_ledger {
+            self.tables.try_first(record)?
+        } else {
+            self.tables.try_record(table, record)?
+        };
+        for warning in warnings {
             if !self.table_warnings.contains(&warning) {
                 self.table_warnings.push(warning);
             }
@@ -236,9 +244,11 @@ impl SampleTrial {
             "a field has no column, and is not stored"
         };
         for line in unmapped.lines {
-            counts.push(format!(
-                "{problem}; run jetsink columns --add, or add: {line}"
-            ));
+            counts.push(if self.has_ledger {
+                format!("{problem}; {LEDGER_STEPS}. The line is: {line}")
+            } else {
+                format!("{problem}; run jetsink columns --add, or add: {line}")
+            });
         }
         let tables = self.dropped_subjects.iter().flatten();
         for (table, subjects) in tables.filter(|(_, subjects)| subjects.len() > 1) {

@@ -71,7 +71,7 @@ impl PipelineRecord {
         let outline = sink.chosen().table_outline().unwrap_or_default();
         let columns = outline.values.iter();
         // An MQTT sink names its instance in the client id, which is not part of the destination.
-        let is_shared = !settings.has_sink_per_instance || sink.name() == "mqtt";
+        let is_shared = !settings.has_sink_per_instance || sink.mqtt_publisher().is_some();
         let has_address = is_shared && is_derived(&settings.consumer.durable);
         let address = has_address.then(|| sink.secret_address()).flatten();
         Self {

@@ -1,9 +1,11 @@
 //! The SQL of ClickHouse, where it differs from that of other databases.
 
 use super::types::{TimeSupport, column_type, inner_type, sql_type};
+use super::views::string_literal;
+use crate::sinks::kit::table::Dependence::{Certain, Named, NamedTwice};
 use crate::sinks::kit::table::{
-    Dialect, PayloadSyntax, Repertoire, Replacement, Syntax, TextRules, TimePrecision, literal,
-    number_pattern,
+    Dialect, PayloadSyntax, Repertoire, Replacement, RetypedColumn, Syntax, TextRules,
+    TimePrecision, literal, number_pattern,
 };
 
 pub(super) const DIALECT: Dialect<'_> = Dialect {
@@ -27,6 +29,7 @@ pub(super) const DIALECT: Dialect<'_> = Dialect {
         (6..=9).any(|digits| inner_type(type_name).starts_with(&format!("DateTime64({digits}")))
     },
     can_change_types: true,
+    select_dependents,
     is_case_sensitive: true,
     replacement: Replacement::OnMerge,
     microseconds: |time| format!("toUnixTimestamp64Micro({time})"),
@@ -48,6 +51,29 @@ pub(super) const DIALECT: Dialect<'_> = Dialect {
         },
         is_number: |text, is_whole| format!("match({text}, {})", number_pattern(is_whole)),
         as_number: str::to_owned,
+        // ClickHouse would cut further decimal places, whereas jetsink rounds.
+        is_exact: Some(|text, places| {
+            format!("length({text}) <= 16 AND match({text}, '^-?[0-9]+[.]?[0-9]{{0,{places}}}$')")
+        }),
+        other_value: |_, _, _| None,
         begin_update: |table| format!("ALTER TABLE {table} UPDATE"),
     },
 };
+
+/// Each view keeps the types with which it was created, and cuts the values to them. A materialized
+/// view that the user may not see is still listed with its table.
+fn select_dependents(column: RetypedColumn<'_>) -> String {
+    let (database, table) = match column.table.split_once('.') {
+        Some((database, table)) => (string_literal(database), string_literal(table)),
+        None => ("currentDatabase()".to_owned(), string_literal(column.table)),
+    };
+    let own = format!("FROM system.tables WHERE database = {database} AND name = {table}");
+    format!(
+        "SELECT * FROM (SELECT '{NamedTwice}' AS tag, concat('an index, a projection, a constraint or a computed column of table ', name) AS object, \
+           create_table_query AS definition {own} \
+         UNION ALL SELECT '{Named}', concat('view ', database, '.', name), create_table_query FROM system.tables \
+           WHERE engine LIKE '%View' AND position(replaceAll(as_select, '`', ''), concat({database}, '.', {table})) > 0 \
+         UNION ALL SELECT '{Certain}', concat('view ', hidden), '' FROM (SELECT arrayJoin(dependencies_table) AS hidden {own}) \
+           WHERE hidden NOT IN (SELECT name FROM system.tables))"
+    )
+}

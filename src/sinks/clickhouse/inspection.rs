@@ -2,7 +2,7 @@
 
 use super::ClickhouseSettings;
 use super::error::Failure;
-use super::schema::{Schema, create};
+use super::schema::{Schema, create, json_rows};
 use super::session::Server;
 use super::views::Views;
 use crate::diagnostics::Finding;
@@ -76,6 +76,10 @@ impl TableInspector for Inspection<'_> {
 
     async fn is_true(&mut self, sql: &str) -> Result<bool, SqlFailure> {
         Ok(self.run(sql).await?.trim() != "0")
+    }
+
+    async fn select_dependents(&mut self, sql: &str) -> Option<Vec<[String; 3]>> {
+        json_rows(self.server, sql).await.ok()
     }
 
     fn missing(&self) -> Option<Finding> {

@@ -232,7 +232,7 @@ fn identifier(name: &str) -> String {
     quoted(&name.replace('\\', "\\\\"))
 }
 
-fn string_literal(text: &str) -> String {
+pub(super) fn string_literal(text: &str) -> String {
     let mut literal = Vec::new();
     write_string(text.as_bytes(), &mut literal);
     String::from_utf8(literal).unwrap_or_default()

@@ -1,6 +1,7 @@
-//! The queries for the foreign keys and triggers of a table.
+//! The queries for the foreign keys, triggers and other dependents of a table.
 
-use crate::sinks::kit::table::literal;
+use crate::sinks::kit::table::Dependence::{Certain, Indexed, Named};
+use crate::sinks::kit::table::{RetypedColumn, literal};
 use crate::sinks::table_features::TableFeature::{Name, Reference, Unavoidable, View};
 
 pub(super) fn select_cascades(parent: &str) -> String {
@@ -45,6 +46,33 @@ pub(super) fn select_features(name: &str) -> String {
            WHERE event_object_schema = {schema} AND event_object_table = {table} ORDER BY 2",
         quoted("trigger_schema"),
         quoted("trigger_name"),
+    )
+}
+
+/// A view follows the new type by itself. The catalog shows only the triggers that the user may drop.
+pub(super) fn select_dependents(column: RetypedColumn<'_>) -> String {
+    let (schema, table) = schema_and_table(column.table);
+    let (name, becomes_text) = (
+        literal(&column.name.replace('\\', "\\\\")),
+        column.becomes_text,
+    );
+    let of_table = format!("table_schema = {schema} AND table_name = {table}");
+    let foreign_keys = format!(
+        "SELECT '{Certain}', CONCAT('foreign key ', constraint_name, ' of table ', table_name), '' \
+         FROM information_schema.key_column_usage WHERE table_schema = {schema}"
+    );
+    format!(
+        "{foreign_keys} AND table_name = {table} AND column_name = {name} AND referenced_table_name IS NOT NULL; \
+         {foreign_keys} AND referenced_table_name = {table} AND referenced_column_name = {name}; \
+         SELECT '{Indexed}', index_name, '' FROM information_schema.statistics WHERE {of_table} AND column_name = {name}; \
+         SELECT '{Named}', CONCAT('generated column ', column_name), generation_expression \
+           FROM information_schema.columns WHERE {of_table} AND generation_expression <> ''; \
+         SELECT '{Named}', CONCAT('trigger ', trigger_name), action_statement FROM information_schema.triggers \
+           WHERE event_object_schema = {schema} AND event_object_table = {table}; \
+         SELECT '{Named}', CONCAT('constraint ', c.constraint_name), c.check_clause \
+           FROM information_schema.check_constraints c JOIN information_schema.table_constraints t \
+             ON t.constraint_schema = c.constraint_schema AND t.constraint_name = c.constraint_name \
+           WHERE {becomes_text} AND t.table_schema = {schema} AND t.table_name = {table}"
     )
 }
 

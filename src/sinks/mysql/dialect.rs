@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
-use super::catalog::{select_cascade_removals, select_cascades, select_features};
+use super::catalog::{
+    select_cascade_removals, select_cascades, select_dependents, select_features,
+};
 use super::types::{TypeName, column_type, sql_type};
-use crate::sinks::kit::table::ledger::Grammar;
 use crate::sinks::kit::table::{
     Dialect, KeySyntax, LedgerDialect, PayloadSyntax, Repertoire, Replacement, Syntax, TextRules,
     TimePrecision, json_path, literal, number_pattern,
 };
+use crate::sinks::sql_text::Grammar;
 
 /// An index has at most 3,072 bytes, and a character takes four. The rest is for short columns.
 const INDEX_CHARACTERS: usize = 750;
@@ -61,6 +63,7 @@ impl Flavor {
             is_time: |type_name| ["datetime(6)", "timestamp(6)"].contains(&type_name),
             // `MODIFY` needs the whole definition of the column.
             can_change_types: false,
+            select_dependents,
             is_case_sensitive: false,
             replacement: Replacement::Immediate,
             microseconds: |time| {
@@ -106,6 +109,11 @@ impl Flavor {
                 },
                 is_number: |text, is_whole| format!("{text} REGEXP {}", number_pattern(is_whole)),
                 as_number: str::to_owned,
+                // MariaDB keeps the digits. Both servers round to the column's places as jetsink does.
+                is_exact: Some(|text, _| {
+                    format!("(CHAR_LENGTH({text}) <= 16 OR VERSION() LIKE '%MariaDB%')")
+                }),
+                other_value: |_, _, _| None,
                 begin_update: |table| format!("UPDATE {table} SET"),
             },
         }

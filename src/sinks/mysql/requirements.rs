@@ -14,7 +14,7 @@ use crate::diagnostics::{Finding, Level};
 use crate::sinks::kit::table::lifecycle::{TableInspector, in_time};
 use crate::sinks::kit::table::{
     ColumnType, Dialect, RowConverter, SqlSettings, TableLayout, TableProblem, TableSchema,
-    literal, nullable_warning, qualified, quoted,
+    first_texts, literal, nullable_warning, qualified, quoted,
 };
 use crate::sinks::kit::url::UrlSettings as _;
 use crate::sinks::sql_failure::{SqlFailure, SqlFailureCause};
@@ -310,6 +310,11 @@ impl TableInspector for Inspection<'_> {
         );
         let checked = self.connection.query(&sql).await;
         checked.map(drop).map_err(|error| self.failure(&error))
+    }
+
+    async fn select_dependents(&mut self, sql: &str) -> Option<Vec<[String; 3]>> {
+        let rows = self.connection.query(sql).await.ok()?;
+        Some(rows.into_iter().map(first_texts).collect())
     }
 
     fn missing(&self) -> Option<Finding> {

@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use super::copy_text::text_literal;
 use super::ledger::replica::select_features;
+use super::payload;
 use super::types::{column_type, sql_type};
-use crate::sinks::kit::table::ledger::Grammar;
+use crate::sinks::kit::table::Dependence::{Certain, Named};
 use crate::sinks::kit::table::{
     Dialect, KeySyntax, LedgerDialect, PADDED_NUMBER, PayloadSyntax, Repertoire, Replacement,
-    Syntax, TextRules, TimePrecision, literal, number_pattern, qualified,
+    RetypedColumn, Syntax, TextRules, TimePrecision, number_pattern, qualified,
 };
+use crate::sinks::sql_text::Grammar;
 
 pub(super) const DIALECT: Dialect<'_> = Dialect {
     number: "bigint",
@@ -28,6 +30,7 @@ pub(super) const DIALECT: Dialect<'_> = Dialect {
         ["timestamp with time zone", "timestamp without time zone"].contains(&type_name)
     },
     can_change_types: true,
+    select_dependents,
     is_case_sensitive: true,
     replacement: Replacement::Immediate,
     microseconds: |time| format!("(extract(epoch FROM {time}) * 1000000)::bigint"),
@@ -51,15 +54,11 @@ pub(super) const DIALECT: Dialect<'_> = Dialect {
         ..Syntax::STANDARD
     },
     payload: PayloadSyntax {
-        field_text: |column, keys| {
-            let keys: Vec<_> = keys.iter().copied().map(literal).collect();
-            format!(
-                "jsonb_extract_path_text({column}::jsonb, {})",
-                keys.join(", ")
-            )
-        },
+        field_text: payload::field_text,
         is_number: |text, is_whole| format!("{text} ~ {}", number_pattern(is_whole)),
         as_number: |text| format!("{text}::numeric"),
+        is_exact: None,
+        other_value: payload::other_value,
         begin_update: |table| format!("UPDATE {table} SET"),
     },
 };
@@ -80,5 +79,27 @@ fn select_cascade_removals(name: &str) -> String {
          FROM pg_constraint c JOIN pg_class ON pg_class.oid = conrelid \
          WHERE confrelid = to_regclass({}) AND confdeltype IN ('c', 'n', 'd') AND conislocal",
         text_literal(&qualified(name))
+    )
+}
+
+/// The server rebuilds indexes and most constraints, and refuses the change for the other objects
+/// that it tracks. It does not track what the function of a trigger reads.
+fn select_dependents(column: RetypedColumn<'_>) -> String {
+    let table = format!("to_regclass({})", text_literal(&qualified(column.table)));
+    let (name, becomes_text) = (text_literal(column.name), column.becomes_text);
+    format!(
+        "SELECT '{Certain}', coalesce('view ' || r.ev_class::regclass, pg_describe_object(d.classid, d.objid, d.objsubid)), '' \
+         FROM pg_attribute a \
+           JOIN pg_depend d ON d.refclassid = 'pg_class'::regclass AND d.refobjid = a.attrelid AND d.refobjsubid = a.attnum \
+           LEFT JOIN pg_rewrite r ON d.classid = 'pg_rewrite'::regclass AND r.oid = d.objid AND r.rulename = '_RETURN' \
+         WHERE a.attrelid = {table} AND a.attname = {name} AND CASE d.classid \
+           WHEN 'pg_constraint'::regclass THEN EXISTS (SELECT FROM pg_constraint \
+             WHERE oid = d.objid AND (contype = 'f' OR ({becomes_text} AND contype IN ('c', 'x')))) \
+           WHEN 'pg_attrdef'::regclass THEN EXISTS (SELECT FROM pg_attrdef WHERE oid = d.objid AND adnum <> a.attnum) \
+           WHEN 'pg_class'::regclass THEN d.objsubid > 0 OR EXISTS (SELECT FROM pg_index \
+             WHERE indexrelid = d.objid AND {becomes_text} AND (indexprs IS NOT NULL OR indpred IS NOT NULL)) \
+           ELSE d.classid <> 'pg_statistic_ext'::regclass END \
+         UNION ALL SELECT '{Named}', pg_describe_object('pg_trigger'::regclass, t.oid, 0), prosrc \
+         FROM pg_trigger t JOIN pg_proc p ON p.oid = tgfoid WHERE tgrelid = {table} AND NOT tgisinternal"
     )
 }

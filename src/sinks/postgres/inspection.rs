@@ -101,6 +101,12 @@ impl TableInspector for Inspection<'_> {
         Ok(result != [["0"]] && result != [["f"]])
     }
 
+    async fn select_dependents(&mut self, sql: &str) -> Option<Vec<[String; 3]>> {
+        rows(self.client, &format!("{}; {sql}", set_lock_timeout(true)))
+            .await
+            .ok()
+    }
+
     fn missing(&self) -> Option<Finding> {
         self.schema
             .missing(&self.settings.table.table, &self.layout())

@@ -18,6 +18,7 @@ mod ledger;
 mod options;
 mod parts;
 mod password;
+mod payload;
 mod query;
 mod schema;
 mod screen;

@@ -378,6 +378,13 @@ pub(super) fn read_table(
     if words.any(|word| word.eq_ignore_ascii_case("AUTOINCREMENT")) {
         table.auto_increment_columns.clone_from(&key);
     }
+    // Every other primary key has an index.
+    let has_key_index: bool = connection.query_row(
+        "SELECT EXISTS (SELECT 1 FROM pragma_index_list(?1) WHERE origin = 'pk')",
+        [name],
+        |row| row.get(0),
+    )?;
+    table.rowid_alias = key.first().filter(|_| !has_key_index).cloned();
     table.primary_key.clone_from(&key);
     let indexes = read_unique_indexes(connection, name)?;
     table.unique = indexes.into_values().chain([key]).collect();

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use super::types::{sql_type, strict_type};
-use crate::sinks::kit::table::ledger::Grammar;
+use crate::sinks::kit::table::Dependence::{Certain, Named, NamedTwice};
 use crate::sinks::kit::table::{
-    Dialect, KeySyntax, LedgerDialect, PayloadSyntax, Repertoire, Replacement, Syntax, TextRules,
-    TimePrecision, json_path, literal, quoted,
+    Dialect, KeySyntax, LedgerDialect, PayloadSyntax, Repertoire, Replacement, RetypedColumn,
+    Syntax, TextRules, TimePrecision, json_path, literal, quoted,
 };
+use crate::sinks::sql_text::Grammar;
 use crate::sinks::table_features::TableFeature::{Name, Reference, Router, Trigger, View};
 
 pub(super) const DIALECT: Dialect<'_> = Dialect {
@@ -31,6 +32,7 @@ pub(super) const DIALECT: Dialect<'_> = Dialect {
     // SQLite keeps the text as it is.
     is_time: |_| true,
     can_change_types: false,
+    select_dependents,
     is_case_sensitive: false,
     replacement: Replacement::Immediate,
     // The fraction is read apart, since SQLite rounds times to milliseconds.
@@ -77,6 +79,8 @@ pub(super) const DIALECT: Dialect<'_> = Dialect {
             format!("CAST({text} AS {type_name}) = {text}")
         },
         as_number: str::to_owned,
+        is_exact: None,
+        other_value: |_, _, _| None,
         begin_update: |table| format!("UPDATE {table} SET"),
     },
 };
@@ -100,5 +104,19 @@ fn select_features(name: &str) -> String {
          UNION ALL SELECT '{Router}', 'trigger ' || name, printf('DROP TRIGGER \"%w\";', name) {objects} \
            AND type = 'trigger' AND sql LIKE '%BEGIN%INTO%RAISE%(%IGNORE%)%' \
          UNION ALL SELECT '{Reference}', lower(\"table\"), '' FROM pragma_foreign_key_list({name})"
+    )
+}
+
+/// The old column is renamed, and whatever names it follows it. The `UPDATE` that fills the new column
+/// would also fire the table's triggers.
+fn select_dependents(column: RetypedColumn<'_>) -> String {
+    let table = literal(column.table);
+    let is_own = format!("tbl_name = {table} COLLATE NOCASE");
+    format!(
+        "SELECT '{NamedTwice}', 'a constraint or a generated column of table ' || name, sql \
+           FROM sqlite_schema WHERE type = 'table' AND {is_own} \
+         UNION ALL SELECT iif(type = 'trigger' AND {is_own} AND sql LIKE '%UPDATE ON %', '{Certain}', '{Named}'), type || ' ' || name, sql \
+           FROM sqlite_schema WHERE sql IS NOT NULL AND type <> 'table' \
+           AND ({is_own} OR (type <> 'index' AND instr(lower(sql), lower({table}))))"
     )
 }

@@ -102,10 +102,8 @@ fn continue_with_saved_file(request: &ProposalFlags, draft: &mut Draft) -> Resul
         return Err(fail(EXIT_CONFIG, &text));
     };
     let command = SavedFile::of_text(&draft.for_file());
-    let difference = saved.job_difference(&command, request.existing_row.choice);
-    if let Some(difference) =
-        difference.or_else(|| saved.null_difference(request.existing_row.null()))
-    {
+    let (choice, null) = (request.existing_row.choice, request.existing_row.null());
+    if let Some(difference) = saved.job_difference(&command, choice, null) {
         let text = format!(
             "{name} exists, and is for {difference}. For a second pipeline, name a new file with --output. To propose \
              again, move the file away, and compare the new columns with its lines: a proposal matches an existing \
@@ -119,6 +117,13 @@ fn continue_with_saved_file(request: &ProposalFlags, draft: &mut Draft) -> Resul
     output::to_stderr(&format!(
         "Running {name}, which exists; its columns are not proposed again.\n"
     ));
+    let unverified = saved.unverified_flags(&command, choice, null);
+    if !unverified.is_empty() {
+        columns::note(&format!(
+            "the statements were edited, so jetsink cannot apply or verify {}; they run as they are",
+            unverified.join(", ")
+        ));
+    }
     let mut overruled = saved.overruled_keys(&command);
     overruled.retain(|key| key != "consumer.start_time" || !draft.has_moving_start());
     if !overruled.is_empty() {

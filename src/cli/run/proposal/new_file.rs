@@ -36,6 +36,7 @@ pub(super) fn save(
         existing_row: request.existing_row,
         command,
         out: request.path(),
+        will_ask: request.will_ask(),
     };
     let (text, proposal) = proposal_request.propose(draft)?;
     text.load()?;

@@ -4,9 +4,11 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::ledger::{Grammar, LedgerSetup};
+use super::ledger::LedgerSetup;
 use super::lifecycle::in_time;
-use super::{ColumnType, Dialect, SqlSettings, TableColumn, TableSchema, TableSettings, quoted};
+use super::{
+    ColumnType, Dialect, IntegerRow, SqlSettings, TableColumn, TableSchema, TableSettings, quoted,
+};
 use crate::base::value::{DataType, Url};
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
@@ -17,6 +19,7 @@ use crate::sinks::catalog::{
 };
 use crate::sinks::connection_limits::{LimitedServer, ServerLimits};
 use crate::sinks::sql_failure::{SqlFailure, SqlFailureCause};
+use crate::sinks::sql_text::Grammar;
 use crate::sinks::table_features::TableFeatures;
 
 /// The catalog of the database that these settings name.
@@ -60,6 +63,28 @@ impl TableCatalog for SqlCatalog {
         Box::pin(async move {
             let ledger = LedgerSetup::new(Arc::clone(&self.0)).ok_or(ReadBackError::Unsupported)?;
             Ok(in_time(self.0.shown_table(), ledger.features(name)).await?)
+        })
+    }
+
+    fn count_rows<'a>(
+        &'a self,
+        column: &'a str,
+        numbers: &'a [i64],
+    ) -> BoxFuture<'a, Result<u64, ReadBackError>> {
+        Box::pin(async move {
+            let table = self.configured_table();
+            let numbers: Vec<_> = numbers.iter().map(ToString::to_string).collect();
+            let sql = format!(
+                "SELECT count(*) FROM {} WHERE {} IN ({})",
+                (self.0.dialect().syntax.table_name)(table),
+                quoted(column),
+                numbers.join(", ")
+            );
+            let mut count = None;
+            let mut visit = |[first, ..]: IntegerRow| count = first;
+            let selected = async { Ok::<_, Fault>(self.0.select(table, sql, &mut visit).await) };
+            in_time(self.0.shown_table(), selected).await??;
+            Ok(count.map_or(0, i64::unsigned_abs))
         })
     }
 
@@ -124,7 +149,8 @@ fn summarize(name: &str, table: TableSchema) -> ExistingTable {
             parameter_type: parameter_type(&column.column_type, &column.type_name),
             default: table.default_in_sql(column).map(str::to_owned),
             is_identity: table.identity_columns.contains(&column.name),
-            is_auto_increment: table.auto_increment_columns.contains(&column.name),
+            is_auto_increment: table.auto_increment_columns.contains(&column.name)
+                || table.rowid_alias.as_ref() == Some(&column.name),
         },
     });
     let unlisted = table

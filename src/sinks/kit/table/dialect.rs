@@ -6,12 +6,13 @@ use std::time::Duration;
 use super::column_type::ColumnType;
 use super::convert::TextRules;
 use super::deletes::Replacement;
-use super::ledger::Grammar;
+use super::dependents::RetypedColumn;
 use super::normal_form::KeySyntax;
 use super::payload_update::PayloadSyntax;
 use super::row_key::TimePrecision;
 use super::sql::{literal, qualified};
 use crate::base::value::DataType;
+use crate::sinks::sql_text::Grammar;
 
 /// The type names, the syntax and the abilities of one database.
 #[derive(Clone, Copy, Debug)]
@@ -39,6 +40,8 @@ pub(in crate::sinks) struct Dialect<'a> {
     pub(in crate::sinks) is_time: fn(&str) -> bool,
     /// Whether `ALTER COLUMN` can change a column. SQLite and MySQL cannot do that.
     pub(in crate::sinks) can_change_types: bool,
+    /// Returns the query for what [depends](super::dependents) on a column.
+    pub(in crate::sinks) select_dependents: fn(RetypedColumn<'_>) -> String,
     /// Whether the case of a quoted name matters.
     pub(in crate::sinks) is_case_sensitive: bool,
     /// When the new row of a key replaces the old row.

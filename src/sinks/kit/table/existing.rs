@@ -39,6 +39,8 @@ pub(in crate::sinks) struct TableSchema {
     /// The auto-increment columns. They use up a number for each row of an `INSERT`, even if that
     /// row only updates an existing row.
     pub(in crate::sinks) auto_increment_columns: Vec<String>,
+    /// SQLite's `INTEGER PRIMARY KEY`, which numbers the rows without a counter that could skip.
+    pub(in crate::sinks) rowid_alias: Option<String>,
     /// The normalizations of text keys (UUIDs, numbers) for which the table is marked.
     pub(in crate::sinks) normal_forms: Vec<NormalForm>,
 }

@@ -54,6 +54,12 @@ pub(in crate::sinks) trait TableInspector: Send {
     /// Returns whether a query gives true, or a number other than 0.
     fn is_true(&mut self, sql: &str) -> impl Future<Output = Result<bool, SqlFailure>> + Send;
 
+    /// Returns the rows of a query for what depends on a column. `None` if the query fails.
+    fn select_dependents(
+        &mut self,
+        sql: &str,
+    ) -> impl Future<Output = Option<Vec<[String; 3]>>> + Send;
+
     /// Returns the problem that keeps jetsink from writing, if there is one.
     fn missing(&self) -> Option<Finding>;
 
@@ -136,6 +142,7 @@ async fn compare(
     };
     let deletes = dialect.delete_findings(&name, database.table(), &layout);
     check.findings.extend(deletes.into_iter().map(for_operator));
+    check.findings.extend(type_findings(database).await);
     dialect.review(&name, database.table(), &settings, &mut check);
     if database.can_create() {
         check.to_be_created.push(settings.describe());
@@ -159,6 +166,21 @@ async fn compare(
         check.past = DestinationHistory::Unknown;
     }
     Ok(check)
+}
+
+/// Warns of the columns that hold less than their configured types.
+async fn type_findings(database: &mut impl TableInspector) -> Vec<Finding> {
+    let Some(table) = database.table().cloned() else {
+        return Vec::new();
+    };
+    let (dialect, name, layout) = (database.dialect(), database.name(), database.layout());
+    let mut findings = Vec::new();
+    for narrow in dialect.narrow_columns(&name, &table, &layout) {
+        let query = dialect.dependents_query(&database.sink().table().table, &narrow);
+        let rows = database.select_dependents(&query).await;
+        findings.push(dialect.widening_finding(&name, &table, &layout, narrow, rows.as_deref()));
+    }
+    findings
 }
 
 /// Creates the table if it is missing and jetsink can create it. Returns whether this call has

@@ -14,6 +14,7 @@
 //! | `ledger` | writes into an application's tables, which have no columns of jetsink |
 //! | `audit`, `read_back`, `fill` | serve `jetsink audit` |
 //! | `additions`, `payload_update`, `widening` | add a column, or give the SQL that fills or widens one |
+//! | `dependents` | finds what would break if a column got another type |
 //! | `catalog` | describes tables to `jetsink columns` and `jetsink init` |
 
 #![cfg_attr(
@@ -34,6 +35,7 @@ mod convert;
 #[cfg(feature = "object_store")]
 mod declared;
 mod deletes;
+mod dependents;
 mod dialect;
 mod encoder;
 mod epochs;
@@ -84,6 +86,7 @@ pub(in crate::sinks) use convert::{
 #[cfg(feature = "object_store")]
 pub(in crate::sinks) use declared::{DeclaredColumn, ValueBuffer, ValueReader};
 pub(in crate::sinks) use deletes::Replacement;
+pub(in crate::sinks) use dependents::{Dependence, RetypedColumn, first_texts};
 pub(in crate::sinks) use dialect::{Dialect, LedgerDialect, Syntax};
 pub(in crate::sinks) use existing::{TableColumn, TableSchema};
 pub(in crate::sinks) use fill::Update;

@@ -4,12 +4,19 @@
 //! The statement skips a value that does not have the column's type, because some databases would
 //! store a rounded number or a 0 for it.
 
+use super::column_type::ColumnType;
 use super::dialect::Dialect;
 use super::layout::{ColumnSource, TableLayout};
+use super::options::ColumnOptions;
 use super::settings::TableSettings;
 use super::sql::{literal, quoted};
 use crate::base::value::DataType;
 use crate::message::record::PathStep;
+use crate::sinks::sql_sink::PayloadUpdate;
+
+const FLOAT_LIMIT: &str = "this database can round JSON numbers of more than 15 digits, so the SQL skips such numbers for a \
+    decimal column, and a text column can get them rounded";
+const TIME_LIMIT: &str = "the SQL takes RFC 3339, and numbers in the column's unit; it skips other spellings, and times without a zone";
 
 /// How a database reads a field of the JSON in a column.
 #[derive(Clone, Copy, Debug)]
@@ -21,6 +28,12 @@ pub(in crate::sinks) struct PayloadSyntax {
     pub(in crate::sinks) is_number: fn(&str, bool) -> String,
     /// Returns the SQL that lets a numeric column take such a text.
     pub(in crate::sinks) as_number: fn(&str) -> String,
+    /// If the database reads JSON numbers as floats: returns the condition that such a text is short
+    /// enough to be exact. The second argument is the column's number of decimal places.
+    pub(in crate::sinks) is_exact: Option<fn(&str, u8) -> String>,
+    /// Returns the SQL for a time, a UUID or JSON, which is NULL if the field does not fit. It takes
+    /// the column, the keys and the options.
+    pub(in crate::sinks) other_value: fn(&str, &[&str], &ColumnOptions) -> Option<String>,
     /// Returns the words of an update of a table, up to its first assignment.
     pub(in crate::sinks) begin_update: fn(&str) -> String,
 }
@@ -31,43 +44,74 @@ impl Dialect<'_> {
         &self,
         settings: &TableSettings,
         name: &str,
-    ) -> Option<String> {
+        type_name: Option<&str>,
+    ) -> Option<PayloadUpdate> {
         let layout = TableLayout::new(settings);
         let payload = quoted(layout.column_of(&ColumnSource::Payload)?);
         let column = layout.columns.iter().find(|column| column.name == name)?;
+        let column_type = (self.column_type)(&self.type_for(column, true));
+        // A column of another type would convert the value once more.
+        if type_name
+            .is_some_and(|actual| !converts_alike(&(self.column_type)(actual), &column_type))
+        {
+            return None;
+        }
         let steps = column.source.as_path()?.payload_steps()?;
-        let keys: Option<Vec<_>> = steps.iter().map(plain_key).collect();
+        let keys: Vec<_> = steps.iter().map(plain_key).collect::<Option<_>>()?;
         let syntax = self.payload;
-        let text = (syntax.field_text)(&payload, &keys?);
-        let number = |is_whole| {
-            (
-                (syntax.as_number)(&text),
-                (syntax.is_number)(&text, is_whole),
-            )
-        };
-        let (value, has_value) = match column.options.declared_type()? {
+        let text = (syntax.field_text)(&payload, &keys);
+        let is_present = format!("{text} IS NOT NULL");
+        let number = (syntax.as_number)(&text);
+        let float_limit = syntax.is_exact.map(|_| FLOAT_LIMIT);
+        let (value, has_value, limit) = match column.options.declared_type()? {
             DataType::Text if column.options.empty_is_null => {
-                (text.clone(), format!("{text} <> ''"))
+                (text.clone(), format!("{text} <> ''"), float_limit)
             }
-            DataType::Text => (text.clone(), format!("{text} IS NOT NULL")),
-            DataType::Integer => number(true),
-            DataType::Decimal(_) | DataType::Float => number(false),
+            DataType::Text => (text.clone(), is_present, float_limit),
+            DataType::Integer => (number, (syntax.is_number)(&text, true), None),
+            DataType::Float => (number, (syntax.is_number)(&text, false), None),
+            DataType::Decimal(_) => {
+                let mut is_number = (syntax.is_number)(&text, false);
+                if let (Some(is_exact), ColumnType::Decimal(Some(digits))) =
+                    (syntax.is_exact, &column_type)
+                {
+                    is_number += &format!(" AND {}", is_exact(&text, digits.scale));
+                }
+                (number, is_number, float_limit)
+            }
             DataType::Boolean => (
                 format!("({text} = 'true')"),
                 format!("{text} IN ('true', 'false')"),
+                None,
             ),
-            DataType::Timestamp
-            | DataType::Date
-            | DataType::Uuid
-            | DataType::Json
-            | DataType::Bytes
-            | DataType::Array(_) => return None,
+            DataType::Timestamp | DataType::Date => (
+                (syntax.other_value)(&payload, &keys, &column.options)?,
+                is_present,
+                Some(TIME_LIMIT),
+            ),
+            DataType::Uuid | DataType::Json | DataType::Bytes | DataType::Array(_) => (
+                (syntax.other_value)(&payload, &keys, &column.options)?,
+                is_present,
+                None,
+            ),
         };
         let update = (syntax.begin_update)(&(self.syntax.table_name)(&settings.table));
         let name = quoted(name);
         let sql = format!("{update} {name} = {value} WHERE {name} IS NULL AND {has_value};");
-        Some((self.syntax.for_operator)(&sql))
+        Some(PayloadUpdate {
+            sql: (self.syntax.for_operator)(&sql),
+            limit,
+        })
     }
+}
+
+/// Returns whether a value for the `configured` type arrives unchanged in the `actual` type, if at all.
+fn converts_alike(actual: &ColumnType, configured: &ColumnType) -> bool {
+    actual == configured
+        || matches!(
+            (actual, configured),
+            (ColumnType::Integer(_), ColumnType::Integer(_))
+        )
 }
 
 /// Returns the key, unless the databases differ in how it is escaped.

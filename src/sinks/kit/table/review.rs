@@ -10,7 +10,7 @@ use super::existing::TableSchema;
 use super::layout::{BUILTIN, ColumnSource, LayoutColumn, TableLayout};
 use super::normal_form::holds_hyphenated_uuid;
 use super::settings::TableSettings;
-use super::widening::whole_digits;
+use super::widening::{NarrowColumn, whole_digits};
 use crate::base::value::{DataType, Digits};
 use crate::diagnostics::{Code, Finding};
 use crate::message::record::Record;
@@ -30,9 +30,7 @@ impl Dialect<'_> {
         let Some(table) = table else {
             return self.add_row_check(&self.declared_table(&layout), layout, settings, check);
         };
-        check
-            .findings
-            .extend(self.type_findings(name, table, &layout));
+        check.findings.extend(short_uuid_keys(name, table, &layout));
         check.has_builtin_columns = BUILTIN
             .iter()
             .all(|builtin| table.column(builtin).is_some());
@@ -43,20 +41,18 @@ impl Dialect<'_> {
         self.add_row_check(table, layout, settings, check);
     }
 
-    /// Warns of columns whose types do not hold what the configuration declares.
-    pub(super) fn type_findings(
+    /// Returns the columns whose types do not hold what the configuration declares.
+    pub(super) fn narrow_columns(
         &self,
         name: &str,
         table: &TableSchema,
         layout: &TableLayout,
-    ) -> Vec<Finding> {
+    ) -> Vec<NarrowColumn> {
         let columns = layout.columns.iter();
         let narrow = columns.filter_map(|column| self.narrow_column(name, table, column));
-        let key = layout.key_columns();
-        let short_uuids = key.filter_map(|column| short_uuid_key(name, table, column));
         let columns = layout.columns.iter();
         let texts = columns.filter_map(|column| self.text_in_integer(name, table, column));
-        narrow.chain(texts).chain(short_uuids).collect()
+        narrow.chain(texts).collect()
     }
 
     /// Gives `check` a function that converts a sample message for this table and returns its
@@ -76,6 +72,7 @@ impl Dialect<'_> {
             let mut warnings = Vec::new();
             for row in 0..rows.len() {
                 converter.convert(&rows, row, &mut values)?;
+                converter.predict_refusal(&values)?;
                 warnings.extend(converter.time_warnings(&rows, row, &values));
             }
             Ok(warnings)
@@ -89,7 +86,7 @@ impl Dialect<'_> {
         name: &str,
         table: &TableSchema,
         column: &LayoutColumn,
-    ) -> Option<Finding> {
+    ) -> Option<NarrowColumn> {
         // `unit` and `format` alone fit a date as well as a timestamp.
         let declared = column.options.data_type.clone()?;
         let existing = table.column(&column.name)?;
@@ -103,8 +100,11 @@ impl Dialect<'_> {
             "column {} of table {name} has the type {}, but its type in columns is {declared}: {loss}",
             existing.name, existing.type_name
         );
-        let remedy = self.widening_remedy(name, table, existing, &wanted);
-        Some(Finding::warning(Code::SinkTable, description, remedy))
+        Some(NarrowColumn {
+            finding: Finding::warning(Code::SinkTable, description, ""),
+            column: existing.clone(),
+            wanted,
+        })
     }
 
     /// Notes an integer column that is configured as text. Numeric strings work there, so the
@@ -114,7 +114,7 @@ impl Dialect<'_> {
         name: &str,
         table: &TableSchema,
         column: &LayoutColumn,
-    ) -> Option<Finding> {
+    ) -> Option<NarrowColumn> {
         let existing = table.column(&column.name)?;
         let is_mismatch = column.options.data_type == Some(DataType::Text)
             && matches!(existing.column_type, ColumnType::Integer(_));
@@ -124,13 +124,23 @@ impl Dialect<'_> {
                  whole numbers become dead letters",
                 existing.name, existing.type_name
             );
-            let wanted = self.type_for(column, table.allows_null(existing));
-            Finding {
-                remedy: self.widening_remedy(name, table, existing, &wanted),
-                ..Finding::info(Code::SinkTable, seen)
+            NarrowColumn {
+                finding: Finding::info(Code::SinkTable, seen),
+                column: existing.clone(),
+                wanted: self.type_for(column, table.allows_null(existing)),
             }
         })
     }
+}
+
+pub(super) fn short_uuid_keys(
+    name: &str,
+    table: &TableSchema,
+    layout: &TableLayout,
+) -> Vec<Finding> {
+    let key = layout.key_columns();
+    key.filter_map(|column| short_uuid_key(name, table, column))
+        .collect()
 }
 
 /// Notes a UUID key in a column such as `char(32)`. jetsink cannot respell those keys itself,

@@ -27,7 +27,7 @@ use crate::message::record::Record;
 use crate::sinks::catalog::TableCatalog;
 use crate::sinks::connection_limits::{ServerLimits, SinkConnections};
 use crate::sinks::sql_failure::SqlFailure;
-use crate::sinks::sql_sink::{OpenFailure, SinkCheck, SqlSink};
+use crate::sinks::sql_sink::{OpenFailure, PayloadUpdate, SinkCheck, SqlSink};
 use crate::sinks::{
     BatchDefaults, ColumnFill, ColumnLimits, DestinationCheck, OpenError, ReadBack, ReadBackError,
     ReadScope, RecordKey, RowValue, Shorthand, SinkSettings, TableOutline, TableRows,
@@ -373,8 +373,9 @@ impl<S: SqlSettings + Clone> SqlSink for S {
         })
     }
 
-    fn update_from_payload(&self, column: &str) -> Option<String> {
-        self.dialect().update_from_payload(self.table(), column)
+    fn update_from_payload(&self, column: &str, type_name: Option<&str>) -> Option<PayloadUpdate> {
+        self.dialect()
+            .update_from_payload(self.table(), column, type_name)
     }
 }
 

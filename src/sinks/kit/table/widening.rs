@@ -1,45 +1,99 @@
 //! The SQL with which an operator gives a column a wider type, such as a decimal for an integer.
 
 use super::column_type::ColumnType;
+use super::dependents::{Dependents, RetypedColumn};
 use super::dialect::Dialect;
 use super::existing::{TableColumn, TableSchema};
-use super::ledger::Grammar;
+use super::layout::TableLayout;
 use super::sql::quoted;
 use crate::base::value::Digits;
+use crate::diagnostics::Finding;
+use crate::sinks::sql_text::Grammar;
 
 const REDRIVE: &str =
     "restart jetsink, and store the dead letters with jetsink dlq redrive --through-pipeline";
 
+/// A column whose type holds less than its configured type.
+pub(super) struct NarrowColumn {
+    /// The finding, without its remedy.
+    pub(super) finding: Finding,
+    pub(super) column: TableColumn,
+    /// The SQL type that the column should have.
+    pub(super) wanted: String,
+}
+
 impl Dialect<'_> {
-    /// Returns the remedy for a column of the table `name` that should have the SQL type `wanted`.
-    pub(super) fn widening_remedy(
+    /// Returns the query for what depends on the column. `table` is the value of that setting.
+    pub(super) fn dependents_query(&self, table: &str, narrow: &NarrowColumn) -> String {
+        (self.select_dependents)(RetypedColumn {
+            table,
+            name: &narrow.column.name,
+            becomes_text: (self.column_type)(&narrow.wanted) == ColumnType::Text,
+        })
+    }
+
+    /// Returns the finding with its remedy. `rows` are the result of [`Self::dependents_query`], or
+    /// `None` if that has failed.
+    pub(super) fn widening_finding(
         &self,
         name: &str,
         table: &TableSchema,
-        column: &TableColumn,
-        wanted: &str,
-    ) -> String {
+        layout: &TableLayout,
+        narrow: NarrowColumn,
+        rows: Option<&[[String; 3]]>,
+    ) -> Finding {
+        let NarrowColumn {
+            finding,
+            column,
+            mut wanted,
+        } = narrow;
+        // ClickHouse quotes names and strings as MySQL does.
+        let grammar = self.ledger.map_or(Grammar::Mysql, |ledger| ledger.grammar);
+        let dependents = rows.map(|rows| Dependents::from_rows(rows, &column, grammar));
+        if dependents
+            .as_ref()
+            .is_some_and(|dependents| dependents.is_indexed)
+        {
+            wanted = (self.syntax.key_type)(wanted, layout.long_key_columns());
+        }
         let is_integer = matches!(
             &column.column_type,
             ColumnType::Integer(_) | ColumnType::Flexible(_)
         );
-        let sql = if self
-            .ledger
-            .is_some_and(|ledger| ledger.grammar == Grammar::Sqlite)
-        {
-            replace_column(name, table, column, wanted).filter(|_| is_integer)
-        } else {
-            self.change_type(name, table, column, wanted)
+        let sql = match grammar {
+            Grammar::Sqlite => replace_column(name, table, &column, &wanted).filter(|_| is_integer),
+            Grammar::Postgres | Grammar::Mysql => self.change_type(name, table, &column, &wanted),
         };
-        match sql {
-            Some(sql) if is_integer => {
-                format!("run the following SQL, {REDRIVE}: {sql}")
-            }
-            Some(sql) => format!("correct the type in columns, or run: {sql}"),
-            None => format!(
-                "correct the type in columns, or change the column to {wanted} if that holds its present values"
+        let cost = match grammar {
+            Grammar::Postgres => ", which rewrites and locks the table",
+            Grammar::Mysql | Grammar::Sqlite => "",
+        };
+        let by_hand = format!(
+            "correct the type in columns, or change the column to {wanted} if that holds its present values"
+        );
+        let remedy = match (
+            sql,
+            dependents.map(|dependents| dependents.harmed.join(", ")),
+        ) {
+            (_, None) => format!(
+                "{by_hand}; jetsink cannot ask the database what depends on the column, so check its views, indexes, \
+                 triggers and constraints first"
             ),
-        }
+            (Some(sql), Some(harmed)) if harmed.is_empty() && is_integer => {
+                format!("run the following SQL{cost}, {REDRIVE}: {sql}")
+            }
+            (Some(sql), Some(harmed)) if harmed.is_empty() => {
+                format!("correct the type in columns, or run: {sql}")
+            }
+            (None, Some(harmed)) if harmed.is_empty() => by_hand,
+            (None, Some(harmed)) => format!("{by_hand}, together with {harmed}"),
+            (Some(_), Some(harmed)) => format!(
+                "with the type {wanted}, these would break or become wrong: {harmed}. Stop jetsink, drop them, and repeat \
+                 jetsink check --connect for the SQL. Then create them again, widen the columns that they fill or refer to, \
+                 {REDRIVE}"
+            ),
+        };
+        Finding { remedy, ..finding }
     }
 
     /// Returns the statement that changes the type, if that loses no value.
@@ -50,8 +104,12 @@ impl Dialect<'_> {
         column: &TableColumn,
         wanted: &str,
     ) -> Option<String> {
-        let is_fixed =
-            table.fixed_types.contains(&column.name) || table.partitioned_by.contains(&column.name);
+        // Only an integer can be an identity, or in MySQL an auto-increment column.
+        let is_numbered = table.identity_columns.contains(&column.name)
+            || (!self.can_change_types && table.auto_increment_columns.contains(&column.name));
+        let is_fixed = is_numbered
+            || table.fixed_types.contains(&column.name)
+            || table.partitioned_by.contains(&column.name);
         if is_fixed || !is_widening(&column.column_type, &(self.column_type)(wanted)) {
             return None;
         }

@@ -123,7 +123,8 @@ pub(in crate::sinks::postgres) fn select_features(name: &str) -> String {
          SELECT '{IdentityIndex}', chosen.indexrelid::regclass, {full_identity}
             FROM pg_class c JOIN pg_index chosen ON chosen.indrelid = c.oid AND chosen.indisreplident
             JOIN pg_index of_key ON of_key.indrelid = c.oid AND of_key.indisprimary
-            WHERE c.oid = {table} AND relreplident = 'i' AND NOT of_key.indkey::int2[] <@ chosen.indkey::int2[];
+            WHERE c.oid = {table} AND relreplident = 'i'
+            AND NOT (of_key.indkey::int2[])[0:of_key.indnkeyatts - 1] <@ chosen.indkey::int2[];
          SELECT '{View}' FROM pg_class WHERE oid = {table} AND relkind = 'v';
          SELECT '{Inheritable}' FROM pg_class WHERE oid = {table} AND relkind = 'r';
          SELECT '{Grant}', '', format('GRANT USAGE, CREATE ON SCHEMA %s TO %I;', relnamespace::regnamespace, current_user)

@@ -13,6 +13,7 @@ mod flags;
 mod losses;
 mod missing_dead_letters;
 mod near_misses;
+mod proposal_trials;
 mod proposals;
 mod quiet;
 mod settings;

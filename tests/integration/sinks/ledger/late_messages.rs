@@ -283,3 +283,43 @@ async fn on_mysql() {
 async fn on_sqlite() {
     Box::pin(run_cases(&Database::sqlite())).await;
 }
+
+#[tokio::test]
+async fn a_letter_of_an_earlier_stream_sets_no_row_back() {
+    let (database, shell) = (Database::sqlite(), Shell::new(ServerKind::New).await);
+    database
+        .create("orders (id int PRIMARY KEY, status text, total int CHECK (total < 9))")
+        .await;
+    let run = async |arguments: &str| {
+        shell
+            .run(&format!("jetsink {arguments}"))
+            .await
+            .assert_success()
+    };
+    for event in [
+        json!({ "id": 1, "status": "new" }),
+        json!({ "id": 1, "status": "held", "total": 9 }),
+    ] {
+        shell.client.publish("orders.a", event.to_string()).await;
+    }
+    let to = database.address();
+    run(&format!(
+        "run --stream ORDERS --to '{to}' --propose-columns --existing-row merge --until-end"
+    ))
+    .await;
+
+    shell.client.api("STREAM.DELETE.ORDERS", &Value::Null).await;
+    let stream = json!({ "name": "ORDERS", "subjects": ["orders.>"] });
+    shell.client.create_stream(&stream).await;
+    shell
+        .client
+        .publish("orders.a", r#"{"id":1,"status":"shipped"}"#)
+        .await;
+    run("run --until-end").await;
+    database.sql("ALTER TABLE orders DROP COLUMN total").await;
+    database
+        .sql("ALTER TABLE orders ADD COLUMN total int")
+        .await;
+    run("dlq redrive --through-pipeline --yes").await;
+    assert_eq!(database.sql("SELECT * FROM orders").await, ["1|shipped|9"]);
+}

@@ -6,6 +6,7 @@ mod cast;
 mod debezium;
 mod duration;
 mod number;
+mod prediction;
 mod respelling;
 pub(super) mod time;
 mod time_risk;
@@ -230,6 +231,14 @@ impl RowConverter {
                 risk.finding(&column.name).text()
             );
         }
+        if loses_leading_zero(field, &value) && self.warned.add(&column.name) {
+            warn!(
+                column = column.name,
+                "column {} gets a string with a leading zero, and stores it as a number without that zero; for codes, give \
+                 the column the type text, and follow jetsink check --connect",
+                column.name
+            );
+        }
         Ok(value)
     }
 
@@ -363,6 +372,14 @@ impl ColumnConverter {
             | ColumnType::Other => value,
         }
     }
+}
+
+/// Returns whether a code such as `"01234"` has become a number.
+fn loses_leading_zero(field: MessageValue<'_>, value: &ColumnValue<'_>) -> bool {
+    let (MessageValue::String(text), ColumnValue::Number(_)) = (field, value) else {
+        return false;
+    };
+    text.len() > 1 && text.starts_with('0') && text.bytes().all(|sign| sign.is_ascii_digit())
 }
 
 /// Turns numeric text into a number, as SQLite would. Refuses a whole number of which SQLite would

@@ -259,7 +259,7 @@ impl Ledger {
     /// Warns if the migration from `old` to `new` has given existing rows values of the copy's own.
     async fn check_added_columns(&self, old: &TargetTable, new: &TargetTable) {
         let mut filled = Vec::new();
-        for column in with_varying_default(&old.schema, &new.schema) {
+        for column in with_varying_default(&old.schema, &new.schema, new.grammar) {
             // A default that is set after its column was added fills no row, so one row tells.
             let sql = format!(
                 "SELECT 1 FROM (SELECT {} AS added FROM {} LIMIT 1) AS one_row WHERE added IS NOT NULL",

@@ -137,7 +137,7 @@ impl DivisionScanner {
 
 #[cfg(test)]
 mod tests {
-    use super::super::grammar::Grammar;
+    use crate::sinks::sql_text::Grammar;
 
     #[test]
     fn only_the_parameters_of_an_expression_that_divides_are_found() {

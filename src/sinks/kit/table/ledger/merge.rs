@@ -31,6 +31,8 @@ pub(super) struct MergeParameters<'a> {
 pub(super) struct RowChange<'a> {
     pub(super) key_hash: u128,
     writer: ValueWriter,
+    /// The message is redriven, restored or repaired.
+    is_late: bool,
     /// The position and the name of each parameter that is neither NULL nor in the key.
     values: Vec<(usize, &'a str)>,
 }
@@ -50,6 +52,13 @@ impl ValueWriter {
     /// The sequence decides if a server's clock has gone back.
     const fn is_older_than(self, other: Self) -> bool {
         self.0 < other.0 && self.1 <= other.1
+    }
+}
+
+impl RowChange<'_> {
+    /// A late message can be from an earlier stream of this name, whose sequences say nothing.
+    const fn is_older_than(&self, other: ValueWriter) -> bool {
+        self.writer.is_older_than(other) || (self.is_late && self.writer.1 < other.1)
     }
 }
 
@@ -76,6 +85,7 @@ impl<'a> MergeParameters<'a> {
     pub(super) fn change(
         &self,
         original: Identity,
+        is_late: bool,
         values: &[ColumnValue<'_>],
         precision: TimePrecision,
     ) -> RowChange<'a> {
@@ -88,6 +98,7 @@ impl<'a> MergeParameters<'a> {
         RowChange {
             key_hash: self.program.hash_of(key, values, precision),
             writer: ValueWriter(original.sequence, original.stored_at.0 / 1000),
+            is_late,
             values: self.others.iter().copied().filter(has_value).collect(),
         }
     }
@@ -108,7 +119,7 @@ impl TransactionWriters {
         let mut outdated = Vec::new();
         for &(position, name) in &change.values {
             match row.get_mut(name) {
-                Some(writer) if change.writer.is_older_than(*writer) => outdated.push(position),
+                Some(writer) if change.is_older_than(*writer) => outdated.push(position),
                 Some(writer) => *writer = change.writer,
                 None => drop(row.insert(name.to_owned(), change.writer)),
             }
@@ -128,6 +139,7 @@ mod tests {
         RowChange {
             key_hash,
             writer: ValueWriter(sequence, time),
+            is_late: false,
             values: given.iter().map(|at| (*at, NAMES[*at])).collect(),
         }
     }
@@ -170,5 +182,18 @@ mod tests {
         writers.merge(&change(1, (9, 90), &[0, 1]));
         writers.tentative.clear();
         assert_eq!(writers.merge(&change(1, (3, 30), &[0, 1])), [0]);
+    }
+
+    #[test]
+    fn a_late_message_is_also_older_by_its_time_alone() {
+        for (writer, is_older) in [((6, 40), true), ((6, 50), false), ((4, 60), false)] {
+            let mut writers = TransactionWriters::default();
+            writers.merge(&change(1, (5, 50), &[0]));
+            let late = RowChange {
+                is_late: true,
+                ..change(1, writer, &[0])
+            };
+            assert_eq!(!writers.merge(&late).is_empty(), is_older, "{writer:?}");
+        }
     }
 }

@@ -6,7 +6,6 @@
 //! |---|---|
 //! | `settings`, `setup` | check the configuration and the database, and create the ledger |
 //! | `statements`, `parse` | generate the statements for a table, or parse the user's |
-//! | `grammar` | splits a statement into tokens |
 //! | `target` | describes the application's table, and compares it with the configured columns |
 //! | `plan` | chooses the statements for the messages of one transaction |
 //! | `replica` | the columns, values and warnings of a table that copies another |
@@ -25,7 +24,6 @@ mod connection;
 mod database;
 mod divisions;
 mod entries;
-mod grammar;
 mod last_commit;
 mod layout;
 mod merge;
@@ -49,9 +47,6 @@ pub(in crate::sinks) use connection::{
     SavepointFailure, TableDescription, TextRows,
 };
 pub(super) use entries::TRUNCATE_KEY;
-pub(in crate::sinks) use grammar::Grammar;
-#[cfg(feature = "postgres")]
-pub(in crate::sinks) use grammar::SqlToken;
 pub(in crate::sinks) use parameters::Parameter;
 pub(super) use settings::{LedgerKeys, SqlSetting};
 pub(super) use setup::LedgerSetup;

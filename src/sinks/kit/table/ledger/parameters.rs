@@ -145,10 +145,11 @@ impl StatementProgram {
     /// Converts a sample, and returns the warnings about its values.
     pub(super) fn try_row(&self, rows: &BatchRows) -> Result<Vec<Finding>, Refusal> {
         let values = self.convert(rows, 0)?;
-        let first = self.converters.iter().take(1);
-        Ok(first
-            .flat_map(|converter| converter.time_warnings(rows, 0, &values))
-            .collect())
+        let Some(converter) = self.converters.first() else {
+            return Ok(Vec::new());
+        };
+        converter.predict_refusal(&values)?;
+        Ok(converter.time_warnings(rows, 0, &values))
     }
 
     /// Returns whether a statement has a placeholder for the column at this position.

@@ -1,8 +1,8 @@
 //! Finds the named parameters in a user's statement, and what the statement can do to rows.
 
 use super::divisions::DivisionScanner;
-use super::grammar::{Grammar, SqlToken, UnterminatedToken, is_in_word};
 use crate::base::text::nearest;
+use crate::sinks::sql_text::{Grammar, SqlToken, UnterminatedToken, is_in_word};
 
 /// No other statement is allowed, since `COMMIT` or DDL would separate an effect from its entry in
 /// the ledger.

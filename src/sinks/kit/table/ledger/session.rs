@@ -212,7 +212,7 @@ impl LedgerSession {
         }
         self.findings = description.warnings;
         self.findings
-            .extend(target::findings(name, &schema, layout, &dialect));
+            .extend(target::findings(name, &schema, layout));
         let features = if settings.is_replica() {
             self.check_replica(context, &schema).await?
         } else {

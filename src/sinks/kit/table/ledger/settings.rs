@@ -7,12 +7,12 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::grammar::Grammar;
 use super::statements::Statement;
 use super::tables::STATE_SUFFIX;
 use crate::base::value::{Checks, Sql};
 use crate::sinks::kit::table::parents::MAX_NAME_BYTES;
 use crate::sinks::kit::table::{TableLayout, TableSettings};
+use crate::sinks::sql_text::Grammar;
 
 /// The values of these settings, and of two pipeline settings that the ledger needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

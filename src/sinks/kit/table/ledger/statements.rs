@@ -2,15 +2,14 @@
 //! the user's (the setting `sql`), or generated for the application's table, the *target*.
 
 use super::connection::FailureCause;
-use super::grammar::Grammar;
 use super::parse::SqlError;
 use super::settings::SqlSetting;
 use super::target::TargetTable;
 use crate::base::value::DataType;
 use crate::disposition::Fault;
-use crate::sinks::column_defaults::with_column_values;
 use crate::sinks::kit::table::layout::LayoutColumn;
 use crate::sinks::kit::table::{TableLayout, list, literal, quoted};
+use crate::sinks::sql_text::{Grammar, with_column_values};
 
 /// A statement with the database's own placeholders.
 #[derive(Clone, Debug, Default)]

@@ -8,7 +8,6 @@
 
 use super::connection::TextRows;
 use super::entries::{EntryId, stored_identity};
-use super::grammar::Grammar;
 use super::merge_table::{MERGE_COLUMNS, MERGE_SUFFIX, MergeTable};
 use super::statements::Statement;
 use crate::base::clock::Timestamp;
@@ -18,6 +17,7 @@ use crate::sinks::kit::table::layout::time_text;
 use crate::sinks::kit::table::{
     Dialect, RowVersion, SqlSettings, TableLayout, TableSchema, list, literal, quoted,
 };
+use crate::sinks::sql_text::Grammar;
 
 pub(super) const STATE_SUFFIX: &str = "_state";
 /// How many entries one statement reads, writes or deletes.

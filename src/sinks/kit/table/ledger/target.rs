@@ -2,11 +2,12 @@
 //! the setting `ledger`. The application owns that table, so each remedy changes jetsink's settings
 //! where possible.
 
-use super::grammar::Grammar;
 use crate::diagnostics::{Code, Finding};
 use crate::sinks::kit::table::deletes::bucket_key_finding;
 use crate::sinks::kit::table::requirements::{unfit_option, unwritten_required_column};
+use crate::sinks::kit::table::review::short_uuid_keys;
 use crate::sinks::kit::table::{Dialect, TableLayout, TableSchema};
+use crate::sinks::sql_text::Grammar;
 
 /// All that the statements for the application's table depend on.
 #[derive(Debug, PartialEq, Eq)]
@@ -87,13 +88,8 @@ fn is_subset(columns: &[String], of: &[String]) -> bool {
 }
 
 /// Returns notes and warnings about things that work, but perhaps not as the user expects.
-pub(super) fn findings(
-    name: &str,
-    table: &TableSchema,
-    layout: &TableLayout,
-    dialect: &Dialect<'_>,
-) -> Vec<Finding> {
-    let mut findings = dialect.type_findings(name, table, layout);
+pub(super) fn findings(name: &str, table: &TableSchema, layout: &TableLayout) -> Vec<Finding> {
+    let mut findings = short_uuid_keys(name, table, layout);
     if !layout.key.is_empty() && !has_unique_key(table, layout) {
         let description = format!(
             "table {name} has no unique index on {}: a message changes every row with its key, and \

@@ -429,10 +429,12 @@ impl<'a> ConvertedMessage<'a> {
     }
 
     fn describe_change(&mut self, parameters: &MergeParameters<'a>, precision: TimePrecision) {
-        if let (Some(LedgerIdentity::Message { original, .. }), Ok(bound)) =
+        if let (Some(LedgerIdentity::Message { own, original }), Ok(bound)) =
             (self.identity, &self.bound)
         {
-            self.change = Some(parameters.change(original, &bound.values, precision));
+            // No durable has delivered a message that a command writes.
+            let is_late = own != original || self.record.consumer_sequence == 0;
+            self.change = Some(parameters.change(original, is_late, &bound.values, precision));
         }
     }
 

@@ -1,6 +1,6 @@
 //! Searches the text of a statement for what the server does not tell about its placeholders.
 
-use crate::sinks::kit::table::ledger::{Grammar, SqlToken};
+use crate::sinks::sql_text::{Grammar, SqlToken};
 
 /// These functions have an exact form, but PostgreSQL prefers their form for floats.
 const EXACT_FUNCTIONS: [&str; 6] = ["abs", "ceil", "ceiling", "floor", "round", "trunc"];
@@ -15,13 +15,13 @@ struct FunctionCall<'a> {
 
 /// Whether the statement calls a function with `json` in its name.
 pub(super) fn calls_json_function(sql: &str) -> bool {
-    calls(&without_blanks(sql)).any(|call| call.name.contains("json"))
+    calls(&Grammar::Postgres.words(sql)).any(|call| call.name.contains("json"))
 }
 
 /// Whether the placeholder with this index is the argument of one of the [`EXACT_FUNCTIONS`].
 pub(super) fn is_in_exact_function(sql: &str, index: usize) -> bool {
     let placeholder = format!("${}", index + 1);
-    calls(&without_blanks(sql)).any(|call| {
+    calls(&Grammar::Postgres.words(sql)).any(|call| {
         EXACT_FUNCTIONS.contains(&call.name.as_str())
             && call.following.starts_with(&[&placeholder, ")"])
     })
@@ -53,11 +53,6 @@ pub(super) fn replace_placeholder(sql: &str, index: usize, replacement: &str) ->
 /// The ledger has parsed or generated the statement, so each of its tokens has an end.
 fn tokens(sql: &str) -> impl Iterator<Item = (SqlToken, &str)> {
     Grammar::Postgres.tokens(sql).map_while(Result::ok)
-}
-
-fn without_blanks(sql: &str) -> Vec<&str> {
-    let kept = tokens(sql).filter(|(token, _)| *token != SqlToken::Blank);
-    kept.map(|(_, text)| text).collect()
 }
 
 fn calls<'a>(tokens: &'a [&'a str]) -> impl Iterator<Item = FunctionCall<'a>> {

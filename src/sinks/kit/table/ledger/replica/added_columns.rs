@@ -2,14 +2,13 @@
 //! default such as `now()` fills the existing rows of each database separately, without events.
 
 use crate::sinks::kit::table::{TableColumn, TableSchema};
-
-/// The keywords that are functions without brackets.
-const VOLATILE_PREFIXES: [&str; 3] = ["current_", "localtime", "session_user"];
+use crate::sinks::sql_text::{Grammar, calls_function};
 
 /// Returns the columns that `new` adds to `old`, and whose default is not constant.
 pub(in crate::sinks::kit::table::ledger) fn with_varying_default<'a>(
     old: &TableSchema,
     new: &'a TableSchema,
+    grammar: Grammar,
 ) -> Vec<&'a str> {
     let is_in = |table: &TableSchema, column: &TableColumn| table.column(&column.name).is_some();
     let mut vanished: Vec<_> = old
@@ -29,33 +28,15 @@ pub(in crate::sinks::kit::table::ledger) fn with_varying_default<'a>(
         let name = &column.name;
         let is_numbered =
             new.identity_columns.contains(name) || new.auto_increment_columns.contains(name);
-        let varies = is_numbered || new.default_in_sql(column).is_some_and(calls_function);
+        let varies = is_numbered
+            || new
+                .default_in_sql(column)
+                .is_some_and(|default| calls_function(default, grammar));
         if varies && !new.generated_columns.contains(name) {
             varying.push(name.as_str());
         }
     }
     varying
-}
-
-fn calls_function(default: &str) -> bool {
-    let is_in_word = |sign: char| sign.is_alphanumeric() || sign == '_';
-    let lower_case = default.to_lowercase().replace("cast(", "(");
-    let mut outside_strings = lower_case.split('\'').step_by(2);
-    outside_strings.any(|sql| {
-        let mut brackets = sql.match_indices('(').filter_map(|(at, _)| sql.get(..at));
-        // The type in `::character varying(9)` is no function.
-        let has_call = brackets.any(|before| {
-            let before_words = before.trim_end_matches(|sign| is_in_word(sign) || sign == ' ');
-            before.ends_with(is_in_word) && !before_words.ends_with("::")
-        });
-        let mut words = sql.split(|sign| !is_in_word(sign));
-        has_call
-            || words.any(|word| {
-                VOLATILE_PREFIXES
-                    .iter()
-                    .any(|start| word.starts_with(start))
-            })
-    })
 }
 
 #[cfg(test)]
@@ -78,28 +59,6 @@ mod tests {
     }
 
     #[test]
-    fn only_a_function_outside_of_strings_and_casts_varies() {
-        for varying in [
-            "now()",
-            "CURRENT_TIMESTAMP",
-            "(now() + '1 day'::interval)",
-            "CAST(nextval('s'::regclass) AS integer)",
-        ] {
-            assert!(calls_function(varying), "{varying}");
-        }
-        for constant in [
-            "0",
-            "(-1)",
-            "'it''s now()'::text",
-            "'a'::character varying(9)",
-            "(0)::numeric(9,2)",
-            "CAST('2026-01-01'::date AS date)",
-        ] {
-            assert!(!calls_function(constant), "{constant}");
-        }
-    }
-
-    #[test]
     fn a_renamed_column_is_not_added() {
         let old = table(&[("made", "now()"), ("kept", "now()")]);
         let new = table(&[
@@ -108,6 +67,9 @@ mod tests {
             ("seen", "now()"),
             ("n", "0"),
         ]);
-        assert_eq!(with_varying_default(&old, &new), ["seen"]);
+        assert_eq!(
+            with_varying_default(&old, &new, Grammar::Postgres),
+            ["seen"]
+        );
     }
 }

@@ -1,9 +1,9 @@
 use super::events::{EventShape, FieldKind};
 use super::values::hstore_text;
 use super::*;
-use crate::sinks::kit::table::ledger::Grammar;
 use crate::sinks::kit::table::ledger::target::TargetTable;
 use crate::sinks::kit::table::{ColumnType, TableColumn, TableLayout, TableSchema};
+use crate::sinks::sql_text::Grammar;
 
 /// Maps fields to columns. A field that ends with `?` is unchanged. A column that ends with `!`
 /// needs a value, and the column `twice` is computed. `overrides` are further lines of the settings.

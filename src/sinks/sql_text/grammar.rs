@@ -3,7 +3,7 @@
 
 /// The database whose SQL a statement is written in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sinks) enum Grammar {
+pub(crate) enum Grammar {
     Postgres,
     Mysql,
     Sqlite,
@@ -26,8 +26,31 @@ pub(in crate::sinks) enum SqlToken {
 pub(in crate::sinks) struct UnterminatedToken;
 
 impl Grammar {
+    /// Returns the grammar of the sink of this name. `None` if that sink takes no statements.
+    pub(crate) fn of_sink(name: &str) -> Option<Self> {
+        match name {
+            "postgres" => Some(Self::Postgres),
+            "mysql" => Some(Self::Mysql),
+            "sqlite" => Some(Self::Sqlite),
+            _ => None,
+        }
+    }
+
+    /// Returns the tokens without blanks and comments, up to any token that has no end.
+    pub(in crate::sinks) fn words(self, sql: &str) -> Vec<&str> {
+        let tokens = self.tokens(sql).map_while(Result::ok);
+        let kept = tokens.filter(|(token, _)| *token != SqlToken::Blank);
+        kept.map(|(_, text)| text).collect()
+    }
+
+    /// Returns how often the SQL has this name, in any case, with or without quotes.
+    pub(in crate::sinks) fn count_name(self, sql: &str, name: &str) -> usize {
+        let words = self.words(sql).into_iter();
+        words.filter(|word| is_name(word, name)).count()
+    }
+
     /// Returns the placeholder with this number, from 1.
-    pub(super) fn placeholder(self, number: usize) -> String {
+    pub(in crate::sinks) fn placeholder(self, number: usize) -> String {
         match self {
             Self::Postgres => format!("${number}"),
             Self::Mysql | Self::Sqlite => "?".to_owned(),
@@ -70,10 +93,9 @@ impl Grammar {
             (Self::Mysql, [b'\'', rest @ ..]) => {
                 (SqlToken::Other, 1 + escaped_string_length(rest)?)
             }
-            // A doubled quote reads as two adjacent tokens.
             (_, [quote @ (b'\'' | b'"'), rest @ ..])
             | (Self::Mysql | Self::Sqlite, [quote @ b'`', rest @ ..]) => {
-                (SqlToken::Other, 1 + length_through(rest, &[*quote])?)
+                (SqlToken::Other, 1 + quoted_length(rest, *quote)?)
             }
             (Self::Sqlite, [b'[', rest @ ..]) => (SqlToken::Other, 1 + length_through(rest, b"]")?),
             (Self::Postgres, [b'$', ..]) => dollar_token(sql)?,
@@ -91,8 +113,40 @@ impl Grammar {
     }
 }
 
-pub(super) const fn is_in_word(byte: u8) -> bool {
+pub(in crate::sinks) const fn is_in_word(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$') || !byte.is_ascii()
+}
+
+/// Returns the name within the quotes of a token. `None` if the token is no quoted name.
+pub(super) fn quoted_name(token: &str) -> Option<String> {
+    let within = |(open, close): (&str, &str)| {
+        let name = token.strip_prefix(open)?.strip_suffix(close)?;
+        Some(name.replace(&close.repeat(2), close))
+    };
+    [("\"", "\""), ("`", "`"), ("[", "]")]
+        .into_iter()
+        .find_map(within)
+}
+
+/// Returns whether the token is this name, in any case, with or without quotes.
+pub(super) fn is_name(token: &str, name: &str) -> bool {
+    let quoted = quoted_name(token);
+    quoted
+        .as_deref()
+        .unwrap_or(token)
+        .eq_ignore_ascii_case(name)
+}
+
+/// Returns the length of a string or a quoted name, after its opening quote.
+fn quoted_length(sql: &[u8], quote: u8) -> Result<usize, UnterminatedToken> {
+    let mut length = length_through(sql, &[quote])?;
+    // A doubled quote is part of the text.
+    while let Some([next, rest @ ..]) = sql.get(length..)
+        && *next == quote
+    {
+        length += 1 + length_through(rest, &[quote])?;
+    }
+    Ok(length)
 }
 
 /// Returns the length of the word at the start of `sql`.

@@ -1,0 +1,22 @@
+//! Reads SQL that jetsink has not written itself: a user's statements, and the definitions in a
+//! database's catalog.
+//!
+//! | file | what it does |
+//! |---|---|
+//! | `grammar` | splits SQL into tokens; the other files use only these |
+//! | `defaults` | finds the columns and the functions in the default of a column |
+//! | `statement` | tells what is certain about a statement that a user can have edited |
+
+#![cfg_attr(
+    not(all(feature = "postgres", feature = "mysql", feature = "sqlite")),
+    allow(dead_code, unused_imports, reason = "each database needs only a part")
+)]
+
+mod defaults;
+mod grammar;
+mod statement;
+
+pub(crate) use self::defaults::{calls_function, with_column_values};
+pub(crate) use self::grammar::Grammar;
+pub(in crate::sinks) use self::grammar::{SqlToken, UnterminatedToken, is_in_word};
+pub(crate) use self::statement::WrittenStatement;
