@@ -34,18 +34,31 @@ pub(crate) async fn review_gateway(
     }
     let source = SourceNames::shared(&consumer.stream, &consumer.durable);
     let is_own_gateway = timeout(PROBE_TIMEOUT, publisher.is_gateway_of(connection, &source));
-    (is_own_gateway.await == Ok(true)).then(|| finding(settings))
+    (is_own_gateway.await == Ok(true)).then(|| finding(settings, &captured))
 }
 
-fn finding(settings: &Settings) -> Finding {
+fn finding(settings: &Settings, captured: &[SubjectPattern]) -> Finding {
     let consumer = &settings.consumer;
     let seen = format!(
         "the mqtt sink writes {}, the gateway of this NATS server, with topics that lead back into stream {}, so that \
-         stream and its other consumers get each message twice",
+         stream and its other consumers get each message at least twice",
         settings.sink.chosen().destination(),
         consumer.stream
     );
-    let topic = "devices/{tokens[1]}";
+    let is_free = |prefix: &&str| {
+        !captured
+            .iter()
+            .any(|pattern| pattern.as_str().starts_with(prefix))
+    };
+    let prefix = ["devices", "out"]
+        .into_iter()
+        .find(is_free)
+        .unwrap_or("jetsink");
+    // Older gateways refuse a topic with a dot, which `{subject}` would have.
+    let has_second_token = captured
+        .iter()
+        .all(|pattern| pattern.as_str().contains('.'));
+    let topic = format!("{prefix}/{{tokens[{}]}}", u8::from(has_second_token));
     let setting = match &settings.location.flags {
         // Another topic would derive another durable, which would send the old messages again.
         Some(flags) if flags.derives_durable => format!(

@@ -37,6 +37,9 @@ pub(super) fn of_stream(plan: &StreamPlan, target: &str) -> Vec<String> {
             format!("these consumers of stream {target} will see the messages: {list}")
         }
     });
+    lines.push(
+        "subscribers of these subjects, MQTT devices too, get the messages as new".to_owned(),
+    );
     with_warnings(lines, &plan.warnings)
 }
 

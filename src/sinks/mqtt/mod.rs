@@ -132,8 +132,8 @@ impl Writer for MqttSink {
             return Err(Refusal::by_sink(
                 "the message came from an MQTT gateway with this topic, and the broker may be \
                  that gateway, so the message could loop for ever. Set sink.mqtt.topic to a \
-                 different topic. If the broker is not that gateway, set sink.mqtt.version = \
-                 \"3.1.1\"",
+                 different topic. If the broker is not that gateway, and no bridge leads back \
+                 to it, set sink.mqtt.version = \"3.1.1\"",
             ));
         }
         let destination = self.topics.destination(&target.topic);
