@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use super::{Environment, Settings};
+use crate::base::derived_durable::is_derived;
 use crate::base::input::{Input, expand_home};
 use crate::base::text::shell_word;
 use crate::diagnostics::{Code, FlagCommands, FlagOrigin, PipelineForm};
@@ -99,6 +100,14 @@ impl Location {
 
     pub(crate) fn file(&self) -> Option<&Path> {
         self.file.as_deref()
+    }
+
+    /// Whether jetsink has chosen the name of this durable, and not the user.
+    pub(crate) fn derives(&self, durable: &str) -> bool {
+        match &self.flags {
+            Some(flags) => flags.derives_durable,
+            None => is_derived(durable),
+        }
     }
 
     /// How to name the durable.

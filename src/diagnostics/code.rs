@@ -220,7 +220,7 @@ codes! {
     /// The durable is new, and its directory has segments of the stream without their index, so it
     /// would [store those messages again](docs/guides/file-sink.md#moving-an-archive).
     SegmentsUnindexed = "segments_unindexed", "warning";
-    /// The durable is new, and its bucket or directory has data files that jetsink has not named.
+    /// The durable is new, and its bucket or directory has data files with other names or directories than its own.
     /// jetsink [cannot recognize messages](docs/guides/object-storage.md#each-message-once) in them.
     ForeignFiles = "foreign_files", "info";
     /// The MQTT sink publishes to the gateway of its own server, with topics that [return to the

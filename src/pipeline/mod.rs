@@ -64,7 +64,7 @@ use self::deletes::Deletes;
 pub(crate) use self::gateway_loop::review_gateway;
 pub(crate) use self::open_sink::{OpenSinkError, check_sink, open_sink, sink_of};
 pub(crate) use self::preflight::{adapt_remedies, plan, wanted_ack_pending};
-pub(crate) use self::rule_watch::{filters_in_effect, reach, review_rules};
+pub(crate) use self::rule_watch::{filters_in_effect, newly_unprotected, reach, review_rules};
 pub use self::state::{PipelineError, State};
 pub(crate) use self::table_advice::proposal_advice;
 use self::task::Task;

@@ -25,11 +25,10 @@ pub(super) struct ConnectionObserver {
 const DENIAL_LIFETIME: Duration = Duration::from_secs(10);
 
 /// Requests that jetsink can do without. A denial does no harm.
-const OPTIONAL_OPERATIONS: [&str; 5] = [
+const OPTIONAL_OPERATIONS: [&str; 4] = [
     ".STREAM.INFO.",
     ".STREAM.NAMES",
     ".STREAM.MSG.GET.",
-    ".CONSUMER.LIST.",
     ".CONSUMER.UNPIN.",
 ];
 

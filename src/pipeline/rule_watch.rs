@@ -67,10 +67,45 @@ pub(crate) fn review_rules(settings: &Settings, reach: &ReachableSubjects) -> Ve
         &settings.rule_context,
         reach,
     ));
+    let findings = flaws.into_iter().map(finding);
+    findings
+        .chain(unprotected_subjects(settings, reach))
+        .collect()
+}
+
+/// The subjects without a mask or encryption, if the configured filters add some to the durable.
+pub(crate) fn newly_unprotected(
+    settings: &Settings,
+    stream: Option<&StreamInfo>,
+    durable: &ConsumerInfo,
+) -> Vec<Finding> {
+    let consumer = &settings.consumer;
+    let filters = durable.config.filters().into_iter();
+    let filters: Vec<_> = filters
+        .map(|filter| without_partition(filter, consumer.partition))
+        .collect();
+    let config = stream.map(|stream| &stream.config);
+    let present = ReachableSubjects::new(config, &filters, consumer.partitions.count.is_some());
+    let planned = reach(settings, stream, None);
+    if planned
+        .outside(&present.patterns().iter().collect::<Vec<_>>())
+        .is_empty()
+    {
+        return Vec::new();
+    }
+    let known: Vec<_> = unprotected_subjects(settings, &present).collect();
+    unprotected_subjects(settings, &planned)
+        .filter(|finding| !known.contains(finding))
+        .collect()
+}
+
+fn unprotected_subjects(
+    settings: &Settings,
+    reach: &ReachableSubjects,
+) -> impl Iterator<Item = Finding> {
     let unmasked = unmasked_subjects(&settings.gate.transform, reach);
     let unencrypted = unencrypted_subjects(&settings.gate.encryption, reach);
-    let findings = flaws.into_iter().map(finding);
-    findings.chain(unmasked).chain(unencrypted).collect()
+    unmasked.into_iter().chain(unencrypted)
 }
 
 /// Names the subjects that no encryption rule covers, not even an exemption.

@@ -83,7 +83,11 @@ impl SinkTable {
             #[cfg(feature = "object_store")]
             SinkType::object_store => match &self.object_store.directory {
                 Some(directory) => vec![absolute(directory)?],
-                None => vec![location(&self.object_store)?],
+                // No lock keeps a second job with another format out of a bucket.
+                None => vec![
+                    location(&self.object_store)?,
+                    self.object_store.format_name().to_owned(),
+                ],
             },
             #[cfg(feature = "postgres")]
             SinkType::postgres => vec![location(&self.postgres)?, self.sql_sink()?.table_name()],
@@ -102,7 +106,7 @@ fn absolute(path: &Path) -> Option<String> {
 
 /// The URL of a sink, normalized as for the name of a derived durable.
 #[cfg(feature = "_url")]
-fn location(settings: &impl UrlSettings) -> Option<String> {
+pub(super) fn location(settings: &impl UrlSettings) -> Option<String> {
     let url = settings.current_url().ok()?;
     Some(match Address::new(url.expose(), "").resolve() {
         Ok((_, destination)) => destination.identity().to_owned(),

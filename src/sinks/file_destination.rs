@@ -20,7 +20,7 @@ pub(crate) enum UnrecognizedContents {
         /// The highest sequence of a record. `None` if the lines have only payloads.
         last_stored: Option<u64>,
     },
-    /// Data files with names that jetsink does not give, as a compaction leaves them.
+    /// Data files with other names, as a compaction leaves them, or in the directories of another `partition`.
     #[cfg_attr(
         not(feature = "object_store"),
         expect(dead_code, reason = "only that sink finds any")
@@ -49,16 +49,21 @@ impl SinkTable {
         ours.is_some() && ours == other.bucket_address()
     }
 
-    /// Looks at the destination of a new durable, whose stream has existed `since` that time.
+    /// Looks at the destination of a new durable, which wants the messages `since` that time.
     /// `None` also if the destination does not tell.
     pub(crate) async fn unrecognized_contents(
         &self,
         source: Arc<SourceNames>,
+        #[cfg_attr(
+            not(feature = "object_store"),
+            expect(unused_variables, reason = "only the names of objects have this time")
+        )]
+        stream_created: Timestamp,
         since: Timestamp,
     ) -> Option<UnrecognizedContents> {
         #[cfg(feature = "object_store")]
         if self.is(SinkType::object_store) {
-            return Box::pin(self.object_store.foreign_files()).await;
+            return Box::pin(self.object_store.foreign_files(&source, stream_created)).await;
         }
         let settings = self.is(SinkType::file).then(|| self.file.clone())?;
         let search = move || settings.unindexed_segments(&source, since);
@@ -71,7 +76,8 @@ impl SinkTable {
         if self.is(SinkType::object_store) && self.object_store.directory.is_none() {
             let endpoint = self.object_store.endpoint.as_ref();
             let endpoint = endpoint.map(|url| url.expose().trim_end_matches('/').to_owned());
-            let url = self.secret_address()?.trim_end_matches('/').to_owned();
+            let url = super::address::location(&self.object_store)?;
+            let url = url.trim_end_matches('/').to_owned();
             return Some((url, endpoint));
         }
         None

@@ -31,7 +31,7 @@ use crate::nats::{
     ApiError, Applied, Connection, ConsumerPlan, FactsReader, NatsError, Outcome, Reconciler,
 };
 use crate::pipeline::changes::{self, Authority};
-use crate::pipeline::wanted_ack_pending;
+use crate::pipeline::{newly_unprotected, wanted_ack_pending};
 
 /// Changes are pending.
 const EXIT_PENDING: u8 = 2;
@@ -207,6 +207,21 @@ impl Durable {
         }
         Ok(plan.refused_for(refusals))
     }
+
+    /// Warns if wider filters bring in subjects that no mask or encryption rule covers.
+    async fn warn_of_new_subjects(&self, reader: &FactsReader) {
+        let consumer = &self.settings.consumer;
+        if let Some(durable) = reader
+            .consumer(&consumer.stream, &consumer.durable)
+            .await
+            .found()
+        {
+            let stream = reader.stream(&consumer.stream).await;
+            for finding in newly_unprotected(&self.settings, stream.found(), durable) {
+                output::to_stderr(&format!("warning: {}\n", finding.text()));
+            }
+        }
+    }
 }
 
 async fn show(
@@ -260,6 +275,9 @@ async fn plan_and_apply(
         plans.push((durable, durable.plan(command, reader).await?));
     }
     let pending: Vec<_> = plans.iter().filter(|(_, plan)| !plan.is_done()).collect();
+    if let Some((durable, _)) = pending.first() {
+        durable.warn_of_new_subjects(reader).await;
+    }
     let is_refused = plans
         .iter()
         .any(|(_, plan)| plan.refusals().next().is_some());

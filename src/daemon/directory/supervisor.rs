@@ -362,7 +362,9 @@ impl Supervisor {
         pipeline_name::scope(name, || {
             let member = self.slots.get(name).and_then(Slot::member);
             if member.is_some_and(Member::is_stopping) {
-                info!("the pipeline is removed");
+                info!(
+                    "the pipeline is removed; its durable stays, and jetsink consumer show says how to delete it"
+                );
                 return self.forget(name);
             }
             self.mark_stopped(name, exit);

@@ -273,13 +273,14 @@ impl FailureReporter {
     }
 
     /// Whether the server denied only a request that jetsink can do without: it looks for a durable
-    /// of the same name (`Api::of_this_server`), for the limits of the account or for a session of
-    /// the MQTT gateway, or it has another subject to create a durable.
+    /// of the same name (`Api::of_this_server`), for the limits of the account, for other durables
+    /// or for a session of the MQTT gateway, or it has another subject to create a durable.
     pub(super) fn is_optional_permission(&self, text: &str) -> bool {
         let api = &self.settings.api;
         (*api != JetStreamApi::Own && text.contains("\"$JS.API."))
             || text.contains(&format!("\"{}.INFO\"", api.prefix()))
             || text.contains(".STREAM.INFO.$MQTT_sess\"")
+            || text.contains(".CONSUMER.LIST.")
             || text.contains(".CONSUMER.CREATE.")
     }
 

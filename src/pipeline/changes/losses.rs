@@ -67,8 +67,15 @@ impl Losses {
     /// What `wanted` hides or encrypts, and `actual` does not.
     pub(crate) fn of_protection(wanted: &Settings, actual: &Settings) -> Option<Self> {
         let reach = crate::pipeline::reach(actual, None, None);
-        let exposed =
-            Protection::of(&wanted.gate).exposed_by(&Protection::of(&actual.gate), &reach);
+        Self::of_rules(&Protection::of(&wanted.gate), actual, &reach)
+    }
+
+    pub(super) fn of_rules(
+        wanted: &Protection,
+        actual: &Settings,
+        reach: &ReachableSubjects,
+    ) -> Option<Self> {
+        let exposed = wanted.exposed_by(&Protection::of(&actual.gate), reach);
         (!exposed.is_empty()).then(|| Self {
             exposed,
             ..Self::default()
@@ -103,7 +110,7 @@ impl fmt::Display for Losses {
             .collect();
         clauses.extend(self.destinations.iter().map(|(earlier, present)| {
             if earlier == present {
-                format!("another path, query, topic or argument in writing {present}")
+                format!("another path, query, topic, format or argument in writing {present}")
             } else {
                 format!("writing {present}, and no longer {earlier}")
             }
@@ -124,7 +131,7 @@ impl PipelineChange {
         let reach = crate::pipeline::reach(settings, stream, Some(durable));
         let current = PipelineRecord::of(settings);
         Self::between(
-            &durable.name,
+            &settings.consumer.durable,
             &recorded,
             &current,
             &settings.location,
@@ -141,12 +148,11 @@ impl PipelineChange {
         reach: &ReachableSubjects,
     ) -> Option<Self> {
         let mut losses = Losses::between(recorded, current, reach);
-        // With `--durable`, the user has chosen this position for the new destination.
-        if location
-            .flags
-            .as_ref()
-            .is_some_and(|flags| !flags.derives_durable)
-        {
+        // Whoever names a durable has chosen its position for the new destination, unless the name
+        // has come with a copy of a file.
+        let files = recorded.file.as_ref().zip(current.file.as_ref());
+        let is_other_file = files.is_some_and(|(earlier, present)| earlier != present);
+        if !(location.derives(durable) || is_other_file) {
             losses.destinations = None;
         }
         (losses != Losses::default()).then(|| Self {
@@ -183,10 +189,10 @@ impl PipelineChange {
             let command = location.command_with_file("consumer apply --yes");
             remedy.push_str(&format!(". To accept the change, {command}"));
         } else if location.flags.is_some() {
-            remedy.push_str(". The warning ends once a run has recorded the change");
+            remedy.push_str(". A run records the change, which ends this warning");
         } else {
             remedy.push_str(
-                ". The warning ends once a run or jetsink consumer apply has recorded the change",
+                ". A run or jetsink consumer apply records the change, which ends this warning",
             );
         }
         Finding::warning(Code::PipelineChanged, self.to_string(), remedy)
@@ -211,7 +217,7 @@ pub(crate) fn describe_hidden(values: &ProtectedValues) -> Vec<String> {
         let value = match value {
             HiddenValue::Path(path) => path.clone(),
             HiddenValue::Original(path) => format!("the original {path}"),
-            HiddenValue::UnlistedFields => "the fields outside only".to_owned(),
+            HiddenValue::UnlistedFields => "the fields that only or payload leaves out".to_owned(),
         };
         if *subjects == [SubjectPattern::everything()] {
             value

@@ -8,7 +8,7 @@
 //! | `record` | the record, and who may replace it |
 //! | `losses` | compares two records, and words the result |
 //! | `keeper` | warns and keeps the record current while a pipeline runs |
-//! | `new_durable` | warns before a new durable repeats what an earlier one has done |
+//! | `new_durable` | warns before a new durable repeats what an earlier one has done, or exposes what that one hid |
 //! | `stored_again` | warns before a new durable doubles the files of a directory or a bucket |
 
 mod keeper;
@@ -56,9 +56,7 @@ pub(crate) async fn review(
             .map(|change| change.finding(&settings.location))
             .into_iter()
             .collect(),
-        FetchResult::Missing => {
-            Vec::from_iter(Box::pin(review_new_durable(reader, settings, stream)).await)
-        }
+        FetchResult::Missing => Box::pin(review_new_durable(reader, settings, stream)).await,
         FetchResult::Unseen(_) | FetchResult::NotAsked => Vec::new(),
     }
 }

@@ -1,6 +1,8 @@
-//! Warns before a new durable repeats effects that cannot be taken back, such as requests. A changed
-//! line derives another durable, and a backup of a stream can lack its durables.
+//! Warns before a new durable repeats effects that cannot be taken back, such as requests, or exposes
+//! what its predecessor hid. A changed line derives another durable, a file can rename its durable,
+//! and a backup of a stream can lack its durables.
 
+use super::losses::Losses;
 use super::record::PipelineRecord;
 use super::stored_again::stored_again;
 use crate::base::clock::Timestamp;
@@ -9,32 +11,81 @@ use crate::base::text::{counted, on_one_line};
 use crate::config::Settings;
 use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
-use crate::jetstream::preflight::overlaps;
+use crate::jetstream::preflight::{FetchResult, overlaps};
 use crate::nats::{DeliverPolicy, FactsReader, is_marked_for};
 
 const MAX_NAMED: usize = 5;
+/// A directory can create hundreds of named durables at once, and each would list all the others.
+const MAX_COMPARED: usize = 256;
 
-/// The warning, if there is one, for a durable that is missing.
+/// The warnings for a durable that is missing.
 pub(crate) async fn review_new_durable(
     reader: &FactsReader,
     settings: &Settings,
     stream: Option<&StreamInfo>,
-) -> Option<Finding> {
+) -> Vec<Finding> {
     let consumer = &settings.consumer;
-    if !consumer.may_create() || consumer.deliver_policy == Some(DeliverPolicy::New) {
-        return None;
+    if !consumer.may_create() {
+        return Vec::new();
     }
-    if settings.sink.has_lasting_effects() {
-        repeated_effects(reader, settings, stream).await
+    let count = stream.map(|stream| stream.state.consumer_count);
+    let is_listed = settings.location.derives(&consumer.durable)
+        || count.is_some_and(|count| count <= MAX_COMPARED);
+    let consumers = if is_listed && count != Some(0) {
+        reader.consumers(&consumer.stream).await
     } else {
-        stored_again(reader, settings, stream?).await
-    }
+        FetchResult::NotAsked
+    };
+    let consumers = consumers.found().map_or(&[][..], Vec::as_slice);
+    let repetition = match stream {
+        _ if consumer.deliver_policy == Some(DeliverPolicy::New) => None,
+        _ if settings.sink.has_lasting_effects() => {
+            repeated_effects(reader, settings, stream, consumers).await
+        }
+        Some(stream) => stored_again(settings, stream, consumers).await,
+        None => None,
+    };
+    let exposure = exposure(settings, stream, consumers);
+    exposure.into_iter().chain(repetition).collect()
+}
+
+/// The durables that have recorded this pipeline's destination, and share a subject with it.
+fn predecessors<'a>(
+    settings: &'a Settings,
+    consumers: &'a [ConsumerInfo],
+) -> impl Iterator<Item = (&'a ConsumerInfo, PipelineRecord)> {
+    let own = PipelineRecord::of(settings);
+    let consumer = &settings.consumer;
+    consumers
+        .iter()
+        .filter(|other| other.name != consumer.durable)
+        .filter(|other| shares_subject(other, &consumer.filter_subjects))
+        .filter_map(|other| Some((other, PipelineRecord::read(other)?)))
+        .filter(move |(_, record)| record.has_destination_of(&own))
+}
+
+pub(super) fn exposure(
+    settings: &Settings,
+    stream: Option<&StreamInfo>,
+    consumers: &[ConsumerInfo],
+) -> Option<Finding> {
+    let reach = crate::pipeline::reach(settings, stream, None);
+    predecessors(settings, consumers).find_map(|(other, record)| {
+        let losses = Losses::of_rules(&record.protection, settings, &reach)?;
+        let seen = format!(
+            "the new durable {} has the destination of durable {}, but not its protection ({losses})",
+            settings.consumer.durable, other.name
+        );
+        let remedy = "if that is a mistake, repeat the transform.rules and encryption.rules of that pipeline";
+        Some(Finding::warning(Code::PipelineChanged, seen, remedy))
+    })
 }
 
 async fn repeated_effects(
     reader: &FactsReader,
     settings: &Settings,
     stream: Option<&StreamInfo>,
+    consumers: &[ConsumerInfo],
 ) -> Option<Finding> {
     let consumer = &settings.consumer;
     if let Some(stream) = stream
@@ -42,20 +93,19 @@ async fn repeated_effects(
     {
         return Some(lost_durable(settings));
     }
-    let is_name_derived = match &settings.location.flags {
-        Some(flags) => flags.derives_durable,
-        None => is_derived(&consumer.durable),
-    };
-    if !is_name_derived {
-        return None;
+    let mut earlier = Vec::new();
+    if settings.location.derives(&consumer.durable) {
+        earlier = earlier_durables(consumers, settings.sink.name(), &consumer.filter_subjects);
     }
-    let consumers = reader.consumers(&consumer.stream).await;
-    let consumers = consumers.found().map_or(&[][..], Vec::as_slice);
-    let mut earlier = earlier_durables(
-        consumers,
-        settings.sink.name(),
-        &settings.consumer.filter_subjects,
-    );
+    // `--durable` asks for a second job, and a condition can divide the messages among pipelines.
+    let is_second_job = match &settings.location.flags {
+        Some(flags) => !flags.derives_durable,
+        None => settings.gate.transform.can_skip(),
+    };
+    if earlier.is_empty() && !is_second_job {
+        let others = predecessors(settings, consumers).map(|(other, _)| other);
+        earlier.extend(others.filter(|other| other.delivered.consumer_seq > 0));
+    }
     if let Some(start) = consumer.start_sequence {
         earlier.retain(|consumer| consumer.ack_floor.stream_seq >= start);
     }
@@ -98,16 +148,20 @@ pub(super) fn earlier_durables<'a>(
     subjects: &[String],
 ) -> Vec<&'a ConsumerInfo> {
     let is_earlier = |consumer: &&ConsumerInfo| {
-        let filters = consumer.config.filters();
-        let is_shared = |filter: &String| subjects.iter().any(|subject| overlaps(filter, subject));
         is_derived(&consumer.name)
             && consumer.name.starts_with(&format!("{sink}-"))
             && consumer.delivered.consumer_seq > 0
-            && (filters.is_empty() || subjects.is_empty() || filters.iter().any(is_shared))
+            && shares_subject(consumer, subjects)
     };
     let mut earlier: Vec<_> = consumers.iter().filter(is_earlier).collect();
     earlier.sort_by_key(|consumer| std::cmp::Reverse(consumer.delivered.stream_seq));
     earlier
+}
+
+fn shares_subject(consumer: &ConsumerInfo, subjects: &[String]) -> bool {
+    let filters = consumer.config.filters();
+    let is_shared = |filter: &String| subjects.iter().any(|subject| overlaps(filter, subject));
+    filters.is_empty() || subjects.is_empty() || filters.iter().any(is_shared)
 }
 
 fn changed_line(earlier: &[&ConsumerInfo], settings: &Settings) -> Finding {

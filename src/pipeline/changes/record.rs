@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::losses::Losses;
-use crate::base::derived_durable::is_derived;
 use crate::base::text::{digested_name, short_digest};
 use crate::config::{Location, Settings};
 use crate::jetstream::api::{ConsumerInfo, RECORD_KEY};
@@ -34,13 +33,13 @@ pub(crate) struct PipelineRecord {
     /// As the log shows it. `None` if each daemon has its own.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) destination: Option<String>,
-    /// A digest of the whole address, if the durable has a derived name.
+    /// A digest of the whole address. `None` if each daemon has its own.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) address: Option<String>,
     /// Whether only flags have described the pipeline so far.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) flags: bool,
-    /// Only for advice: a file can move, and another file can take its path.
+    /// Alone no sign of a change: a file can move, and another file can take its path.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) file: Option<String>,
 }
@@ -72,8 +71,7 @@ impl PipelineRecord {
         let columns = outline.values.iter();
         // An MQTT sink names its instance in the client id, which is not part of the destination.
         let is_shared = !settings.has_sink_per_instance || sink.mqtt_publisher().is_some();
-        let has_address = is_shared && is_derived(&settings.consumer.durable);
-        let address = has_address.then(|| sink.secret_address()).flatten();
+        let address = is_shared.then(|| sink.secret_address()).flatten();
         Self {
             protection: Protection::of(&settings.gate),
             columns: columns
@@ -123,6 +121,11 @@ impl PipelineRecord {
             }
         }
         Some(self.encode()).filter(|text| durable.config.metadata.get(RECORD_KEY) != Some(text))
+    }
+
+    pub(super) fn has_destination_of(&self, other: &Self) -> bool {
+        self.address.is_some()
+            && (&self.address, &self.destination) == (&other.address, &other.destination)
     }
 
     /// Whether this record stays when a pipeline with these `losses` runs.

@@ -5,16 +5,15 @@ use super::new_durable::{continuations, earlier_durables};
 use crate::base::clock::Timestamp;
 use crate::config::Settings;
 use crate::diagnostics::{Code, Finding};
-use crate::jetstream::api::{StreamInfo, nanoseconds};
+use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
 use crate::message::envelope::SourceNames;
-use crate::nats::FactsReader;
 use crate::sinks::UnrecognizedContents;
 
 /// The warning, if there is one, for a durable that is missing.
 pub(super) async fn stored_again(
-    reader: &FactsReader,
     settings: &Settings,
     stream: &StreamInfo,
+    consumers: &[ConsumerInfo],
 ) -> Option<Finding> {
     let consumer = &settings.consumer;
     if !stream.config.keeps_what_is_settled() || stream.state.messages == 0 {
@@ -26,7 +25,12 @@ pub(super) async fn stored_again(
     let since = Timestamp(stream.exists_since().min(first_time));
     let since = consumer.start_time.map_or(since, |start| start.max(since));
     let destination = settings.sink.chosen().destination();
-    match settings.sink.unrecognized_contents(source, since).await? {
+    let created = Timestamp(nanoseconds(&stream.created));
+    match settings
+        .sink
+        .unrecognized_contents(source, created, since)
+        .await?
+    {
         UnrecognizedContents::ForeignFiles { example } => {
             // A start of the user's choice may well be the one that this warning asks for.
             let is_start_named = consumer.start_sequence.is_some() || consumer.start_time.is_some();
@@ -45,7 +49,7 @@ pub(super) async fn stored_again(
                  durable {} stores those messages again",
                 consumer.stream, consumer.durable
             );
-            let remedy = ways_to_continue(reader, settings, last_named, last_stored).await;
+            let remedy = ways_to_continue(settings, consumers, last_named, last_stored);
             Some(Finding::warning(Code::SegmentsUnindexed, seen, remedy))
         }
     }
@@ -54,25 +58,23 @@ pub(super) async fn stored_again(
 /// Unrelated files are common, so this is no warning of `jetsink check`.
 fn foreign_files(destination: &str, example: &str) -> Finding {
     let seen = format!(
-        "the new durable writes {destination}, where there are data files that jetsink has not named, such as {example}"
+        "the new durable writes {destination}, where there are data files with other names or directories than its own, such as {example}"
     );
     Finding {
         remedy: "jetsink cannot recognize messages in such files. If they have this stream's messages, as after a \
-                 compaction, keep the earlier durable, or those messages are stored twice"
+                 compaction or a change of partition, keep the earlier durable, or those messages are stored twice"
             .to_owned(),
         ..Finding::info(Code::ForeignFiles, seen)
     }
 }
 
 /// The durables that can have written the segments, or else the sequence after their last record.
-async fn ways_to_continue(
-    reader: &FactsReader,
+fn ways_to_continue(
     settings: &Settings,
+    consumers: &[ConsumerInfo],
     last_named: u64,
     last_stored: Option<u64>,
 ) -> String {
-    let consumers = reader.consumers(&settings.consumer.stream).await;
-    let consumers = consumers.found().map_or(&[][..], Vec::as_slice);
     let mut earlier = earlier_durables(
         consumers,
         settings.sink.name(),

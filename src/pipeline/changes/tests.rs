@@ -124,8 +124,16 @@ fn a_value_is_lost_only_if_a_reachable_message_can_show_it() {
         (
             "{ only = ['payload.b'] }",
             "",
-            "the fields outside only on a.>",
+            "the fields that only or payload leaves out on a.>",
         ),
+        (
+            "{ payload = 'payload.b' }",
+            "",
+            "the fields that only or payload leaves out on a.>",
+        ),
+        ("{ payload = 'payload.b' }", "{ only = ['payload.b'] }", ""),
+        ("{ payload = '[json.decode(payload)]' }", "", ""),
+        (mask, "{ set.'payload.a?' = '0' }", ""),
         (shortened, "", "the original payload.a on a.>"),
         (shortened, mask, ""),
         (

@@ -3,6 +3,7 @@
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use super::FileSettings;
 use crate::base::clock::Timestamp;
@@ -15,6 +16,8 @@ use crate::sinks::{ReadBackError, UnrecognizedContents};
 
 /// Each partition's newest segment can have the last message. No more than these are read.
 const MAX_READ_SEGMENTS: usize = 32;
+/// The destination can be the top of a large tree, such as a home directory.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
 const SECOND: i64 = 1_000_000_000;
 
 impl FileSettings {
@@ -27,7 +30,7 @@ impl FileSettings {
         if stream_created_at(&self.directory).is_some() {
             return None;
         }
-        let mut newest = self.newest_segments(source, since).ok()?;
+        let mut newest = self.newest_segments(source, since);
         newest.sort_unstable_by_key(|(sequence, _)| std::cmp::Reverse(*sequence));
         let &(last_named, _) = newest.first()?;
         let stored: Vec<_> = newest
@@ -45,14 +48,17 @@ impl FileSettings {
     }
 
     /// The newest segment of each directory, with the sequence in its name.
-    fn newest_segments(
-        &self,
-        source: &SourceNames,
-        since: Timestamp,
-    ) -> Result<Vec<(u64, PathBuf)>, ReadBackError> {
+    fn newest_segments(&self, source: &SourceNames, since: Timestamp) -> Vec<(u64, PathBuf)> {
         let prefix = stream_prefix(&source.stream);
         let mut segments = Vec::new();
+        let deadline = Instant::now() + SEARCH_TIMEOUT;
+        // What was found before a failure is reason enough for the warning.
         each_directory(&self.as_directory(), source, &mut |directory| {
+            if Instant::now() > deadline {
+                return Err(ReadBackError::Unavailable(
+                    "the search takes too long".into(),
+                ));
+            }
             let mut newest: Option<(u64, String)> = None;
             each_file(directory, &mut |name| {
                 if let Some(first) = first_of_segment(&prefix, name)
@@ -67,8 +73,9 @@ impl FileSettings {
             })?;
             segments.extend(newest.map(|(sequence, name)| (sequence, directory.join(name))));
             Ok(())
-        })?;
-        Ok(segments)
+        })
+        .ok();
+        segments
     }
 }
 

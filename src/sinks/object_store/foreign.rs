@@ -1,16 +1,18 @@
-//! Finds data files that jetsink has not named, such as those of a compaction job. The sink
-//! recognizes stored messages only in objects with its own names.
+//! Finds data files in which the sink would recognize no message, such as those of a compaction job.
+//! The sink looks only at objects with its own names, in the directories of its `partition`.
 
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use tokio::time::timeout;
 
-use super::name::Name;
+use super::name::{Name, StreamTag};
 use super::settings::ObjectStoreSettings;
 use super::store::Store;
 use super::trial::PAGE_SIZE;
+use crate::base::clock::Timestamp;
 use crate::base::text::on_one_line;
+use crate::message::envelope::SourceNames;
 use crate::message::record::RecordContent;
 use crate::sinks::UnrecognizedContents;
 use crate::sinks::kit::format::{FileFormat, is_text};
@@ -19,16 +21,22 @@ const LISTING_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl ObjectStoreSettings {
     /// Lists one page, and downloads nothing.
-    pub(in crate::sinks) async fn foreign_files(&self) -> Option<UnrecognizedContents> {
+    pub(in crate::sinks) async fn foreign_files(
+        &self,
+        source: &SourceNames,
+        stream_created: Timestamp,
+    ) -> Option<UnrecognizedContents> {
         let store = Store::open_to_read(self).ok()?;
         let mut listed = store.client().list(Some(&store.root)).take(PAGE_SIZE);
+        let stream = StreamTag::of(&source.stream, stream_created.0);
+        let own_depth = store.root.parts().count() + self.partition.depth() + 1;
         let search = async {
             while let Some(object) = listed.next().await {
                 let path = object.ok()?.location;
-                if path
-                    .filename()
-                    .is_some_and(|name| is_foreign(name, self.record))
-                {
+                let file_name = path.filename().unwrap_or_default();
+                let is_elsewhere = path.parts().count() != own_depth
+                    && Name::parse(file_name).is_some_and(|name| name.stream() == stream);
+                if is_elsewhere || is_foreign(file_name, self.record) {
                     return Some(on_one_line(path.as_ref()));
                 }
             }

@@ -304,6 +304,15 @@ impl ObjectStoreSettings {
         }
     }
 
+    /// The format, apart from its compression.
+    pub(in crate::sinks) fn format_name(&self) -> &'static str {
+        match (self.format, self.record) {
+            (Format::Parquet, _) => "parquet",
+            (_, RecordContent::Raw) => "raw",
+            _ => "ndjson",
+        }
+    }
+
     /// Replaces `{partition}` in the URL. The objects of consumer partitions have overlapping
     /// sequences, so in one directory each write would download those of the other partitions to
     /// look for its messages.

@@ -6,6 +6,7 @@ use super::settings::{FieldAssignment, RedactionMethod, RuleSettings, TransformS
 use super::target::EditTarget;
 use crate::base::subject::SubjectPattern;
 use crate::base::text::{digested_name, names_match};
+use crate::message::expression::Expression;
 use crate::message::record::PathStep;
 
 /// The values that one rule hides. The rule's expressions are left out, since they can have secrets.
@@ -15,7 +16,7 @@ pub(in crate::stages) struct HidingRule {
     /// The rule has `when`, so a message can pass on to a later rule.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(in crate::stages) conditional: bool,
-    /// The paths of `hash`, `mask` and `remove`.
+    /// The paths of `hash`, `mask` and `remove`, and the optional fields that `set` makes constant.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     paths: Vec<String>,
     /// The fields whose own value `set` replaces, as it does to shorten a card number.
@@ -24,6 +25,9 @@ pub(in crate::stages) struct HidingRule {
     /// The fields that `only` keeps, with those of `set`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     only: Vec<String>,
+    /// The rule's `payload` builds the new payload from only some fields.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    selects: bool,
     /// The rule skips every message.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     skips: bool,
@@ -35,7 +39,7 @@ pub(crate) enum HiddenValue {
     Path(String),
     /// The original value of a field that `set` replaces.
     Original(String),
-    /// The fields that `only` does not list.
+    /// The fields that `only` or `payload` leaves out.
     UnlistedFields,
 }
 
@@ -68,6 +72,9 @@ impl HidingRule {
             redaction.method != RedactionMethod::Remove || !renamed.contains(&redaction.target)
         });
         let replacements = rule.set.iter().filter(|field| reads_own_field(field));
+        let (constants, replacements): (Vec<_>, Vec<_>) =
+            replacements.partition(|field| !field.value.reads_body());
+        let paths = redactions.map(|redaction| redaction.path.clone());
         let only = rule.only.iter().flat_map(|only| {
             let assigned = rule.set.iter().map(path_of_field);
             only.paths.iter().cloned().chain(assigned)
@@ -75,9 +82,15 @@ impl HidingRule {
         Self {
             subject: rule.subject.clone(),
             conditional: rule.when.is_some(),
-            paths: redactions.map(|redaction| redaction.path.clone()).collect(),
-            replaced: replacements.map(path_of_field).collect(),
+            paths: paths
+                .chain(constants.into_iter().map(path_of_field))
+                .collect(),
+            replaced: replacements.into_iter().map(path_of_field).collect(),
             only: only.collect(),
+            selects: rule
+                .payload
+                .as_ref()
+                .is_some_and(|payload| !reads_whole_payload(payload)),
             skips: rule.skips_all(),
         }
     }
@@ -90,6 +103,7 @@ impl HidingRule {
             paths: Vec::new(),
             replaced: Vec::new(),
             only: Vec::new(),
+            selects: false,
             skips: false,
         }
     }
@@ -97,7 +111,9 @@ impl HidingRule {
     pub(in crate::stages) fn hidden(&self) -> impl Iterator<Item = HiddenValue> {
         let paths = self.paths.iter().cloned().map(HiddenValue::Path);
         let originals = self.replaced.iter().cloned().map(HiddenValue::Original);
-        let unlisted = (!self.only.is_empty()).then_some(HiddenValue::UnlistedFields);
+        let unlisted = self
+            .keeps_some_fields()
+            .then_some(HiddenValue::UnlistedFields);
         paths.chain(originals).chain(unlisted)
     }
 
@@ -108,8 +124,12 @@ impl HidingRule {
                 HiddenValue::Original(path) => {
                     self.hides_path(path) || covers(&self.replaced, path)
                 }
-                HiddenValue::UnlistedFields => !self.only.is_empty(),
+                HiddenValue::UnlistedFields => self.keeps_some_fields(),
             }
+    }
+
+    const fn keeps_some_fields(&self) -> bool {
+        self.selects || !self.only.is_empty()
     }
 
     fn hides_path(&self, path: &str) -> bool {
@@ -141,6 +161,11 @@ fn covers(paths: &[String], recorded: &str) -> bool {
         let targets = EditTarget::parse(path).ok().zip(target.as_ref());
         names_match(recorded, path) || targets.is_some_and(|(wider, target)| wider.covers(target))
     })
+}
+
+fn reads_whole_payload(expression: &Expression) -> bool {
+    let mut paths = expression.paths().filter(|path| path.reads_body());
+    paths.any(|path| path.payload_steps().is_none_or(<[_]>::is_empty))
 }
 
 fn reads_own_field(assignment: &FieldAssignment) -> bool {

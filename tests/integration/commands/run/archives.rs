@@ -270,6 +270,21 @@ async fn only_a_new_durable_warns_of_foreign_data_files() {
 }
 
 #[tokio::test]
+async fn another_layout_or_format_of_a_bucket_gets_a_warning() {
+    let (shell, bucket) = tokio::join!(shell_with_orders(), Bucket::start());
+    let to = to_bucket(&bucket, "lake", "parquet");
+    assert_stored_quietly(&shell.run(&format!("{RUN} {to}")).await, 20);
+    let flat = format!("{RUN} {to} --durable flat --set sink.object_store.partition=none");
+    assert_ended(&shell.run(&flat).await, 0, "a change of partition");
+    let lines = format!("{RUN} {}", to_bucket(&bucket, "lake", "ndjson"));
+    assert_ended(
+        &shell.run(&lines).await,
+        0,
+        "A second job needs its own --durable",
+    );
+}
+
+#[tokio::test]
 async fn the_check_names_subjects_outside_all_encryption_rules() {
     let shell = shell_with_orders().await;
     let keygen = "jetsink keygen --algorithm x25519 --key-id k --output k.key --public k.pub";

@@ -336,3 +336,67 @@ async fn the_printed_removal_leaves_only_dead_letters_and_a_shared_advisory_stre
         0
     );
 }
+
+#[tokio::test]
+async fn a_new_durable_is_compared_with_another_of_its_destination() {
+    let mut shell = shell_with_orders(ServerKind::New).await;
+    shell.variables = vec![("JETSINK_DEAD_LETTER__INCLUDE_PAYLOAD", "false")];
+    let run = "jetsink run --stream ORDERS --until-end --to sqlite:a.db";
+    shell.run(&format!("{run} {MASK}")).await.assert_success();
+    assert_quiet(
+        &shell
+            .run(&format!("{run} --subject 'orders.*' {MASK}"))
+            .await,
+    );
+    assert_quiet(&shell.run(&format!("{run} --table other")).await);
+    let unmasked = shell.run(&format!("{run} --subject orders.eu")).await;
+    assert_ended(
+        &unmasked,
+        0,
+        "but not its protection (no longer hidden: payload.email",
+    );
+}
+
+#[tokio::test]
+async fn a_renamed_durable_warns_before_it_repeats_requests_and_so_does_a_copy_that_keeps_the_name()
+{
+    let (shell, endpoint) = (shell_with_orders(ServerKind::New).await, Endpoint::start());
+    let init = format!(
+        "jetsink init --stream ORDERS --durable first --to {}/a",
+        endpoint.url()
+    );
+    shell.run(&init).await.assert_success();
+    let run = "jetsink run --until-end --dlq-init";
+    shell.run(run).await.assert_success();
+
+    edit(&shell, "jetsink.toml", r#""first""#, r#""second""#);
+    assert_ended(&shell.run(run).await, 0, "consumer.durable = \"first\"");
+    edit(&shell, "jetsink.toml", "/a", "/b");
+    assert_quiet(&shell.run(run).await);
+    edit(&shell, "jetsink.toml", r#""second""#, r#""third""#);
+    edit(&shell, "jetsink.toml", "/b", "/c");
+    assert_quiet(&shell.run(run).await);
+
+    fs::copy(shell.path("jetsink.toml"), shell.path("copy.toml")).unwrap();
+    edit(&shell, "copy.toml", "/c", "/d");
+    let copy = shell.run(&format!("{run} -c copy.toml")).await;
+    assert_ended(&copy, 0, "A second pipeline needs its own");
+}
+
+#[tokio::test]
+async fn a_plan_warns_if_wider_filters_add_unmasked_subjects() {
+    let shell = shell_with_orders(ServerKind::New).await;
+    let rule = r#"--set 'transform.rules=[{subject="orders.eu.>", mask=["payload.email"]}]'"#;
+    let init = format!(
+        "jetsink init {TO_TABLE} --subject orders.eu.a {rule} && jetsink consumer apply --yes"
+    );
+    shell.run(&init).await.assert_success();
+    for (old, new, warns) in [
+        ("orders.eu.a", "orders.eu.*", false),
+        ("orders.eu.*", "orders.>", true),
+    ] {
+        edit(&shell, "jetsink.toml", old, new);
+        let plan = shell.run("jetsink consumer plan").await;
+        assert_eq!(plan.err.contains("stored unmasked"), warns, "{}", plan.err);
+    }
+}
