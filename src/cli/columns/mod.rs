@@ -23,6 +23,7 @@ use super::{
 use crate::base::text::on_one_line;
 use crate::config::Settings;
 use crate::config::draft::Draft;
+use crate::diagnostics::LEDGER_STEPS;
 use crate::operations::arguments::ColumnFlag;
 use crate::operations::columns::{
     ColumnProposer, DEFAULT_SAMPLE_SIZE, Proposal, ProposalTrial, ProposedSetting,
@@ -32,7 +33,7 @@ use crate::operations::columns::{
 /// Stands for the name of the sink in a proposal without a destination.
 const ANY_SINK: &str = "TYPE";
 const CANNOT_APPEND: &str = "these lines cannot be appended to the configuration, because it already has \
-    columns, is not TOML, or has the sink in an inline table or not at all; use jetsink columns --add, or add the columns by hand";
+    columns, is not TOML, or has the sink in an inline table or not at all";
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("pipeline").args(["config", "to"])))]
@@ -122,11 +123,16 @@ fn for_file(arguments: &Arguments) -> Done {
         }
         return Ok(output::to_stdout(&columns));
     }
+    let advice = if settings.sink.chosen().has_ledger() {
+        format!("{CANNOT_APPEND}; to store a field, {LEDGER_STEPS}")
+    } else {
+        format!("{CANNOT_APPEND}; use jetsink columns --add, or add the columns by hand")
+    };
     if is_standard_output(path) {
-        let text = format!("{text}\nThe file is unchanged: {CANNOT_APPEND}.");
+        let text = format!("{text}\nThe file is unchanged: {advice}.");
         return Err(fail(EXIT_CONFIG, &text));
     }
-    note(CANNOT_APPEND);
+    note(&advice);
     Ok(output::to_stdout(&text))
 }
 

@@ -88,7 +88,8 @@ fn select_dependents(column: RetypedColumn<'_>) -> String {
     let table = format!("to_regclass({})", text_literal(&qualified(column.table)));
     let (name, becomes_text) = (text_literal(column.name), column.becomes_text);
     format!(
-        "SELECT '{Certain}', coalesce('view ' || r.ev_class::regclass, pg_describe_object(d.classid, d.objid, d.objsubid)), '' \
+        "SELECT '{Certain}', coalesce('view ' || r.ev_class::regclass, (SELECT 'generated ' || pg_describe_object(d.refclassid, adrelid, adnum) \
+           FROM pg_attrdef WHERE d.classid = 'pg_attrdef'::regclass AND oid = d.objid), pg_describe_object(d.classid, d.objid, d.objsubid)), '' \
          FROM pg_attribute a \
            JOIN pg_depend d ON d.refclassid = 'pg_class'::regclass AND d.refobjid = a.attrelid AND d.refobjsubid = a.attnum \
            LEFT JOIN pg_rewrite r ON d.classid = 'pg_rewrite'::regclass AND r.oid = d.objid AND r.rulename = '_RETURN' \

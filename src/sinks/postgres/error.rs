@@ -303,7 +303,9 @@ impl Classifier {
             }
             "22012" => "a number is divided by zero",
             "22023" => "a function refuses a value",
-            "22P02" => "a value does not have the type of its column",
+            "22P02" => {
+                "a value does not have the type of its column, which jetsink check --connect names"
+            }
             "23001" => "a row in another table still refers to this row",
             "23502" => "a value is missing",
             "23503" => "a row in another table is missing, or still refers to this row",

@@ -111,7 +111,10 @@ async fn a_table_of_the_operator_gets_typed_columns_and_refuses_single_rows() {
     assert_eq!(
         reasons,
         [
-            (2, "column id (INTEGER): the value is not a number"),
+            (
+                2,
+                "column id (INTEGER): the value is not a number; for texts, give the column the type text in the configuration, and follow jetsink check --connect"
+            ),
             (3, "CHECK constraint failed: total > 0"),
             (4, "NOT NULL constraint failed: orders.id"),
             (5, "UNIQUE constraint failed: orders.id"),

@@ -116,7 +116,7 @@ async fn a_table_of_the_operator_gets_typed_columns_and_refuses_single_rows() {
     ];
     let mut failed = write_now(&*sink, batch).await;
     failed.sort_by_key(|(sequence, _)| *sequence);
-    let wrong_type = "column id (UInt32): the value is not a number";
+    let wrong_type = "column id (UInt32): the value is not a number; for texts, give the column the type text in the configuration, and follow jetsink check --connect";
     assert_eq!(
         refusals(&failed),
         [

@@ -117,11 +117,11 @@ impl Dialect<'_> {
     ) -> Option<NarrowColumn> {
         let existing = table.column(&column.name)?;
         let is_mismatch = column.options.data_type == Some(DataType::Text)
-            && matches!(existing.column_type, ColumnType::Integer(_));
+            && existing.column_type.prefers_integers();
         is_mismatch.then(|| {
             let seen = format!(
-                "column {} of table {name} has the type {}, but its type in columns is text: values that are not \
-                 whole numbers become dead letters",
+                "column {} of table {name} has the type {}, but its type in columns is text: leading zeros are lost, and \
+                 values that are not whole numbers become dead letters",
                 existing.name, existing.type_name
             );
             NarrowColumn {

@@ -22,6 +22,22 @@ pub(super) struct NarrowColumn {
     pub(super) wanted: String,
 }
 
+impl NarrowColumn {
+    pub(super) fn is_integer(&self) -> bool {
+        self.column.column_type.prefers_integers()
+    }
+}
+
+impl ColumnType {
+    /// Whether this is an integer type, also in a table of SQLite that takes other values.
+    pub(super) fn prefers_integers(&self) -> bool {
+        match self {
+            Self::Flexible(preferred) => preferred.prefers_integers(),
+            other => matches!(other, Self::Integer(_)),
+        }
+    }
+}
+
 impl Dialect<'_> {
     /// Returns the query for what depends on the column. `table` is the value of that setting.
     pub(super) fn dependents_query(&self, table: &str, narrow: &NarrowColumn) -> String {
@@ -42,6 +58,7 @@ impl Dialect<'_> {
         narrow: NarrowColumn,
         rows: Option<&[[String; 3]]>,
     ) -> Finding {
+        let is_integer = narrow.is_integer();
         let NarrowColumn {
             finding,
             column,
@@ -56,20 +73,20 @@ impl Dialect<'_> {
         {
             wanted = (self.syntax.key_type)(wanted, layout.long_key_columns());
         }
-        let is_integer = matches!(
-            &column.column_type,
-            ColumnType::Integer(_) | ColumnType::Flexible(_)
-        );
         let sql = match grammar {
             Grammar::Sqlite => replace_column(name, table, &column, &wanted).filter(|_| is_integer),
             Grammar::Postgres | Grammar::Mysql => self.change_type(name, table, &column, &wanted),
         };
-        let cost = match grammar {
-            Grammar::Postgres => ", which rewrites and locks the table",
-            Grammar::Mysql | Grammar::Sqlite => "",
+        let (cost, method) = match grammar {
+            Grammar::Postgres => (", which rewrites and locks the table", ""),
+            Grammar::Mysql => ("", ""),
+            Grammar::Sqlite => (
+                ", which adds a column at the end, so that an INSERT without column names would fail",
+                " (SQLite needs a copy of the table for that, see https://sqlite.org/lang_altertable.html#otheralter)",
+            ),
         };
         let by_hand = format!(
-            "correct the type in columns, or change the column to {wanted} if that holds its present values"
+            "correct the type in columns, or change the column to {wanted} if that holds its present values{method}"
         );
         let remedy = match (
             sql,
@@ -134,8 +151,19 @@ fn replace_column(
     wanted: &str,
 ) -> Option<String> {
     let mut keys = table.unique.iter().flatten().chain(&table.primary_key);
-    if keys.any(|key| *key == column.name) || column.needs_value || column.default.is_some() {
+    if keys.any(|key| *key == column.name) || column.needs_value {
         return None;
+    }
+    let mut wanted = wanted.to_owned();
+    if let Some(default) = &column.default {
+        // `ADD COLUMN` takes only a constant.
+        let default: i64 = default.parse().ok()?;
+        let null = if table.allows_null(column) {
+            ""
+        } else {
+            " NOT NULL"
+        };
+        wanted = format!("{wanted}{null} DEFAULT {default}");
     }
     let new = quoted(&column.name);
     let old = quoted(&format!("{}_old", column.name));

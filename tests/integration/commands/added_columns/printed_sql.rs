@@ -67,6 +67,7 @@ pub(super) async fn respects_a_view_an_index_and_a_key(database: &Database) {
     Box::pin(adds_and_fills_a_column(database)).await;
     if !matches!(database, Database::Clickhouse(_)) {
         Box::pin(adds_the_columns_of_jetsink(database)).await;
+        Box::pin(widens_a_column_of_merging_statements(database)).await;
     }
 }
 
@@ -151,6 +152,58 @@ async fn adds_the_columns_of_jetsink(database: &Database) {
         .await;
     table.store(&[json!({ "id": 2, "amount": 6 })]).await;
     dependents.assert_amounts(&["4", "5", "6"]).await;
+}
+
+async fn widens_a_column_of_merging_statements(database: &Database) {
+    database
+        .sql("CREATE TABLE merged (id int PRIMARY KEY, amount int NOT NULL DEFAULT 1)")
+        .await;
+    let table = TypedTable::new(database, "merged", "limits", "--existing-row merge").await;
+    table
+        .store(&[json!({ "id": 2, "amount": 2.5 }), json!({ "id": 3 })])
+        .await;
+    let unchanged = table.advice_for_amount("integer").await;
+    assert!(!unchanged.contains("its type in columns"), "{unchanged}");
+    table.change_type_of_amount("decimal").await;
+    let dependents = Dependents {
+        database,
+        table: "merged",
+    };
+    dependents.create_view().await;
+    dependents.assert_amounts(&["5", "2.5", "1"]).await;
+
+    let integer = r#"payload.id", type = "integer""#;
+    table.write_file(
+        &table
+            .file()
+            .replace(integer, r#"payload.id", type = "text""#),
+    );
+    let report = table.advice_for_amount("decimal").await;
+    assert!(report.contains("takes each key for a new one"), "{report}");
+}
+
+#[tokio::test]
+async fn a_code_keeps_its_zeros_in_a_table_of_sqlite_that_is_not_strict() {
+    let database = Database::sqlite();
+    database
+        .sql("CREATE TABLE codes (id int PRIMARY KEY, amount int)")
+        .await;
+    let table = TypedTable::new(
+        &database,
+        "codes",
+        "limits",
+        "--column amount:integer=payload.amount",
+    )
+    .await;
+    table.store(&[]).await;
+    table
+        .run_statements_of(&table.advice_for_amount("text").await)
+        .await;
+    table.store(&[json!({ "id": 2, "amount": "007" })]).await;
+    assert_eq!(
+        database.sql("SELECT amount FROM codes ORDER BY id").await,
+        ["5", "007"]
+    );
 }
 
 #[tokio::test]

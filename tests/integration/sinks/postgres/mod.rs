@@ -115,7 +115,10 @@ async fn a_table_of_the_operator_gets_typed_columns_and_refuses_single_rows() {
     assert_eq!(
         reasons,
         [
-            (2, "column id (integer): the value is not a number"),
+            (
+                2,
+                "column id (integer): the value is not a number; for texts, give the column the type text in the configuration, and follow jetsink check --connect"
+            ),
             (
                 3,
                 "a CHECK refuses the row (SQLSTATE 23514, table sales, constraint sales_total_check)"

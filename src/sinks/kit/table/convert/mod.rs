@@ -53,7 +53,9 @@ pub(in crate::sinks) enum Repertoire {
 enum ConversionError {
     #[error("the value is an empty string; to store NULL, set empty_is_null = true for the column")]
     Empty,
-    #[error("the value is not a number")]
+    #[error(
+        "the value is not a number; for texts, give the column the type text in the configuration, and follow jetsink check --connect"
+    )]
     NotNumber,
     #[error(
         "the number has a fraction; give the column the type decimal in the configuration, and follow jetsink check --connect"

@@ -7,6 +7,7 @@
 //! | `settings`, `setup` | check the configuration and the database, and create the ledger |
 //! | `statements`, `parse` | generate the statements for a table, or parse the user's |
 //! | `target` | describes the application's table, and compares it with the configured columns |
+//! | `integer_columns` | warns of integer columns that are configured for fractions or texts |
 //! | `plan` | chooses the statements for the messages of one transaction |
 //! | `replica` | the columns, values and warnings of a table that copies another |
 //! | `layout`, `parameters` | list and convert the values for the statements |
@@ -24,6 +25,7 @@ mod connection;
 mod database;
 mod divisions;
 mod entries;
+mod integer_columns;
 mod last_commit;
 mod layout;
 mod merge;

@@ -21,9 +21,7 @@ use crate::message::envelope::SourceNames;
 use crate::message::record::Record;
 use crate::sinks::catalog::CascadingKey;
 use crate::sinks::kit::table::lifecycle::in_time;
-use crate::sinks::kit::table::{
-    BatchRows, Dialect, LedgerDialect, SqlSettings, TableSink, first_texts,
-};
+use crate::sinks::kit::table::{BatchRows, Dialect, LedgerDialect, SqlSettings, TableSink};
 use crate::sinks::sql_failure::SqlFailure;
 use crate::sinks::sql_sink::OpenFailure;
 use crate::sinks::table_features::TableFeatures;
@@ -189,33 +187,6 @@ impl LedgerSession {
             if !state.is_empty() {
                 check.findings.extend(tables.read_state(&state).err());
             }
-        }
-        Ok(())
-    }
-
-    /// Warns of the columns of the application's table that hold less than their configured types.
-    async fn add_type_findings(&mut self, context: &LedgerContext) -> Result<(), Fault> {
-        let Some(table) = self.target().cloned() else {
-            return Ok(());
-        };
-        let (dialect, layout) = (self.connection.dialect(), &context.parameters);
-        for narrow in dialect.narrow_columns(&table.name, &table.schema, layout) {
-            let rows = self
-                .select(&dialect.dependents_query(&table.name, &narrow))
-                .await
-                .ok();
-            if rows.is_none() {
-                self.connection.roll_back().await?;
-            }
-            let rows: Option<Vec<_>> = rows.map(|rows| rows.into_iter().map(first_texts).collect());
-            let finding = dialect.widening_finding(
-                &table.name_in_sql,
-                &table.schema,
-                layout,
-                narrow,
-                rows.as_deref(),
-            );
-            self.findings.push(finding);
         }
         Ok(())
     }

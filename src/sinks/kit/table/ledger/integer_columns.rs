@@ -1,0 +1,95 @@
+//! Warns of the application's integer columns that are configured for fractions or texts, and says
+//! how to widen them.
+
+use std::collections::BTreeMap;
+
+use super::session::{LedgerContext, LedgerSession};
+use crate::disposition::Fault;
+use crate::sinks::kit::table::widening::NarrowColumn;
+use crate::sinks::kit::table::{TableLayout, TableSchema, first_texts};
+use crate::sinks::sql_text::{Grammar, WrittenStatement};
+
+impl LedgerSession {
+    pub(super) async fn add_type_findings(&mut self, context: &LedgerContext) -> Result<(), Fault> {
+        if let Some(table) = self.target().cloned() {
+            let layout = &context.parameters;
+            return self
+                .review_table(context, &table.name, &table.schema, layout)
+                .await;
+        }
+        for (name, layout) in stored_parameters(context) {
+            self.connection.begin().await?;
+            let description = self.connection.describe(&name, &layout).await;
+            self.connection.roll_back().await?;
+            // The statements have been verified, so a table that cannot be described is no obstacle.
+            if let Some(table) = description.ok().and_then(|description| description.table) {
+                self.review_table(context, &name, &table, &layout).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn review_table(
+        &mut self,
+        context: &LedgerContext,
+        name: &str,
+        table: &TableSchema,
+        layout: &TableLayout,
+    ) -> Result<(), Fault> {
+        let dialect = self.connection.dialect();
+        let name_in_sql = (dialect.syntax.table_name)(name);
+        let columns = dialect.narrow_columns(name, table, layout).into_iter();
+        for mut narrow in columns.filter(NarrowColumn::is_integer) {
+            let rows = self.select(&dialect.dependents_query(name, &narrow)).await;
+            if rows.is_err() {
+                self.connection.roll_back().await?;
+            }
+            let rows = rows.map(|rows| Vec::from_iter(rows.into_iter().map(first_texts)));
+            add_risks_of_ledger(&mut narrow, context);
+            let rows = rows.as_deref().ok();
+            let finding = dialect.widening_finding(&name_in_sql, table, layout, narrow, rows);
+            self.findings.push(finding);
+        }
+        Ok(())
+    }
+}
+
+/// The tables of the user's statements, each with the parameters that a statement stores unchanged.
+/// Such a parameter is taken for the value of the column that has its name.
+fn stored_parameters(context: &LedgerContext) -> BTreeMap<String, TableLayout> {
+    let (grammar, all) = (context.dialect.grammar, &context.parameters);
+    let mut tables = BTreeMap::new();
+    for setting in &context.settings.table().mapping.ledger.sql {
+        let statement = WrittenStatement::new(setting.text(), grammar);
+        if let Some(name) = statement.table(grammar) {
+            let layout: &mut TableLayout = tables.entry(name).or_insert_with(|| all.clone());
+            layout
+                .columns
+                .retain(|column| !statement.computes_with(&column.name));
+        }
+    }
+    tables
+}
+
+fn add_risks_of_ledger(narrow: &mut NarrowColumn, context: &LedgerContext) {
+    let (settings, grammar) = (context.settings.table(), context.dialect.grammar);
+    let (column, seen) = (&narrow.column, &mut narrow.finding.seen);
+    if settings.has_sql() && grammar != Grammar::Sqlite {
+        seen.push_str("; in the statements of sql, the database can round a fraction instead");
+    }
+    if settings.has_sql() && grammar == Grammar::Postgres && column.default.is_some() {
+        seen.push_str(". If a statement repeats the default in a CAST, change the type there too");
+    }
+    let mut key = settings
+        .key
+        .iter()
+        .chain(&settings.mapping.ledger.merge_key);
+    // The ledger's hash of a key depends on the key's type.
+    if key.any(|name| name.eq_ignore_ascii_case(&column.name)) {
+        seen.push_str(
+            ". With another type, the ledger takes each key for a new one, so an older message that is redriven, restored \
+             or repaired would overwrite newer values. First, with the earlier type in columns, redrive or delete the dead \
+             letters whose keys are whole numbers",
+        );
+    }
+}
