@@ -28,6 +28,9 @@ pub struct Location {
     pub(crate) is_fresh_proposal: bool,
     /// The warnings that the command has printed before the start, which the pipeline does not repeat.
     pub(crate) reviewed: Vec<Code>,
+    /// The command has looked at the destination before the start. That can be slow, so the pipeline
+    /// does not look again.
+    pub(crate) has_seen_destination: bool,
     /// Set if the flags of `jetsink run` describe the whole pipeline.
     pub(crate) flag_commands: Option<Box<FlagCommands>>,
     /// For such a pipeline: the `jetsink dlq ui` for its server and its dead-letter stream.

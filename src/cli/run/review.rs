@@ -58,6 +58,7 @@ async fn at_server(mut login: Settings, pipelines: Vec<&mut Settings>) -> Vec<Fi
             findings.extend(Box::pin(review_gateway(&connection, settings)).await);
         }
         settings.location.reviewed = findings.iter().map(|finding| finding.code).collect();
+        settings.location.has_seen_destination = true;
         findings
     });
     let findings: Vec<_> = stream::iter(reviews).buffered(CONCURRENCY).collect().await;

@@ -42,8 +42,10 @@ pub(crate) async fn review_new_durable(
         _ if settings.sink.has_lasting_effects() => {
             repeated_effects(reader, settings, stream, consumers).await
         }
-        Some(stream) => stored_again(settings, stream, consumers).await,
-        None => None,
+        Some(stream) if !settings.location.has_seen_destination => {
+            stored_again(settings, stream, consumers).await
+        }
+        Some(_) | None => None,
     };
     let exposure = exposure(settings, stream, consumers);
     exposure.into_iter().chain(repetition).collect()
