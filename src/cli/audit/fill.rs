@@ -4,10 +4,10 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use super::{Arguments, CLOSE_TIMEOUT, CommandError, changes};
-use crate::base::text::counted;
+use crate::base::text::{counted, on_one_line};
+use crate::cli::connect;
 use crate::cli::output::{self, Format};
 use crate::cli::progress::TerminalProgress;
-use crate::cli::{columns, connect};
 use crate::config::Settings;
 use crate::operations::audit::{AuditError, AuditRequest, FillPlan, FillReport};
 use crate::sinks::catalog::{ColumnFallback, ExistingTable};
@@ -69,10 +69,10 @@ pub(in crate::cli) fn text(report: &FillReport) -> String {
 pub(in crate::cli) fn note_defaults(table: Option<&ExistingTable>, names: &[String]) {
     let columns = names.iter().filter_map(|name| table?.column(name));
     for column in columns.filter(|column| column.fallback == ColumnFallback::Default) {
-        columns::note(&format!(
-            "column {} has a default, and the fill changes only NULLs; to fill the rows that have got the default, set them \
-             to NULL, and repeat the fill",
-            column.name
+        output::to_stderr(&format!(
+            "note: column {} has a default, and the fill changes only NULLs; to fill the rows that have got the default, set them \
+             to NULL, and repeat the fill\n",
+            on_one_line(&column.name)
         ));
     }
 }

@@ -31,10 +31,8 @@ impl NarrowColumn {
 impl ColumnType {
     /// Whether this is an integer type, also in a table of SQLite that takes other values.
     pub(super) fn prefers_integers(&self) -> bool {
-        match self {
-            Self::Flexible(preferred) => preferred.prefers_integers(),
-            other => matches!(other, Self::Integer(_)),
-        }
+        matches!(self, Self::Integer(_))
+            || matches!(self, Self::Flexible(preferred) if preferred.prefers_integers())
     }
 }
 
