@@ -213,6 +213,18 @@ pub(crate) fn without_partition(mut subject: String, partition: Option<u32>) -> 
     subject
 }
 
+/// Whether two consumers with these filters can get the same message. No filter means every subject.
+pub(crate) fn filters_overlap(ours: &[String], theirs: &[String]) -> bool {
+    let parse = |filters: &[String]| -> Vec<_> {
+        let patterns = filters.iter().map(|filter| SubjectPattern::parse(filter));
+        patterns.filter_map(Result::ok).collect()
+    };
+    let their_patterns = parse(theirs);
+    let is_shared =
+        |ours: &SubjectPattern| their_patterns.iter().any(|theirs| ours.overlaps(theirs));
+    ours.is_empty() || theirs.is_empty() || parse(ours).iter().any(is_shared)
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::{any, prop_assert, prop_assert_eq, prop_oneof, proptest};

@@ -19,7 +19,7 @@ pub(crate) async fn review_gateway(
     connection: &Connection,
     settings: &Settings,
 ) -> Option<Finding> {
-    let (consumer, publisher) = (&settings.consumer, settings.sink.mqtt_publisher()?);
+    let (consumer, publisher) = (&settings.consumer, settings.sink.as_mqtt_publisher()?);
     let stream = connection.stream(&consumer.stream).await.ok()?;
     let captured = stream.config.subjects.iter();
     let captured: Vec<_> = captured
@@ -59,14 +59,15 @@ fn finding(settings: &Settings, captured: &[SubjectPattern]) -> Finding {
         .iter()
         .all(|pattern| pattern.as_str().contains('.'));
     let topic = format!("{prefix}/{{tokens[{}]}}", u8::from(has_second_token));
+    let key = format!("sink.{}.topic", settings.sink.name());
     let setting = match &settings.location.flags {
         // Another topic would derive another durable, which would send the old messages again.
         Some(flags) if flags.derives_durable => format!(
-            "--set 'sink.mqtt.topic={topic}' --durable {}",
+            "--set '{key}={topic}' --durable {}",
             shell_word(&consumer.durable)
         ),
-        Some(_) => format!("--set 'sink.mqtt.topic={topic}'"),
-        None => format!("sink.mqtt.topic = \"{topic}\""),
+        Some(_) => format!("--set '{key}={topic}'"),
+        None => format!("{key} = \"{topic}\""),
     };
     let remedy = format!(
         "choose topics outside the subjects of the stream, and keep the durable, as with:\n  {setting}"

@@ -21,7 +21,7 @@ pub(crate) trait MqttPublisher: Sync {
 }
 
 impl SinkTable {
-    pub(crate) fn mqtt_publisher(&self) -> Option<&dyn MqttPublisher> {
+    pub(crate) fn as_mqtt_publisher(&self) -> Option<&dyn MqttPublisher> {
         #[cfg(feature = "mqtt")]
         if self.is(super::SinkType::mqtt) {
             return Some(&self.mqtt);

@@ -1,8 +1,8 @@
 //! What two pipelines cannot both use.
 
+use crate::base::subject::filters_overlap;
 use crate::base::value::InvalidValue;
 use crate::config::{Problem, Settings};
-use crate::jetstream::preflight::overlaps;
 
 use super::PipelineFile;
 
@@ -20,13 +20,11 @@ pub(crate) fn conflict(file: &PipelineFile, other: &str, theirs: &Settings) -> O
 /// Partitions and conditions can keep the messages of two pipelines apart.
 pub(super) fn mixes_objects(ours: &Settings, theirs: &Settings) -> bool {
     let both = |has: fn(&Settings) -> bool| has(ours) && has(theirs);
-    let our_subjects = &ours.consumer.filter_subjects;
-    let their_subjects = &theirs.consumer.filter_subjects;
-    let is_shared = |ours: &String| their_subjects.iter().any(|theirs| overlaps(ours, theirs));
     reads_same_stream(ours, theirs)
-        && (our_subjects.is_empty()
-            || their_subjects.is_empty()
-            || our_subjects.iter().any(is_shared))
+        && filters_overlap(
+            &ours.consumer.filter_subjects,
+            &theirs.consumer.filter_subjects,
+        )
         && !both(|settings| settings.consumer.partitions.count.is_some())
         && !both(|settings| settings.gate.transform.can_skip())
         && ours.sink.shares_bucket_url(&theirs.sink)

@@ -172,9 +172,10 @@ impl ConfigDirectory {
                 .find(|(_, theirs)| conflict::mixes_objects(ours, &theirs.loaded.settings))?;
             Some(format!(
                 "the pipelines {other} and {name} both write messages of stream {} {}, so each skips what the other has \
-                 stored, also in another format; give each its own sink.object_store.url",
+                 stored, also in another format; give each its own sink.{}.url",
                 ours.consumer.stream,
-                ours.sink.chosen().destination()
+                ours.sink.chosen().destination(),
+                ours.sink.name()
             ))
         };
         let warnings: Vec<_> = self.valid().filter_map(warning).collect();

@@ -7,11 +7,12 @@ use super::record::PipelineRecord;
 use super::stored_again::stored_again;
 use crate::base::clock::Timestamp;
 use crate::base::derived_durable::is_derived;
+use crate::base::subject::filters_overlap;
 use crate::base::text::{counted, on_one_line};
 use crate::config::Settings;
 use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
-use crate::jetstream::preflight::{FetchResult, overlaps};
+use crate::jetstream::preflight::FetchResult;
 use crate::nats::{DeliverPolicy, FactsReader, is_marked_for};
 
 const MAX_NAMED: usize = 5;
@@ -61,7 +62,7 @@ fn predecessors<'a>(
     consumers
         .iter()
         .filter(|other| other.name != consumer.durable)
-        .filter(|other| shares_subject(other, &consumer.filter_subjects))
+        .filter(|other| filters_overlap(&other.config.filters(), &consumer.filter_subjects))
         .filter_map(|other| Some((other, PipelineRecord::read(other)?)))
         .filter(move |(_, record)| record.has_destination_of(&own))
 }
@@ -153,17 +154,11 @@ pub(super) fn earlier_durables<'a>(
         is_derived(&consumer.name)
             && consumer.name.starts_with(&format!("{sink}-"))
             && consumer.delivered.consumer_seq > 0
-            && shares_subject(consumer, subjects)
+            && filters_overlap(&consumer.config.filters(), subjects)
     };
     let mut earlier: Vec<_> = consumers.iter().filter(is_earlier).collect();
     earlier.sort_by_key(|consumer| std::cmp::Reverse(consumer.delivered.stream_seq));
     earlier
-}
-
-fn shares_subject(consumer: &ConsumerInfo, subjects: &[String]) -> bool {
-    let filters = consumer.config.filters();
-    let is_shared = |filter: &String| subjects.iter().any(|subject| overlaps(filter, subject));
-    filters.is_empty() || subjects.is_empty() || filters.iter().any(is_shared)
 }
 
 fn changed_line(earlier: &[&ConsumerInfo], settings: &Settings) -> Finding {

@@ -70,7 +70,7 @@ impl PipelineRecord {
         let outline = sink.chosen().table_outline().unwrap_or_default();
         let columns = outline.values.iter();
         // An MQTT sink names its instance in the client id, which is not part of the destination.
-        let is_shared = !settings.has_sink_per_instance || sink.mqtt_publisher().is_some();
+        let is_shared = !settings.has_sink_per_instance || sink.as_mqtt_publisher().is_some();
         let address = is_shared.then(|| sink.secret_address()).flatten();
         Self {
             protection: Protection::of(&settings.gate),
