@@ -53,7 +53,9 @@ impl Losses {
                 losses.changed_columns.push(name.clone());
             }
         }
-        losses.dropped_columns = remaining.into_keys().collect();
+        if !current.follows_source {
+            losses.dropped_columns = remaining.into_keys().collect();
+        }
         let addresses = recorded.address.as_ref().zip(current.address.as_ref());
         if addresses.is_some_and(|(earlier, present)| earlier != present) {
             losses.destinations = recorded

@@ -28,6 +28,9 @@ pub(crate) struct PipelineRecord {
     /// Each configured column, with a digest of its source.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) columns: BTreeMap<String, String>,
+    /// A replica that follows its source also writes the columns that are not configured.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) follows_source: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) late_messages: Option<LateMessageRisk>,
     /// As the log shows it. `None` if each daemon has its own.
@@ -77,6 +80,7 @@ impl PipelineRecord {
             columns: columns
                 .map(|(name, source)| (name.clone(), source_digest(&source.to_string())))
                 .collect(),
+            follows_source: outline.follows_source,
             late_messages: outline.late_message_risk(),
             destination: is_shared.then(|| sink.chosen().destination()),
             address: address.map(|address| short_digest(&address, ADDRESS_DIGEST_BYTES)),
