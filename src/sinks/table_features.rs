@@ -1,5 +1,5 @@
 //! What a table does besides storing rows, and whether the setting `replica` can write to it
-//! (docs/guides/replica.md#triggers-and-foreign-keys).
+//! (docs/reference/replica.md#triggers-and-foreign-keys).
 
 #![cfg_attr(
     not(any(feature = "postgres", feature = "mysql", feature = "sqlite")),
@@ -27,6 +27,8 @@ closed_set! {
         Required = "required",
         Erased = "erased",
         IdentityIndex = "identity_index",
+        Invisible = "invisible",
+        Vector = "vector",
     }
 }
 
@@ -45,6 +47,12 @@ pub(crate) struct TableFeatures {
     pub(crate) deferrable_constraints: Vec<String>,
     /// The `GRANT` without which the user cannot see the table.
     pub(crate) missing_grant: Option<String>,
+    /// MySQL: the `GRANT` without which the user sees no trigger of the table.
+    pub(super) missing_trigger_grant: Option<String>,
+    /// MySQL: the columns that `SELECT *` leaves out.
+    pub(crate) invisible_columns: Vec<String>,
+    /// MySQL: the columns of the type `vector`, which jetsink cannot write.
+    pub(crate) vector_columns: Vec<String>,
     /// PostgreSQL: other tables can inherit from it, so a `DELETE` needs `ONLY` to spare their rows.
     /// That is not so for a partitioned table, which has no rows of its own.
     pub(super) is_inheritable: bool,
@@ -123,6 +131,8 @@ impl TableFeatures {
                 TableFeature::Required => features.required_columns.push(name),
                 TableFeature::Erased => features.erased_columns.add(name, sql),
                 TableFeature::IdentityIndex => features.identity_index.add(name, sql),
+                TableFeature::Invisible => features.invisible_columns.push(name),
+                TableFeature::Vector => features.vector_columns.push(name),
             }
         }
         features
@@ -210,6 +220,17 @@ impl TableFeatures {
                 ),
                 format!("in the copy, run: {}", statements.join(" ")),
             )
+        })
+    }
+
+    /// Says that jetsink cannot see such triggers. The text is the same for all tables of a database.
+    pub(crate) fn unseen_triggers_finding(&self) -> Option<Finding> {
+        let grant = self.missing_trigger_grant.as_ref()?;
+        let text = "the user lacks the privilege TRIGGER, so jetsink cannot see whether the copy has triggers, \
+            which would make it differ from its source";
+        Some(Finding {
+            remedy: format!("in the copy, run: {grant}"),
+            ..Finding::info(Code::TriggersUnseen, text)
         })
     }
 }

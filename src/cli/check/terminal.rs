@@ -6,7 +6,7 @@ use crate::config::Settings;
 use crate::diagnostics::{Code, Finding, Level};
 
 /// Findings for information that often mean a mistake, or that a part was not checked.
-const WORTH_A_LOOK: [Code; 14] = [
+const WORTH_A_LOOK: [Code; 15] = [
     Code::DeadLetterNotConfigured,
     Code::DurableToBeChanged,
     Code::DurableUnwatched,
@@ -21,6 +21,7 @@ const WORTH_A_LOOK: [Code; 14] = [
     Code::SinkDown,
     Code::SubjectUnencrypted,
     Code::SubjectUnmasked,
+    Code::TriggersUnseen,
 ];
 
 /// The terminal of standard output.

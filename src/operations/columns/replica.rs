@@ -68,7 +68,7 @@ pub(super) fn differences(
         listed(&unreadable).map(|names| format!(
             "jetsink cannot replicate {names} of table {name}, so each row with a value there becomes a \
              dead letter; leave such fields out with remove in the transform \
-             (docs/guides/replica.md#types-that-differ)"
+             (docs/reference/replica.md#types-that-differ)"
         )),
     ];
     notes.into_iter().flatten().collect()

@@ -2,7 +2,9 @@
 
 use crate::sinks::kit::table::Dependence::{Certain, Indexed, Named};
 use crate::sinks::kit::table::{RetypedColumn, literal};
-use crate::sinks::table_features::TableFeature::{Name, Reference, Unavoidable, View};
+use crate::sinks::table_features::TableFeature::{
+    Invisible, Name, Reference, Unavoidable, Vector, View,
+};
 
 pub(super) fn select_cascades(parent: &str) -> String {
     format!(
@@ -37,9 +39,14 @@ pub(super) fn select_features(name: &str) -> String {
     let tables = format!(
         "FROM information_schema.tables WHERE table_schema = {schema} AND table_name = {table}"
     );
+    let columns = format!(
+        "column_name FROM information_schema.columns WHERE table_schema = {schema} AND table_name = {table}"
+    );
     format!(
         "SELECT '{Name}', CONCAT(table_schema, '.', table_name) {tables}; \
          SELECT '{View}' {tables} AND table_type = 'VIEW'; \
+         SELECT '{Invisible}', {columns} AND extra LIKE '%INVISIBLE%' ORDER BY ordinal_position; \
+         SELECT '{Vector}', {columns} AND data_type = 'vector' ORDER BY ordinal_position; \
          SELECT '{Reference}', CONCAT(unique_constraint_schema, '.', referenced_table_name) \
            FROM information_schema.referential_constraints WHERE constraint_schema = {schema} AND table_name = {table}; \
          SELECT '{Unavoidable}', trigger_name, CONCAT('DROP TRIGGER ', {}, '.', {}, ';') FROM information_schema.triggers \
@@ -85,7 +92,7 @@ fn cascades_from(parent: &str) -> String {
 }
 
 /// Returns both parts of a table's name as SQL values.
-fn schema_and_table(name: &str) -> (String, String) {
+pub(super) fn schema_and_table(name: &str) -> (String, String) {
     match name.split_once('.') {
         Some((schema, table)) => (literal(schema), literal(table)),
         None => ("DATABASE()".to_owned(), literal(name)),
@@ -93,6 +100,6 @@ fn schema_and_table(name: &str) -> (String, String) {
 }
 
 /// Returns the SQL that puts the value of this column in backticks.
-fn quoted(column: &str) -> String {
+pub(super) fn quoted(column: &str) -> String {
     format!("CONCAT('`', REPLACE({column}, '`', '``'), '`')")
 }

@@ -11,6 +11,7 @@ mod connection_limits;
 mod counter;
 mod dialect;
 mod error;
+mod grants;
 mod insert;
 mod ledger;
 mod literal;

@@ -118,7 +118,7 @@ pub(in crate::sinks) const fn is_in_word(byte: u8) -> bool {
 }
 
 /// Returns the name within the quotes of a token. `None` if the token is no quoted name.
-pub(super) fn quoted_name(token: &str) -> Option<String> {
+pub(in crate::sinks) fn quoted_name(token: &str) -> Option<String> {
     let within = |(open, close): (&str, &str)| {
         let name = token.strip_prefix(open)?.strip_suffix(close)?;
         Some(name.replace(&close.repeat(2), close))

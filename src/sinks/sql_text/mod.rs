@@ -18,5 +18,5 @@ mod statement;
 
 pub(crate) use self::defaults::{calls_function, with_column_values};
 pub(crate) use self::grammar::Grammar;
-pub(in crate::sinks) use self::grammar::{SqlToken, UnterminatedToken, is_in_word};
+pub(in crate::sinks) use self::grammar::{SqlToken, UnterminatedToken, is_in_word, quoted_name};
 pub(crate) use self::statement::WrittenStatement;

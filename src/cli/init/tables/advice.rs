@@ -1,7 +1,8 @@
-//! Names the triggers and constraints that can make the copy of a table differ from its source.
+//! Names the triggers, constraints and columns that can make the copy of a table differ from its source.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::base::text::on_one_line;
 use crate::cli::init::directory::report;
 use crate::config::Settings;
 use crate::diagnostics::Finding;
@@ -19,6 +20,7 @@ pub(super) async fn report_differences(
     is_replica: bool,
 ) -> Result<(), ReadBackError> {
     let mut warnings = Vec::new();
+    let mut cascades = Vec::new();
     for table in copies {
         let triggers = table.features.unavoidable_trigger_warning(&table.name);
         warnings.extend(triggers.map(|finding| finding.text()));
@@ -27,15 +29,21 @@ pub(super) async fn report_differences(
             warnings.extend(findings.iter().map(Finding::text));
         }
         if table.origin.is_mysql {
-            for key in catalog.cascades(&table.name).await? {
-                warnings.push(format!(
-                    "a MySQL source does not publish what a delete in table {} cascades to table {}; \
-                     its application must change those rows itself",
-                    table.name, key.child
-                ));
-            }
+            let keys = catalog.cascades(&table.name).await?;
+            cascades.extend(
+                keys.iter()
+                    .map(|key| format!("{} to {}", table.name, key.child)),
+            );
         }
     }
+    if !cascades.is_empty() {
+        warnings.push(format!(
+            "MariaDB, MySQL before 9.6, and MySQL with innodb_native_foreign_keys do not publish what a delete \
+             cascades to another table. With such a source, the application must change those rows itself: {}",
+            cascades.join(", ")
+        ));
+    }
+    warnings.extend(mysql_column_warnings(copies));
     let recommends_replica = !is_replica && !copies.is_empty();
     if recommends_replica {
         warnings.extend(warnings_without_replica(copies));
@@ -46,7 +54,39 @@ pub(super) async fn report_differences(
     if recommends_replica {
         report(USE_REPLICA);
     }
+    let unseen = copies
+        .iter()
+        .find_map(|table| table.features.unseen_triggers_finding());
+    if let Some(finding) = unseen.filter(|_| is_replica) {
+        report(&format!("Note: {}", finding.text()));
+    }
     Ok(())
+}
+
+/// Returns a warning for each kind of MySQL's columns whose values do not always arrive.
+fn mysql_column_warnings(copies: &[SubjectTable]) -> Vec<String> {
+    let listed = |columns_of: fn(&SubjectTable) -> &[String]| {
+        let of_table = |table: &SubjectTable| {
+            let columns = columns_of(table).iter();
+            Vec::from_iter(columns.map(|column| format!("{}.{column}", table.name)))
+        };
+        let names: Vec<_> = copies.iter().flat_map(of_table).collect();
+        (!names.is_empty()).then(|| on_one_line(&names.join(", ")))
+    };
+    let warnings = [
+        listed(|table| &table.origin.mysql_floats).map(|names| format!(
+            "a snapshot keeps only six digits of a FLOAT, so 1234567.9 arrives as 1234570. If the digits matter, make \
+             these columns DOUBLE in the copy and then in the source, and reload their tables: {names}"
+        )),
+        listed(|table| &table.features.invisible_columns).map(|names| format!(
+            "a reload sets invisible columns to NULL, unless Debezium has a column.exclude.list: {names}"
+        )),
+        listed(|table| &table.features.vector_columns).map(|names| format!(
+            "jetsink cannot write MySQL's type vector, so a pipeline waits at its first value. Leave these fields \
+             out with remove in the transform: {names}"
+        )),
+    ];
+    warnings.into_iter().flatten().collect()
 }
 
 /// Warns that these new pipelines of a replica skip events, which can be the only source of rows.

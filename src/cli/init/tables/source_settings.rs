@@ -6,12 +6,23 @@ use crate::cli::output;
 use crate::operations::subject_tables::SubjectTable;
 
 const ALL_SOURCES: &str = "\
-The copy equals its source only if Debezium Server has these settings (docs/guides/replica.md):
+The copy equals its source only if Debezium Server has these settings (docs/guides/replica.md). If it has
+debezium.transforms already, append keys to that list.
   debezium.format.value.replace.null.with.default=false
   debezium.source.skipped.operations=none
+  debezium.transforms=keys
+  debezium.transforms.keys.type=org.apache.kafka.connect.transforms.DropHeaders
+  debezium.transforms.keys.headers=__debezium.newkey,__debezium.oldkey
 ";
-const MYSQL: &str = "  debezium.source.bigint.unsigned.handling.mode=precise\n";
+const MYSQL: &str = "  debezium.source.bigint.unsigned.handling.mode=precise
+  debezium.source.driver.connectionTimeZone=UTC
+  debezium.source.driver.forceConnectionTimeZoneToSession=true
+  debezium.source.column.exclude.list=none
+Leave the last line out if Debezium has a list of columns already. In a MySQL source, binlog_row_value_options
+must be empty.
+";
 const POSTGRES: &str = "  debezium.source.interval.handling.mode=string
+  debezium.source.driver.stringtype=unspecified
 In the source, run ALTER TABLE ... REPLICA IDENTITY FULL for each table with values above 2 kB. Otherwise an
 update omits such a value: vectors and most arrays then become NULL in the copy, and a reload can miss rows.
 ";

@@ -11,7 +11,7 @@ use super::dialect::Flavor;
 use super::error::{Classifier, Failure, NO_SUCH_TABLE, Verdict, code_of, is_denied};
 use super::schema::{Schema, definition};
 use super::session::{STATEMENT_BYTES, set_lock_timeout};
-use super::{MysqlSettings, time_zone};
+use super::{MysqlSettings, grants, time_zone};
 use crate::disposition::Fault;
 use crate::sinks::kit::table::ledger::{
     Execution, FailureCause, LEDGER_LOCK_TIMEOUT, LedgerConnection, SavepointFailure, Statement,
@@ -236,6 +236,14 @@ impl LedgerConnection for MysqlLedger {
         }
         description.table = Some(schema.table);
         Ok(description)
+    }
+
+    async fn missing_trigger_grant(&mut self, name: &str) -> Option<String> {
+        match self.connection.flavor {
+            Flavor::Mysql => grants::missing_trigger_grant(&mut self.connection, name).await,
+            // MariaDB shows a table's triggers to each user who may write to the table.
+            Flavor::Mariadb => None,
+        }
     }
 
     async fn table_version(&mut self, name: &str) -> Result<String, SqlFailure> {

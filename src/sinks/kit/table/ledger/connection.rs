@@ -186,6 +186,11 @@ pub(in crate::sinks) trait LedgerConnection: Send + Sync + 'static {
         layout: &TableLayout,
     ) -> Result<TableDescription, SqlFailure>;
 
+    /// Returns the `GRANT` that the user needs in order to see the triggers of a table, if any.
+    async fn missing_trigger_grant(&mut self, _name: &str) -> Option<String> {
+        None
+    }
+
     /// Returns a text that changes whenever a column of the table, or its row-level security,
     /// changes.
     async fn table_version(&mut self, name: &str) -> Result<String, SqlFailure>;

@@ -243,9 +243,11 @@ impl LedgerSession {
         let name = &context.settings.table().table;
         let sql = (context.dialect.select_features)(name);
         let rows = self.connection.query(&sql).await?;
-        let features = TableFeatures::from_rows(rows);
+        let mut features = TableFeatures::from_rows(rows);
+        features.missing_trigger_grant = self.connection.missing_trigger_grant(name).await;
         self.findings
             .extend(features.unavoidable_trigger_warning(name));
+        self.findings.extend(features.unseen_triggers_finding());
         self.findings.extend(features.identity_findings(name));
         let checked = if context.layout.follows_source {
             features.check_stores_rows(name)

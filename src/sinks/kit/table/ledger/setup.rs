@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::connection::{ConnectionPurpose, TextRows};
+use super::connection::ConnectionPurpose;
 use super::database::Ledger;
 use super::merge_table::MERGE_SUFFIX;
 use super::plan::TransactionPlan;
@@ -72,9 +72,10 @@ impl LedgerSetup {
 
     /// Returns the foreign keys by which a delete in this table deletes or changes other rows.
     pub(in crate::sinks) async fn cascades(self, table: &str) -> Result<Vec<CascadingKey>, Fault> {
-        let rows = self
-            .query_catalog(&(self.dialect.select_cascade_removals)(table))
-            .await?;
+        let mut session = self.open_for_catalog().await?;
+        let sql = (self.dialect.select_cascade_removals)(table);
+        let rows = session.select(&sql).await?;
+        session.connection.close().await;
         let keys = rows.into_iter().map(|row| {
             let mut values = row.into_iter();
             CascadingKey {
@@ -86,10 +87,12 @@ impl LedgerSetup {
     }
 
     pub(in crate::sinks) async fn features(self, table: &str) -> Result<TableFeatures, Fault> {
-        let rows = self
-            .query_catalog(&(self.dialect.select_features)(table))
-            .await?;
-        Ok(TableFeatures::from_rows(rows))
+        let mut session = self.open_for_catalog().await?;
+        let sql = (self.dialect.select_features)(table);
+        let mut features = TableFeatures::from_rows(session.select(&sql).await?);
+        features.missing_trigger_grant = session.connection.missing_trigger_grant(table).await;
+        session.connection.close().await;
+        Ok(features)
     }
 
     /// Creates the ledger if necessary, and opens the sink.
@@ -119,13 +122,9 @@ impl LedgerSetup {
         )))
     }
 
-    /// Runs a query on a connection of its own.
-    async fn query_catalog(&self, sql: &str) -> Result<TextRows, Fault> {
+    async fn open_for_catalog(&self) -> Result<LedgerSession, Fault> {
         let connection = self.settings.open_ledger(ConnectionPurpose::Check).await?;
-        let mut session = LedgerSession::new(connection);
-        let rows = session.select(sql).await?;
-        session.connection.close().await;
-        Ok(rows)
+        Ok(LedgerSession::new(connection))
     }
 }
 

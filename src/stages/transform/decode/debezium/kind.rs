@@ -54,6 +54,8 @@ pub(crate) struct DebeziumOrigin {
     pub(crate) schema: Option<String>,
     /// The source is MySQL or MariaDB.
     pub(crate) is_mysql: bool,
+    /// The columns of such a source whose type is `FLOAT` without a scale.
+    pub(crate) mysql_floats: Vec<String>,
     pub(crate) is_snapshot: bool,
     /// `ExtractNewRecordState` has replaced the event by its row and [`Self::DELETED_FIELD`].
     pub(crate) is_flattened: bool,
@@ -64,16 +66,38 @@ impl DebeziumOrigin {
 
     /// Returns `None` for a tombstone, and for any other body that is not a JSON object.
     pub(crate) fn of(body: &[u8]) -> Option<Self> {
-        let (_, event) = without_schema(json::strict(body)?);
+        let message = json::strict(body)?;
+        let (_, event) = without_schema(message);
         let [operation, source, deleted] = members(event, ["op", "source", Self::DELETED_FIELD]);
         let [schema, connector] = members(source.unwrap_or("{}"), ["schema", "connector"]);
+        let is_mysql = matches!(connector, Some("\"mysql\"" | "\"mariadb\""));
         event.starts_with('{').then(|| Self {
             schema: schema.and_then(json::string).map(String::from),
-            is_mysql: matches!(connector, Some("\"mysql\"" | "\"mariadb\"")),
+            is_mysql,
+            mysql_floats: float_fields(message)
+                .filter(|_| is_mysql)
+                .unwrap_or_default(),
             is_snapshot: operation == Some("\"r\""),
             is_flattened: deleted.is_some(),
         })
     }
+}
+
+/// Returns the fields of the row that the message's schema declares as floats of 32 bits.
+fn float_fields(message: &str) -> Option<Vec<String>> {
+    let fields_of = |schema| json::items(json::field(schema, "fields")?);
+    let has = |field: &str, key, text| {
+        json::field(field, key)
+            .and_then(json::string)
+            .is_some_and(|own| own == text)
+    };
+    let parts = fields_of(json::field(message, "schema")?)?;
+    let row = parts.into_iter().find(|part| has(part, "field", "after"))?;
+    let floats = fields_of(row)?
+        .into_iter()
+        .filter(|field| has(field, "type", "float"));
+    let names = floats.filter_map(|field| json::string(json::field(field, "field")?));
+    Some(names.map(String::from).collect())
 }
 
 /// Returns whether the message has the schema of its event, and the event.
