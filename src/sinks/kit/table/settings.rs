@@ -114,7 +114,7 @@ struct TableKeys {
     apply_pruned: bool,
     /// With `ledger` and `key`: the table is a copy of another, so jetsink's writes check no foreign
     /// key and, except in MySQL, fire no trigger. `delivery.strict` is then on by default.
-    /// See docs/guides/replica.md#triggers-and-foreign-keys.
+    /// See docs/reference/replica.md#triggers-and-foreign-keys.
     replica: bool,
     /// With `replica`: each top-level field goes into the table's column of its name, and the
     /// pipeline waits if the table has no such column. `columns` then needs only the key. Debezium's

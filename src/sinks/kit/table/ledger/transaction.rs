@@ -204,7 +204,8 @@ impl LedgerSession {
         if !newer.is_empty() {
             message.bound = Err(Misfit::Refused(Refusal::by_sink(
                 "the source table was truncated, but jetsink has applied newer messages already, whose \
-                 rows must stay; reload the table, see docs/guides/replica.md#reloading-a-table",
+                 rows must stay; reload the table, and then remove its surplus rows with a new TRUNCATE and a \
+                 second snapshot, see docs/guides/replica.md#reloading-a-table",
             )));
         }
         Ok(())

@@ -56,7 +56,7 @@ pub(crate) enum EventError {
     #[error(
         "the source table was truncated, and jetsink cannot tell which rows to delete; remove the \
          rows that the source no longer has. A replica with follow_source does that itself, if its \
-         durable has one subject and no partitions; see docs/guides/replica.md#truncate"
+         durable has one subject and no partitions; see docs/reference/replica.md#truncate"
     )]
     Truncated,
     #[error(

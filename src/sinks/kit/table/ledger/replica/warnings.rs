@@ -81,7 +81,7 @@ impl ReplicaWarnings {
                 "table {} loses the values of {}, which no column reads. Message {} is the first such \
                  event since jetsink started, so earlier ones can exist. To keep the values, migrate the table and set \
                  follow_source = true; to get the lost values back, delete the entries of ledger {} from the \
-                 first such event on, and repair from there (docs/guides/replica.md#a-replica-with-listed-columns)",
+                 first such event on, and repair from there (docs/reference/replica.md#a-replica-with-listed-columns)",
                 table.name,
                 named(
                     "the field",
@@ -122,7 +122,8 @@ pub(in crate::sinks::kit::table::ledger) fn warn_of_own_defaults(
 ) {
     let detail = format!(
         "table {} has got {} with a default that is not constant, so its earlier rows have other values \
-         there than in the source. To correct them, reload the table (docs/guides/replica.md#reloading-a-table)",
+         there than in the source. To correct them, reload the table: check it, ask Debezium for a snapshot, and \
+         compare the copy (docs/guides/replica.md#reloading-a-table)",
         table.name,
         named("the column", columns)
     );
@@ -135,7 +136,8 @@ pub(in crate::sinks::kit::table::ledger) fn warn_of_own_defaults(
 fn warn_of_snapshot(context: &LedgerContext, table: &TargetTable, sequence: u64) {
     let detail = format!(
         "table {} gets a second snapshot, at message {sequence}: rows that the source has deleted \
-         while Debezium missed its changes remain in the copy. To remove them, reload the table \
+         while Debezium missed its changes remain in the copy. Compare the copy with its source. If they differ, reload the \
+         table, and then remove its surplus rows with a TRUNCATE and a further snapshot \
          (docs/guides/replica.md#reloading-a-table)",
         table.name
     );
