@@ -176,7 +176,7 @@ test_nightly() {
 # which reads versitygw's directory.
 test_servers() {
     local status=0
-    tests/tools.sh "${install[@]}" debezium-server elasticsearch weed prometheus alertmanager || return
+    tests/tools.sh "${install[@]}" debezium-server mysqld mysql mysqldump elasticsearch weed prometheus alertmanager || return
     run_programs integration nightly:: --skip observability:: || status=1
     # The load of other tests would delay the scrapes.
     run_programs integration observability::nightly:: || status=1

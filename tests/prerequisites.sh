@@ -75,7 +75,7 @@ check() {
         nats | versitygw | nfpm)
             [ -e "$tools/$1" ] || have "$1" || need "Go 1.26 or newer" "" at_least 1.26 go version
             ;;
-        helm | kubectl | mysqld | cargo-deny | actionlint | weed)
+        helm | kubectl | mysqld | mysql | mysqldump | cargo-deny | actionlint | weed)
             [ -e "$tools/$1" ] || have "$1" || need "micromamba, or $1 on PATH" "" have micromamba
             ;;
         mosquitto | nginx | postgresql | pgbouncer | mariadb | faketime | promtool | prometheus | alertmanager)

@@ -9,7 +9,7 @@
 #   tests/run.sh STAGE… [--built]    stages of the full suite: tools manifests release build doctests timing jvm ordinary;
 #                                    with --built, they run the programs of the last build
 #   tests/run.sh nightly             scenarios of the full suite with more seeds, and then `servers` and `features`
-#   tests/run.sh servers             the tests at Debezium, Elasticsearch, SeaweedFS and Prometheus
+#   tests/run.sh servers             the tests at Debezium, MySQL, Elasticsearch, SeaweedFS and Prometheus
 #   tests/run.sh features            checks that each feature compiles alone
 set -euo pipefail
 

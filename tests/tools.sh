@@ -7,7 +7,7 @@
 #                                  pgbouncer clickhouse opensearch versitygw moto azurite duckdb faketime rotel promtool strace chromium
 #                                  cargo-deny systemd-nspawn nfpm cargo-cyclonedx rpm runc kubectl helm kubernetes-validate
 #                                  shellcheck ruff mypy actionlint buildah docker-registry gh
-#                                  mariadb mysqld kafka kafka-build iceberg-catalog iceberg-readers spark
+#                                  mariadb mysqld mysql mysqldump kafka kafka-build iceberg-catalog iceberg-readers spark
 #                                  debezium-server elasticsearch weed prometheus alertmanager
 #
 # A program on PATH is used if its version suits the tests (see `from_path`). Any other comes from
@@ -22,6 +22,7 @@
 # pgbouncer         a pooler for PostgreSQL, the same way
 # mariadb           Debian's database server, the same way
 # mysqld            MySQL 9.6.0, from conda-forge; the tests use it instead of MariaDB with JETSINK_MYSQL=mysql
+# mysql, mysqldump  its clients, the same way; only the stage `nightly` uses them
 # clickhouse        its engine (530 MB), from the Python package chdb-core, pinned by hash; target/tools/clickhouse runs a
 #                   Python program that uses it
 # opensearch        2.19.6, its jars from Maven Central (45 MB); needs mvn and a JDK 17 or newer
@@ -743,6 +744,7 @@ bring() {
         postgresql) [ -x "$tools/$1" ] || bring_postgresql ;;
         mariadb) [ -x "$tools/$1" ] || bring_mariadb ;;
         mysqld) [ -x "$tools/$1" ] || bring_from_conda mysqld mysql-server 9.6.0 ;;
+        mysql | mysqldump) [ -x "$tools/$1" ] || bring_from_conda "$1" mysql-client 9.6.0 ;;
         versitygw) [ -x "$tools/$1" ] || bring_versitygw ;;
         moto) [ -x "$tools/$1" ] || bring_moto ;;
         azurite) [ -x "$tools/$1" ] || bring_azurite ;;

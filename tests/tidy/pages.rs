@@ -141,3 +141,22 @@ fn decisions_are_numbered_without_gaps() {
     let expected = (1..=u32::try_from(numbers.len()).unwrap()).collect::<Vec<_>>();
     assert_eq!(numbers, expected, "the numbers of the decisions in adr/");
 }
+
+#[test]
+fn the_replica_guide_keeps_the_anchors_that_released_programs_print() {
+    for part in [
+        "a-later-copy",
+        "a-replica-with-listed-columns",
+        "long-values",
+        "migrations",
+        "reloading-a-table",
+        "triggers-and-foreign-keys",
+        "truncate",
+        "types-that-differ",
+    ] {
+        assert!(
+            leads_somewhere(Path::new("docs/guides/replica.md"), part),
+            "{part}"
+        );
+    }
+}

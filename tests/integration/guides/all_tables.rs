@@ -60,7 +60,7 @@ impl Replica {
     pub(super) fn recipe(&self) -> String {
         let recipe = self.section("Make the copy");
         self.database
-            .backfill_script(blocks(&recipe, "sh")[1], SHOWN_DATABASE)
+            .backfill_script(blocks(&recipe, "sh")[2], SHOWN_DATABASE)
     }
 
     pub(super) async fn run_without_replica(&self) -> CommandOutput {

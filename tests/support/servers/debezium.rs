@@ -10,20 +10,39 @@ use crate::support::{clean_command, tool};
 /// A Debezium Server that runs until it is dropped.
 pub(crate) struct Debezium {
     directory: TempDir,
-    child: Child,
+    variables: &'static [(&'static str, &'static str)],
+    child: Option<Child>,
 }
 
 impl Debezium {
     /// Starts a server with this `config/application.properties` and these environment variables.
-    pub(crate) fn start(properties: &str, variables: &[(&str, &str)]) -> Self {
-        let directory = tempfile::tempdir().unwrap();
-        let config = directory.path().join("config");
-        fs::create_dir(&config).unwrap();
-        fs::write(config.join("application.properties"), properties).unwrap();
-        let log = File::create(directory.path().join("log")).unwrap();
+    pub(crate) fn start(
+        properties: &str,
+        variables: &'static [(&'static str, &'static str)],
+    ) -> Self {
+        let mut server = Self {
+            directory: tempfile::tempdir().unwrap(),
+            variables,
+            child: None,
+        };
+        fs::create_dir(server.directory.path().join("config")).unwrap();
+        server.restart(properties);
+        server
+    }
+
+    /// Kills the server if it runs, and starts it with these properties.
+    pub(crate) fn restart(&mut self, properties: &str) {
+        self.kill();
+        let directory = self.directory.path();
+        fs::write(directory.join("config/application.properties"), properties).unwrap();
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(directory.join("log"))
+            .unwrap();
         let child = clean_command(tool("debezium-server"))
-            .current_dir(&directory)
-            .envs(variables.iter().copied())
+            .current_dir(directory)
+            .envs(self.variables.iter().copied())
             // By default, the health endpoint listens on port 8080 of every interface.
             .env("QUARKUS_HTTP_HOST", "127.0.0.1")
             .env("QUARKUS_HTTP_PORT", "0")
@@ -34,17 +53,28 @@ impl Debezium {
             .stderr(log)
             .spawn()
             .unwrap();
-        Self { directory, child }
+        self.child = Some(child);
+    }
+
+    /// The text of a file in the server's directory, such as `log`. Empty if there is no such file.
+    pub(crate) fn file(&self, name: &str) -> String {
+        let bytes = fs::read(self.directory.path().join(name)).unwrap_or_default();
+        String::from_utf8_lossy(&bytes).into_owned()
+    }
+
+    fn kill(&mut self) {
+        if let Some(mut child) = self.child.take() {
+            child.kill().unwrap();
+            child.wait().unwrap();
+        }
     }
 }
 
 impl Drop for Debezium {
     fn drop(&mut self) {
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
+        self.kill();
         if std::thread::panicking() {
-            let log = fs::read_to_string(self.directory.path().join("log")).unwrap_or_default();
-            eprintln!("--- Debezium's log ---\n{log}");
+            eprintln!("--- Debezium's log ---\n{}", self.file("log"));
         }
     }
 }

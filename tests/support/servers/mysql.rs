@@ -17,6 +17,10 @@ const PASSWORD: &str = "of-the-tests";
 /// One server, on a loopback port that it keeps over restarts.
 #[derive(Debug)]
 pub(crate) struct Mysql {
+    /// The name of the tool: `mariadb` or `mysqld`.
+    program: &'static str,
+    /// The value of `TZ`.
+    zone: Option<&'static str>,
     directory: TempDir,
     port: u16,
     options: Vec<String>,
@@ -28,13 +32,26 @@ impl Mysql {
 
     /// Creates a new server and starts it.
     pub(crate) async fn start() -> Self {
+        let program = if Self::is_mariadb() {
+            "mariadb"
+        } else {
+            "mysqld"
+        };
+        Self::start_program(program, None).await
+    }
+
+    /// As [`start`](Self::start), with this tool whatever `JETSINK_MYSQL` says, and in this time zone.
+    pub(crate) async fn start_program(program: &'static str, zone: Option<&'static str>) -> Self {
         let mut server = Self {
+            program,
+            zone,
             directory: tempfile::tempdir().unwrap(),
             port: free_port(),
             options: Vec::new(),
             child: None,
         };
-        let initialize = |directory: &Path| Self::command(directory, &["--initialize-insecure"]);
+        let initialize =
+            |directory: &Path| Self::command(program, directory, &["--initialize-insecure"]);
         create_data(server.directory.path(), initialize).await;
         server.restart().await;
         let set_up = format!(
@@ -61,15 +78,16 @@ impl Mysql {
             .append(true)
             .open(self.path("log"))
             .unwrap();
-        let mut command = Self::command(self.directory.path(), &[]);
+        let mut command = Self::command(self.program, self.directory.path(), &[]);
         command
+            .envs(self.zone.map(|zone| ("TZ", zone)))
             .stdout(log.try_clone().unwrap())
             .stderr(log)
             .arg("--bind-address=127.0.0.1")
             .arg(format!("--port={}", self.port))
             .arg(format!("--socket={}", self.socket().display()))
             .args(&self.options);
-        if !Self::is_mariadb() {
+        if self.program == "mysqld" {
             command.args(["--mysqlx=OFF", "--performance-schema=OFF"]);
         }
         self.child = Some(command.spawn().unwrap());
@@ -88,12 +106,7 @@ impl Mysql {
         self.restart().await;
     }
 
-    fn command(directory: &Path, first: &[&str]) -> Command {
-        let program = if Self::is_mariadb() {
-            "mariadb"
-        } else {
-            "mysqld"
-        };
+    fn command(program: &str, directory: &Path, first: &[&str]) -> Command {
         let mut command = clean_command(tool(program));
         command
             .arg("--no-defaults")
@@ -107,7 +120,7 @@ impl Mysql {
                     .then_some("--user=root"),
             )
             .args(["--innodb-buffer-pool-size=64M", "--innodb-use-native-aio=0"])
-            .args(Self::is_mariadb().then_some("--innodb-log-file-size=32M"))
+            .args((program == "mariadb").then_some("--innodb-log-file-size=32M"))
             .stdin(Stdio::null());
         command
     }

@@ -14,7 +14,7 @@ const CACHE: &str = env!("CARGO_TARGET_TMPDIR");
 
 /// Creates `directory/data` as the command `initialize(directory)` would. The command runs again
 /// only if its arguments or its program have changed.
-pub(super) async fn create_data(directory: &Path, initialize: fn(&Path) -> Command) {
+pub(super) async fn create_data(directory: &Path, initialize: impl Fn(&Path) -> Command) {
     static INITIALIZING: Mutex<()> = Mutex::const_new(());
     let command = initialize(Path::new(""));
     let program = fs::metadata(command.get_program()).unwrap();

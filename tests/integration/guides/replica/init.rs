@@ -3,6 +3,8 @@
 use serde_json::json;
 
 use super::Replica;
+use crate::guides::blocks;
+use crate::guides::examples::guide;
 use crate::guides::table_recipes::database::Database;
 use crate::servers::Postgres;
 use crate::support::shell::assert_ended;
@@ -16,6 +18,23 @@ impl Replica {
         self.sql(line.expect(&ran.err).rsplit(": ").next().unwrap())
             .await;
     }
+}
+
+/// Asserts that `init` has printed the last paragraph of the guide's common settings and of those for
+/// this source, and no other setting.
+pub(super) fn assert_prints_settings(ran: &CommandOutput, heading: &str) {
+    let page = guide("replica");
+    let (_, of_source) = page.split_once(&format!("### {heading}")).unwrap();
+    let settings = [page.as_str(), of_source]
+        .map(|text| blocks(text, "properties")[0].rsplit("\n\n").next().unwrap());
+    let printed = ran
+        .err
+        .lines()
+        .filter(|line| line.starts_with("  debezium."));
+    assert_eq!(
+        printed.map(str::trim).collect::<Vec<_>>().join("\n"),
+        settings.join("\n")
+    );
 }
 
 #[tokio::test]
@@ -214,10 +233,10 @@ async fn ordinary_schemas_need_no_edit() {
         "Wrote 2 pipelines",
         "no table twice with a primary key",
         "ALTER TABLE \"public\".\"codes\" REPLICA IDENTITY",
-        "skipped.operations=none",
     ] {
         assert_ended(&ran, 0, words);
     }
+    assert_prints_settings(&ran, "A PostgreSQL source");
     assert_eq!(replica.sql("TABLE codes").await, ["a|new"]);
     assert_eq!(replica.sql("TABLE logs").await, ["1|7|stderr|noon"]);
     let check = replica

@@ -4,6 +4,7 @@ use serde_json::json;
 
 use super::Replica;
 use crate::guides::blocks;
+use crate::guides::examples::guide;
 use crate::guides::table_recipes::database::Database;
 
 const LISTED: &str = "\nname = \"payload.name\"";
@@ -39,8 +40,7 @@ async fn a_lost_field_gets_one_warning_and_the_recipe_restores_its_values() {
         text.replace("follow_source = false", "follow_source = true")
             .replace(LISTED, "")
     });
-    let recipe = replica
-        .section("A replica with listed columns")
+    let recipe = guide("../reference/replica#A replica with listed columns")
         .replace("jetsink_customers_a0d2c1cf", &replica.ledger().await)
         .replace("customers", "users")
         .replace("1017", "3");

@@ -4,9 +4,9 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::Replica;
+use super::reload_steps::checksums;
 use crate::guides::all_tables::SHOWN_DATABASE;
 use crate::guides::blocks;
-use crate::guides::examples::guide;
 use crate::guides::table_recipes::database::Database;
 use crate::servers::Postgres;
 use crate::support::shell::assert_ended;
@@ -214,8 +214,10 @@ async fn the_check_before_a_reload_names_each_obstacle_and_a_slot_is_limited_in_
              INSERT INTO customers (body) VALUES (repeat('a', 3000))",
         )
         .await;
-    let reload = replica.section("Reloading a table");
-    let problems = replica.sql(blocks(&reload, "sql")[0]).await;
+    let problems = replica
+        .reload_steps("public.customers")
+        .check(&replica.database)
+        .await;
     assert_eq!(problems.len(), 6, "{problems:?}");
 
     replica
@@ -241,12 +243,53 @@ async fn the_checksum_ignores_trailing_zeros_but_no_sign_in_postgres() {
     database
         .sql("CREATE TABLE accounts (j int, t numeric); INSERT INTO accounts VALUES (-1, 1.500)")
         .await;
-    let section = guide("replica#Comparing the copy");
-    let query = blocks(&section, "sql")[0];
-    let original = database.sql(query).await;
+    let original = checksums(&database).await;
     for (values, is_equal) in [("-1, 1.5", true), ("-1, -1.5", false), ("1, -1.5", false)] {
         let change = format!("UPDATE accounts SET (j, t) = ({values})");
         database.sql(&change).await;
-        assert_eq!(database.sql(query).await == original, is_equal, "{values}");
+        assert_eq!(checksums(&database).await == original, is_equal, "{values}");
     }
+}
+
+#[tokio::test]
+async fn the_checksum_sees_the_same_change_in_two_distant_columns_in_postgres() {
+    let database = Database::Postgres(Postgres::start().await);
+    let columns: Vec<_> = (10..30)
+        .map(|number| format!("c{number} int DEFAULT 1"))
+        .collect();
+    let table = format!(
+        "CREATE TABLE wide ({}); INSERT INTO wide DEFAULT VALUES",
+        columns.join(", ")
+    );
+    database.sql(&table).await;
+    let original = checksums(&database).await;
+    database.sql("UPDATE wide SET c10 = 2, c26 = 2").await;
+    assert_ne!(checksums(&database).await, original);
+}
+
+#[tokio::test]
+async fn the_count_before_a_truncate_includes_dead_letters_and_leaves_out_deletes() {
+    let replica = Replica::of_users(Database::sqlite(), "name text UNIQUE").await;
+    let steps = replica.reload_steps("public.users");
+    let sequence = steps.next_sequence().await;
+    // The source has the rows 2 to 4, and row 2 has taken the name of the surplus row 1.
+    for (operation, id, name) in [
+        ("r", 2, "Ada"),
+        ("r", 3, "Bo"),
+        ("d", 5, "Eve"),
+        ("c", 4, "Cy"),
+    ] {
+        let side = if operation == "d" { "before" } else { "after" };
+        let event = json!({ "op": operation, side: { "id": id, "name": name }, "source": { "snapshot": "incremental" } });
+        let message = json!({ "schema": null, "payload": event });
+        replica
+            .shell
+            .client
+            .publish("shop.public.users", message.to_string())
+            .await;
+    }
+    replica.backfill().await.assert_success();
+    assert_eq!(replica.users().await, ["1|Ada", "3|Bo", "4|Cy"]);
+    assert_eq!(steps.rows_since(sequence).await, 3);
+    assert_eq!(steps.rows_since(sequence + 2).await, 1);
 }

@@ -3,7 +3,6 @@
 use serde_json::json;
 
 use super::Replica;
-use crate::guides::blocks;
 use crate::guides::table_recipes::database::Database;
 use crate::servers::Postgres;
 
@@ -11,13 +10,7 @@ const FILE: &str = "-c pipelines/shop.public.users.toml";
 
 impl Replica {
     async fn truncate(&self) {
-        let section = self
-            .section("Reloading a table")
-            .replace("customers", "users");
-        self.shell
-            .run(blocks(&section, "sh")[0])
-            .await
-            .assert_success();
+        self.reload_steps("public.users").truncate().await;
     }
 
     async fn snapshot_row(&self, id: u32, kind: &str) {
@@ -32,7 +25,9 @@ impl Replica {
         let log = self.backfill().await.assert_success().err;
         let warnings = log.lines().filter(|line| line.contains("WARN"));
         warnings
-            .filter(|line| line.contains("second snapshot"))
+            .filter(|line| {
+                line.contains("second snapshot") && line.contains("remove its surplus rows")
+            })
             .count()
     }
 }
@@ -99,7 +94,9 @@ async fn a_truncate_stays_a_dead_letter_without_the_setting_and_behind_a_newer_e
         ))
         .await;
     assert!(
-        redrive.combined().contains("newer"),
+        redrive
+            .combined()
+            .contains("a new TRUNCATE and a second snapshot"),
         "{}",
         redrive.combined()
     );

@@ -1,10 +1,11 @@
 //! Debezium Server runs with the guide's configuration and privileges. Only `tests/run.sh servers`
 //! runs this module.
 
-mod mariadb;
+mod mysql;
 mod postgres;
 
 use super::Replica;
+use super::reload_steps::checksums;
 use crate::guides::blocks;
 use crate::guides::examples::guide;
 use crate::guides::table_recipes::database::Database;
@@ -18,16 +19,11 @@ fn setup_guide() -> String {
     guide("replica#Set up Debezium")
 }
 
-/// Returns the result of the guide's checksum query with this index.
-async fn checksums(database: &Database, index: usize) -> Vec<String> {
-    let section = guide("replica#Comparing the copy");
-    let query = blocks(&section, "sql")[index];
-    match database {
-        Database::Mysql(server) => server.last_result(query).await,
-        Database::Postgres(_) | Database::Sqlite(_) | Database::Clickhouse(_) => {
-            database.sql(query).await
-        }
-    }
+/// Returns the guide's common settings with those of the source at this position.
+fn guide_properties(source: usize) -> String {
+    let guide = setup_guide();
+    let shown = blocks(&guide, "properties");
+    format!("{}\n{}\n", shown[0], shown[1 + source])
 }
 
 impl Replica {
@@ -38,11 +34,38 @@ impl Replica {
             blocks(&setup_guide(), "sh")[0]
         );
         self.shell.run(&new_stream).await.assert_success();
-        let properties = properties.replace("nats://127.0.0.1:4222", &self.shell.server.url());
-        let debezium = Debezium::start(&properties, &[("SOURCE_PASSWORD", SOURCE_PASSWORD)]);
+        let debezium = Debezium::start(
+            &self.with_server(properties),
+            &[("SOURCE_PASSWORD", SOURCE_PASSWORD)],
+        );
         self.newest_event_has("shop.>", r#""snapshot":"last""#)
             .await;
         debezium
+    }
+
+    fn with_server(&self, properties: &str) -> String {
+        properties.replace("nats://127.0.0.1:4222", &self.shell.server.url())
+    }
+
+    /// Waits until the guide's comparison finds no difference.
+    async fn comes_to_equal(&self, source: &Database) {
+        eventually("the copy equals its source", async || {
+            let (expected, copied) = (checksums(source).await, checksums(&self.database).await);
+            ensure(
+                copied == expected,
+                format!("{copied:?}, and not {expected:?}"),
+            )
+        })
+        .await;
+    }
+
+    /// Waits until the guide's count says that the snapshot since `sequence` has had this many rows.
+    async fn has_snapshot_of(&self, table: &str, sequence: usize, rows: usize) {
+        eventually("the snapshot has its rows", async || {
+            let counted = self.reload_steps(table).rows_since(sequence).await;
+            ensure(counted == rows, format!("{counted} of {rows}"))
+        })
+        .await;
     }
 
     /// Waits until the newest event of a subject contains this text, and returns the event.

@@ -4,16 +4,17 @@ use jetsink::disposition::Rng;
 use rustix::process::Signal;
 use tokio_postgres::SimpleQueryMessage;
 
-use super::{Replica, SOURCE_PASSWORD, checksums, setup_guide};
+use super::{Replica, SOURCE_PASSWORD, guide_properties, setup_guide};
 use crate::guides::all_tables::SHOWN_DATABASE;
 use crate::guides::blocks;
 use crate::guides::replica::articles::{self, Articles};
 use crate::guides::replica::random_change;
+use crate::guides::replica::reload_steps::checksums;
 use crate::guides::table_recipes::database::Database;
-use crate::servers::Postgres;
 use crate::servers::postgres::connect;
+use crate::servers::{Debezium, Postgres};
 use crate::support::shell::assert_ended;
-use crate::support::{ensure, eventually_promptly};
+use crate::support::{ensure, eventually, eventually_promptly};
 
 /// The number of statements that change rows.
 const CHANGES: usize = 20_000;
@@ -35,7 +36,8 @@ const TABLES: [&str; 10] = [
 const PLACEHOLDER: &str = "__debezium_unavailable_value";
 
 struct Source {
-    server: Postgres,
+    server: Database,
+    port: u16,
     random: Rng,
     articles: Articles,
 }
@@ -55,15 +57,16 @@ impl Source {
         server.sql(&user).await;
         server.sql(preparation).await;
         Self {
-            server,
+            port: server.port(),
+            server: Database::Postgres(server),
             random: Rng::seeded(1),
             articles: Articles::default(),
         }
     }
 
     fn debezium_properties(&self) -> String {
-        blocks(&setup_guide(), "properties")[0]
-            .replace("port=5432", &format!("port={}", self.server.port()))
+        guide_properties(0)
+            .replace("port=5432", &format!("port={}", self.port))
             .replace("dbname=shop", "dbname=postgres")
     }
 
@@ -91,22 +94,34 @@ impl Source {
             .await;
     }
 
-    /// Returns the problems that the guide's query finds before the reload of a table.
-    async fn reload_problems(&self, replica: &Replica, table: &str) -> String {
-        let reload = replica
-            .section("Reloading a table")
-            .replace("customers", table);
-        self.server.sql(blocks(&reload, "sql")[0]).await.join("; ")
+    /// Starts Debezium, and loads the schema into a new copy. Also returns the guide's `init` and `run`.
+    async fn start_copy(&self, properties: &str) -> (Replica, Debezium, [String; 2]) {
+        let server = Postgres::start().await;
+        server
+            .sql("CREATE ROLE jetsink LOGIN PASSWORD 'right'; ALTER DATABASE postgres OWNER TO jetsink")
+            .await;
+        let url = format!("postgres://jetsink@127.0.0.1:{}/postgres", server.port());
+        let mut replica = Replica::new(Database::Postgres(server)).await;
+        replica.shell.variables.push(("PGPASSWORD", "right"));
+        let debezium = replica.start_debezium(properties).await;
+        let recipe = replica
+            .section("Make the copy")
+            .replace(SHOWN_DATABASE, &url);
+        let commands = blocks(&recipe, "sh");
+        let load_schema = format!("SOURCE='{}'\n{}", self.server.address(), commands[0]);
+        replica.shell.run(&load_schema).await.assert_success();
+        replica.sql(blocks(&recipe, "sql")[0]).await;
+        let (init, run) = commands[2].split_once('\n').unwrap();
+        (replica, debezium, [init, run].map(str::to_owned))
     }
 
-    async fn reload(&self, replica: &Replica, table: &str) {
-        assert_eq!(self.reload_problems(replica, table).await, "");
-        let reload = replica
-            .section("Reloading a table")
-            .replace("customers", table);
-        let truncate = blocks(&reload, "sh")[0];
-        replica.shell.run(truncate).await.assert_success();
-        self.server.sql(blocks(&reload, "sql")[1]).await;
+    /// Takes the first two steps of a reload, and returns the noted sequence.
+    async fn reload(&self, replica: &Replica, table: &str) -> usize {
+        let steps = replica.reload_steps(table);
+        assert_eq!(steps.check(&self.server).await, [""; 0]);
+        let sequence = steps.next_sequence().await;
+        steps.ask_for_snapshot(&self.server).await;
+        sequence
     }
 
     /// Waits until Debezium has published all earlier changes.
@@ -128,8 +143,11 @@ impl Source {
         replica.sql(&format!("SET ROLE jetsink; {migration}")).await;
         self.mark(replica).await;
         let advice = replica.shell.run(init).await.assert_success().err;
-        let problems = self.reload_problems(replica, "notes").await;
-        assert_eq!(problems, "long values need REPLICA IDENTITY FULL");
+        let problems = replica
+            .reload_steps("public.notes")
+            .check(&self.server)
+            .await;
+        assert_eq!(problems, ["long values need REPLICA IDENTITY FULL"]);
         let warning = advice
             .lines()
             .find(|line| line.contains("long value of vector"));
@@ -137,14 +155,19 @@ impl Source {
         self.server.sql(full_identity).await;
         replica.sql(full_identity).await;
 
+        replica
+            .shell
+            .run(&format!("{run} --until-end"))
+            .await
+            .assert_success();
+        replica.sql("DELETE FROM notes WHERE id % 2 = 0").await;
         let daemon = replica.shell.start(&format!("exec {run}"));
-        self.reload(replica, "notes").await;
+        let sequence = self.reload(replica, "public.notes").await;
         let mut random = Rng::seeded(2);
         eventually_promptly("the snapshot has ended", async || {
             let id = random.below(NOTES) + 1;
             let update = format!("UPDATE notes SET seen = seen + 1 WHERE id = {id}");
             self.server.sql(&update).await;
-            // The updates come behind the `TRUNCATE`, so a changed row shows that the old rows are gone.
             let copied = replica
                 .sql("SELECT count(*), max(seen) > 0 FROM notes")
                 .await;
@@ -154,13 +177,16 @@ impl Source {
             )
         })
         .await;
+        replica
+            .has_snapshot_of("public.notes", sequence, usize::try_from(NOTES).unwrap())
+            .await;
         self.mark(replica).await;
         daemon.signal(Signal::TERM);
         daemon.ends().await.assert_success();
     }
 
     async fn publish_changes(&mut self, replica: &Replica, mut count: usize) {
-        let client = connect(self.server.port()).await.unwrap();
+        let client = connect(self.port).await.unwrap();
         for sql in self.articles.next_round(&mut self.random) {
             client.batch_execute(&sql).await.unwrap();
         }
@@ -193,37 +219,15 @@ impl Source {
 #[tokio::test]
 async fn a_copy_from_real_debezium_equals_its_source() {
     let mut source = Source::start().await;
-    let server = Postgres::start().await;
-    server
-        .sql("CREATE ROLE jetsink LOGIN PASSWORD 'right'; ALTER DATABASE postgres OWNER TO jetsink")
-        .await;
-    let url = format!("postgres://jetsink@127.0.0.1:{}/postgres", server.port());
-    let mut replica = Replica::new(Database::Postgres(server)).await;
-    replica.shell.variables.push(("PGPASSWORD", "right"));
-    let _debezium = replica.start_debezium(&source.debezium_properties()).await;
-    let recipe = replica
-        .section("Make the copy")
-        .replace(SHOWN_DATABASE, &url);
-    let commands = blocks(&recipe, "sh");
-
-    let load_schema = format!("SOURCE='{}'\n{}", source.server.url(), commands[0]);
-    replica.shell.run(&load_schema).await.assert_success();
-    replica.sql(blocks(&recipe, "sql")[0]).await;
-    let (init, run) = commands[1].split_once('\n').unwrap();
+    let (replica, _debezium, [init, run]) = &source.start_copy(&source.debezium_properties()).await;
     assert_ended(&replica.shell.run(init).await, 0, "Wrote 11 pipelines");
 
     let count = CHANGES.div_ceil(2 * KILLS + 1);
-    let publish = async || source.publish_changes(&replica, count).await;
+    let publish = async || source.publish_changes(replica, count).await;
     Box::pin(replica.run_with_faults(&format!("exec {run}"), KILLS, publish)).await;
-    source.end_placeholders(&replica).await;
+    source.end_placeholders(replica).await;
 
-    Box::pin(source.reload_new_table_under_traffic(&replica, init, run)).await;
-    // The source has deleted this row while Debezium missed its changes.
-    replica.sql("INSERT INTO slots VALUES (100, 100)").await;
-    source.reload(&replica, "slots").await;
-    replica
-        .newest_event_has("shop.public.slots", r#""after":{"id":9,"position""#)
-        .await;
+    Box::pin(source.reload_new_table_under_traffic(replica, init, run)).await;
     let ran = replica
         .shell
         .run(&format!("{run} --until-end"))
@@ -245,17 +249,73 @@ async fn a_copy_from_real_debezium_equals_its_source() {
         replica.shell.run(&audit).await.assert_success();
     }
 
-    let expected = checksums(&Database::Postgres(source.server), 0).await;
+    let expected = checksums(&source.server).await;
     let of_notes = format!("public.notes|{NOTES} ");
     assert!(
         expected.iter().any(|row| row.starts_with(&of_notes)),
         "{expected:?}"
     );
-    assert_eq!(checksums(&replica.database, 0).await, expected);
+    assert_eq!(checksums(&replica.database).await, expected);
     replica
         .sql("UPDATE notes SET vector[200] = 0 WHERE id = 7")
         .await;
-    let changed = checksums(&replica.database, 0).await;
+    let changed = checksums(&replica.database).await;
     let differences = changed.iter().filter(|row| !expected.contains(row));
     assert_eq!(differences.count(), 1, "{changed:?}");
+}
+
+#[tokio::test]
+async fn an_incomplete_snapshot_is_noticed_before_any_row_is_deleted() {
+    const TABLE: &str = "public.visits";
+    let source = Source::start().await;
+    source
+        .server
+        .sql(
+            "CREATE TABLE visits (id int, created_at timestamptz, PRIMARY KEY (id, created_at));
+             INSERT INTO visits SELECT n, now() FROM generate_series(1, 5000) n;
+             CREATE TABLE tags (name text PRIMARY KEY); INSERT INTO tags VALUES ('street')",
+        )
+        .await;
+    let properties = source.debezium_properties();
+    let unsafe_properties = properties.replace("debezium.source.driver.stringtype=unspecified", "");
+    let (replica, mut debezium, [init, run]) = source.start_copy(&unsafe_properties).await;
+    replica.shell.run(&init).await.assert_success();
+    let _daemon = replica.shell.start(&format!("exec {run}"));
+    source.server.sql("UPDATE tags SET name = 'straße'").await;
+    replica.comes_to_equal(&source.server).await;
+
+    // The copy has missed a new row and a delete.
+    replica
+        .sql("UPDATE visits SET id = 0 WHERE id = 5000")
+        .await;
+    let rows = "SELECT count(*), min(id), max(id) FROM visits";
+    let sequence = source.reload(&replica, TABLE).await;
+    eventually("Debezium has given up the snapshot", async || {
+        let log = debezium.file("log");
+        ensure(log.contains("operator does not exist"), log)
+    })
+    .await;
+    source.mark(&replica).await;
+    replica.has_snapshot_of(TABLE, sequence, 1024).await;
+    assert_ne!(
+        checksums(&replica.database).await,
+        checksums(&source.server).await
+    );
+    assert_eq!(replica.sql(rows).await, ["5000|0|4999"]);
+
+    debezium.restart(&replica.with_server(&properties));
+    source.mark(&replica).await;
+    let sequence = source.reload(&replica, TABLE).await;
+    source
+        .server
+        .sql("DELETE FROM visits WHERE id IN (1, 4000)")
+        .await;
+    replica.has_snapshot_of(TABLE, sequence, 4998).await;
+    assert_eq!(replica.sql(rows).await, ["4999|0|5000"]);
+
+    let steps = replica.reload_steps(TABLE);
+    steps.truncate().await;
+    steps.ask_for_snapshot(&source.server).await;
+    replica.comes_to_equal(&source.server).await;
+    assert_eq!(replica.sql(rows).await, ["4998|2|5000"]);
 }
