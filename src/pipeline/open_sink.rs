@@ -92,7 +92,7 @@ pub(crate) async fn open_sink(
             detail = report(settings, &text, problem.as_ref(), backfill);
             last_text = text;
         }
-        health.not_ready(reason, detail.clone());
+        health.not_ready_as_warned(reason, &detail);
         failures = failures.saturating_add(1);
         health.progress();
         let mut delay = backoff.delay(failures, &mut rng);

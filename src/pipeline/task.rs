@@ -139,7 +139,7 @@ impl Task {
                 health.activity().allow_quiet(pace);
             }
             if backfill.is_none() {
-                warn_of_small_files(&settings);
+                mention_small_files(&settings);
             }
             let ports = Ports {
                 gate: Arc::<Gate>::clone(&gate),
@@ -254,9 +254,9 @@ fn log_totals(metrics: &Metrics) {
 }
 
 /// The default `linger` suits a bucket, but fills a disk with thousands of files a day.
-fn warn_of_small_files(settings: &Settings) {
+fn mention_small_files(settings: &Settings) {
     if settings.defaulted.linger && settings.sink.writes_local_objects() {
-        warn!(
+        info!(
             "while messages trickle in, jetsink writes a small file every {}; for fewer and larger files, set \
              delivery.linger to the time that a message may wait, such as 10m",
             duration::format(settings.delivery.linger)

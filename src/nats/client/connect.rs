@@ -441,7 +441,8 @@ impl Events {
                     Some(cause) => format!("the connection is lost ({cause}); connecting again"),
                     None => "the connection is lost; connecting again".into(),
                 };
-                warn!(connection = self.name, "{detail}");
+                // Readiness gives the warning.
+                info!(connection = self.name, "{detail}");
                 observer.readiness(NotReady::Disconnected, Some(&detail));
             }
             Event::LameDuckMode => {

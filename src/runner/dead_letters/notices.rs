@@ -137,7 +137,8 @@ impl RejectionLog {
                     error!(stage, reason, count, "more messages are lost")
                 }
                 RejectionEvent::Refused | RejectionEvent::Exhausted | RejectionEvent::GivenUp => {
-                    warn!(
+                    // The first of these messages has had its warning.
+                    info!(
                         stage,
                         reason, count, "jetsink dead-letters more messages for this reason"
                     )

@@ -164,16 +164,17 @@ impl Output {
 
     /// Updates the metrics, and what the log and readiness say about waiting messages.
     pub(in crate::runner) fn report(&mut self) {
+        let status = self.status();
         self.context
             .metrics
             .hold_active
-            .set(i64::from(self.status().hold == Some(HoldReason::Outage)));
+            .set(i64::from(status.hold == Some(HoldReason::Outage)));
         let is_sink_down = self.hold.sink_down().is_some();
         let pacer = self.rounds.writer.pacer();
         let pause = self.pause_end();
         let exemption = || self.rounds.attribution.rules().limits.exemption;
         self.wait_report
-            .refresh(pacer, is_sink_down, pause, exemption);
+            .refresh(pacer, is_sink_down, !status.can_write(), pause, exemption);
     }
 
     /// Updates what readiness says about slow writes.

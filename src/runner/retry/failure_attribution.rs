@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use tracing::{debug, warn};
+use tracing::{debug, info, warn};
 
 use super::refusals::{self, FailedRecords};
 use super::verdicts::{Exhaustion, Verdicts};
-use super::write_stats::{RecordFailure, WriteStats};
+use super::write_stats::{OUTAGE_THRESHOLD, RecordFailure, WriteStats};
 use crate::base::log_throttle::LogThrottle;
 use crate::delivery::{Admitted, Committed, Origin};
 use crate::disposition::backpressure::DeferReason;
@@ -402,6 +402,15 @@ impl FailureAttribution {
                     requests_per_second,
                     "the destination is busy: jetsink slows down and tries again"
                 );
+            }
+            // An outage has a warning of its own.
+            RetryCause::Unclear
+                if self.write_stats.lock().failures_in_a_row >= OUTAGE_THRESHOLD =>
+            {
+                info!(
+                    stream_sequence,
+                    count, error, "a write failed: jetsink tries again"
+                )
             }
             RetryCause::Unclear => warn!(
                 stream_sequence,

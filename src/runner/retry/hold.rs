@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use tracing::{info, warn};
+use tracing::info;
 
 use super::circuit::Circuit;
 use crate::disposition::Fault;
@@ -87,7 +87,8 @@ impl Hold {
             return HoldChange::None;
         }
         self.context.metrics.holds.increment();
-        warn!(
+        // Readiness gives the warning.
+        info!(
             sink = self.writer.sink_name(),
             detail, "the sink is down: jetsink stops pulling and probes the sink until it works"
         );

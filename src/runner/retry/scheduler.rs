@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use tracing::{info, warn};
+use tracing::info;
 
 use super::circuit::Circuit;
 use super::write_stats::{OUTAGE_THRESHOLD, SinkHealth, WriteStats};
@@ -213,7 +213,8 @@ impl RetryScheduler {
         series.next_new_message = now + self.context.delays.retry(failures / OUTAGE_THRESHOLD);
         if seems_down && !series.is_announced {
             series.is_announced = true;
-            warn!(
+            // Readiness gives the warning.
+            info!(
                 sink = self.sink_name,
                 detail = last_error.as_deref(),
                 "the sink is down, or these messages are wrong: jetsink tries single messages until one is stored"

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use tracing::warn;
+use tracing::{info, warn};
 
 use crate::base::clock::Clock;
 use crate::disposition::backpressure::Pacer;
@@ -50,11 +50,13 @@ impl WaitReport {
         self.text.clone()
     }
 
-    /// Updates the text, the log and the metrics.
+    /// Updates the text, the log and the metrics. `is_outage` says that nothing is stored, which has a
+    /// warning of its own, even if the sink can be reached.
     pub(in crate::runner) fn refresh(
         &mut self,
         pacer: &Pacer,
         is_sink_down: bool,
+        is_outage: bool,
         pause: Option<PauseEnd>,
         exemption: impl Fn() -> Option<Exemption>,
     ) {
@@ -91,7 +93,15 @@ impl WaitReport {
         self.text = (!parts.is_empty() && !is_sink_down).then(|| parts.join("; ").into());
         self.refreshed = now;
         for message in &summary.unlogged {
-            log(message, exemption(), &self.context.settings);
+            if is_outage {
+                let (stream_sequence, error) = (message.sequence, &*message.error);
+                info!(
+                    stream_sequence,
+                    error, "the message waits while the sink is down"
+                );
+            } else {
+                log(message, exemption(), &self.context.settings);
+            }
         }
     }
 

@@ -125,7 +125,7 @@ impl Health {
     }
 
     /// Adds a reason, or replaces its detail. The detail says what was found and what to do, without payloads, header values or
-    /// secrets. It is logged when the reason is new, and is no consequence of a lost connection.
+    /// secrets. It is logged when the reason is new, and is no consequence of another reason.
     pub fn not_ready(&self, reason: NotReady, detail: impl Into<String>) {
         self.activity().wake();
         let detail = detail.into();
@@ -149,14 +149,29 @@ impl Health {
                 }
             }
         };
-        let is_consequence = NEED_A_CONNECTION.contains(&reason)
-            && self.lock_reasons().contains_key(&NotReady::Disconnected);
-        let needs_announcement = !is_consequence && self.shared.announced.lock().insert(reason);
+        let needs_announcement =
+            !self.is_consequence(reason) && self.shared.announced.lock().insert(reason);
         if needs_announcement {
             self.announce(reason, &detail);
         } else if before.is_none_or(|before| before != detail) {
             tracing::debug!(reason = reason.as_str(), detail, "still not ready");
         }
+    }
+
+    /// As [`not_ready`](Self::not_ready), for a cause of which the caller has just warned.
+    pub(crate) fn not_ready_as_warned(&self, reason: NotReady, detail: &str) {
+        let is_new = self.shared.announced.lock().insert(reason);
+        self.not_ready(reason, detail);
+        if is_new {
+            tracing::info!(reason = reason.as_str(), detail, "not ready");
+            self.changed(format!("not ready, {reason}: {detail}"));
+        }
+    }
+
+    /// Whether another reason explains this one, so that a second warning would say nothing new.
+    pub(super) fn is_consequence(&self, reason: NotReady) -> bool {
+        (NEED_A_CONNECTION.contains(&reason) && self.has_reason(NotReady::Disconnected))
+            || (reason == NotReady::MessagesWaiting && self.has_reason(NotReady::SinkDown))
     }
 
     fn announce(&self, reason: NotReady, detail: &str) {

@@ -82,7 +82,8 @@ impl ShownConditions {
             self.0.retain(|shown| active.contains_key(shown));
         }
         for (condition, ActiveCondition { detail, since }) in active {
-            if since.plus(MIN_AGE) <= now && self.0.insert(condition) {
+            let is_explained = matches!(condition, HealthCondition::NotReady(reason) if health.is_consequence(reason));
+            if !is_explained && since.plus(MIN_AGE) <= now && self.0.insert(condition) {
                 changes.push(ConditionChange::Began(condition, detail));
             }
         }

@@ -54,7 +54,8 @@ impl Screen {
             {
                 return;
             }
-            ConditionChange::Began(condition, _) => (NoticeKind::Warning, condition, Vec::new()),
+            // The cause has had its warning. This line names the condition whose end will follow.
+            ConditionChange::Began(condition, _) => (NoticeKind::Note, condition, Vec::new()),
             ConditionChange::Ended(condition) => {
                 self.recent.forget(pipeline.as_deref());
                 (NoticeKind::Ended, condition, Vec::new())

@@ -71,7 +71,8 @@ async fn a_daemon_shows_an_outage_a_rejection_and_its_totals() {
         "exec jetsink run --stream ORDERS --to {} --dlq-init --set size_policy.max_payload_bytes=16B",
         endpoint.url()
     ));
-    terminal.shows("warning: the sink is down").await;
+    terminal.shows("warning: cannot connect").await;
+    terminal.shows("note: The sink is down").await;
     terminal.shows("0/s, backlog 2").await;
     endpoint.restart();
     terminal.shows("ended: The sink is down").await;
@@ -86,7 +87,7 @@ async fn a_daemon_shows_an_outage_a_rejection_and_its_totals() {
     terminal.shows("jetsink dlq ls --stream ORDERS_DLQ").await;
 
     let text = visible(&terminal.text()).join("\n");
-    let timed = Regex::new(r"(?mi)^\d\d:\d\d:\d\dZ (warning|ended): The sink is down").unwrap();
+    let timed = Regex::new(r"(?mi)^\d\d:\d\d:\d\dZ (note|ended): The sink is down").unwrap();
     assert_eq!(timed.find_iter(&text).count(), 2, "{text}");
     assert!(
         !text.contains("INFO") && !text.contains("backlog"),
