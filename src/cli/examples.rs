@@ -9,6 +9,7 @@ pub(super) type Example = (&'static str, &'static str);
 #[rustfmt::skip]
 const EXAMPLES: &[(&str, &[Example])] = &[
     ("jetsink", &[
+        ("Store a stream in a table with typed columns", "jetsink run --stream ORDERS --to sqlite:orders.db --propose-columns"),
         ("Archive a stream into a directory, without a file", "jetsink run --stream ORDERS --to archive"),
         ("Write ./jetsink.toml for the same job", "jetsink init --stream ORDERS --to archive --admin 127.0.0.1:9464"),
         ("Create the dead-letter stream, once", "jetsink dlq init"),
@@ -17,14 +18,17 @@ const EXAMPLES: &[(&str, &[Example])] = &[
         ("Watch it from another terminal", "jetsink top"),
     ]),
     ("jetsink run", &[
-        ("One pipeline", "jetsink run -c orders.toml"),
+        ("A table with typed columns", "jetsink run --stream ORDERS --to sqlite:orders.db --propose-columns"),
+        ("The pipeline of a file", "jetsink run -c orders.toml"),
         ("Each file of a directory as a pipeline", "jetsink run -c pipelines/"),
         ("Without a file", "jetsink run --stream ORDERS --to postgres://jetsink@db.example/shop"),
-        ("A table with typed columns", "jetsink run --stream ORDERS --to sqlite:orders.db --propose-columns"),
         ("Parquet files, for DuckDB", "jetsink run --stream ORDERS --to lake --format parquet"),
         ("Store the last day, then exit", "jetsink run --stream ORDERS --to sqlite:orders.db --since 1d --until-end"),
         ("A directory of files for each day", DAILY_FILES_EXAMPLE),
         ("A webhook that gets JSON arrays of up to 100 messages", JSON_ARRAYS_EXAMPLE),
+        ("An MQTT topic for each subject", "jetsink run --stream ORDERS --to 'mqtt://broker.example/orders/{tokens[1]}'"),
+        ("Copies in the stream COPY of another server", "jetsink run --stream ORDERS --to 'nats://hub.example/COPY/copy.{subject}'"),
+        ("A search index with a document for each product", "jetsink run --stream PRODUCTS --to elasticsearch://search.example/products --key sku"),
         ("At most ten requests a second", "jetsink run --stream ORDERS --to https://hooks.example/orders --set delivery.rate_limit=10"),
     ]),
     ("jetsink init", &[
@@ -62,6 +66,11 @@ const EXAMPLES: &[(&str, &[Example])] = &[
     ("jetsink permissions", &[
         ("What the daemon needs", "jetsink permissions -c orders.toml"),
         ("What an operator needs to handle dead letters", "jetsink permissions -c orders.toml --for dlq"),
+    ]),
+    ("jetsink settings", &[
+        ("The settings of a webhook, with their defaults", "jetsink settings http"),
+        ("The whole text of one setting", "jetsink settings delivery.batch_size"),
+        ("Search", "jetsink settings oauth"),
     ]),
     ("jetsink show-config", &[
         ("The settings after defaults and environment variables", "jetsink show-config -c orders.toml"),

@@ -12,7 +12,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ("Set up and run", &["init", "columns", "check", "run"]),
     ("Operate", &["status", "top", "dlq", "consumer"]),
     ("Read and repair", &["export", "audit", "restore"]),
-    ("Configure", &["explain", "test", "show-config", "permissions", "config"]),
+    ("Configure", &["settings", "explain", "test", "show-config", "permissions", "config"]),
     ("Sign and encrypt", &["keygen", "sign", "verify", "decrypt"]),
     ("Other", &["plugin", "component-template", "completions"]),
 ];
@@ -82,7 +82,8 @@ fn add_below(parent: &str, command: Command) -> Command {
     if examples.is_empty() {
         return command;
     }
-    let short = examples_text(&command, examples.get(..1).unwrap_or_default());
+    let short_count = if path == "jetsink run" { 2 } else { 1 };
+    let short = examples_text(&command, examples.get(..short_count).unwrap_or_default());
     let long = examples_text(&command, examples);
     command.after_help(short).after_long_help(long)
 }

@@ -34,6 +34,7 @@ mod plugin;
 pub(crate) mod progress;
 mod restore;
 mod run;
+mod settings;
 mod shorthands;
 mod show_config;
 mod sign;
@@ -103,6 +104,10 @@ enum Command {
     Permissions(permissions::Arguments),
     /// Show each setting and its origin, without secrets
     ShowConfig(show_config::Arguments),
+    /// List, explain or search the settings
+    ///
+    /// The exit code is 1 if no setting matches.
+    Settings(settings::Arguments),
     /// Create a key for signatures or for encryption
     Keygen(keygen::Arguments),
     /// Decrypt the payloads in lines of JSON
@@ -184,7 +189,8 @@ fn command() -> clap::Command {
 fn parse() -> Result<Cli, clap::Error> {
     let arguments = command()
         .try_get_matches()
-        .map_err(show_config::explain_flags)?;
+        .map_err(show_config::explain_flags)
+        .map_err(flags::explain_second_destination)?;
     if standard_input::is_read_twice(&arguments) {
         let text = "-c - reads standard input, and so does another input of this command; name a file for one of them\n";
         return Err(clap::Error::raw(ErrorKind::ArgumentConflict, text));
@@ -205,6 +211,7 @@ fn dispatch(command: &Command) -> Done {
         Command::Check(arguments) => check::check(arguments),
         Command::Permissions(arguments) => permissions::print(arguments),
         Command::ShowConfig(arguments) => show_config::show(arguments),
+        Command::Settings(arguments) => settings::explain(arguments),
         Command::Keygen(arguments) => keygen::run(arguments),
         Command::Decrypt(arguments) => decrypt::run(arguments),
         Command::Sign(arguments) => sign::run(arguments),
@@ -364,6 +371,7 @@ fn refuse_input(error: impl std::error::Error + 'static) -> ExitCode {
 fn report(error: &ConfigError) {
     let mut text = error.to_string();
     if let ConfigError::Invalid(problems) = error {
+        text.extend(settings::pointer_for(problems).map(|line| format!("\n{line}")));
         text.push_str(&format!(
             "\nthe configuration is not valid: {}",
             counted(problems.len(), "problem")

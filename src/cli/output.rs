@@ -10,6 +10,8 @@ use crate::base::terminal::{Colours, Tone};
 pub(super) use crate::base::text::{json_for_terminal, on_one_line, quoted};
 use crate::diagnostics::Finding;
 
+pub(super) const NOTHING_DONE: &str = "nothing was done";
+
 /// How a result is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Format {
@@ -93,14 +95,23 @@ pub(super) fn confirm(question: &str, yes: bool) -> Result<(), String> {
             "{question}: standard input is not a terminal, so nobody can be asked; use --yes"
         ));
     }
-    to_stderr(&format!("{question}? [y/N] "));
+    if is_yes(&ask(&format!("{question}? [y/N] "))?) {
+        Ok(())
+    } else {
+        Err(NOTHING_DONE.to_owned())
+    }
+}
+
+/// Prints the prompt, and returns the next line of standard input without its white space.
+pub(super) fn ask(prompt: &str) -> Result<String, String> {
+    to_stderr(prompt);
     let mut answer = String::new();
     io::stdin()
         .read_line(&mut answer)
         .map_err(|error| format!("cannot read the answer: {error}"))?;
-    if matches!(answer.trim(), "y" | "Y" | "yes") {
-        Ok(())
-    } else {
-        Err("nothing was done".to_owned())
-    }
+    Ok(answer.trim().to_owned())
+}
+
+pub(super) fn is_yes(answer: &str) -> bool {
+    matches!(answer, "y" | "Y" | "yes")
 }

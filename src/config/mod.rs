@@ -56,6 +56,7 @@ pub use environment::Environment;
 pub(crate) use environment::{other_sources_of_secret, variable_of};
 pub use location::Location;
 pub use nearest::choice as nearest;
+pub(crate) use nearest::synonyms_of;
 pub(crate) use overrides::Override;
 pub use partitions::Partitioned;
 pub use problem::{ConfigError, Place, Problem};
@@ -161,7 +162,10 @@ fn check_except(
 ) -> Result<Loaded, ConfigError> {
     let table = keys::table();
     let (mut written, mut findings) = (layers.written, layers.findings);
+    let of_files = findings.warnings.len();
     environment.apply(&mut written, table, &mut findings);
+    findings.environment_warnings =
+        Vec::from_iter(findings.warnings.iter().skip(of_files).cloned());
     if layers.chain != Chain::Complete {
         // jetsink could not parse a file. More checks would report every required key as missing.
         return Err(invalid(findings));
@@ -185,6 +189,7 @@ fn check_except(
         effective,
         settings: Settings {
             warnings: findings.warnings,
+            environment_warnings: findings.environment_warnings,
             ..settings
         },
     })

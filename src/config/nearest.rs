@@ -86,7 +86,7 @@ pub(super) fn remedy(path: &str, root: &Table, sink: &str) -> String {
         }
     }
     nearest_path(&keys::join(&parent_pattern, name), &paths).map_or_else(
-        || "remove it; docs/reference/configuration.md lists every key".into(),
+        || "remove it; jetsink settings lists every key".into(),
         |known| match split(known) {
             (beside, known) if beside == parent_pattern => {
                 format!("did you mean {}?", keys::join(parent, known))
@@ -115,15 +115,21 @@ fn without_indices(path: &str) -> String {
     text
 }
 
+/// jetsink's words for a word of other programs.
+pub(crate) fn synonyms_of(word: &str) -> impl Iterator<Item = &'static str> {
+    let pairs = SYNONYMS
+        .iter()
+        .filter(move |(others, _)| others.contains(&word));
+    pairs.map(|(_, meant)| *meant)
+}
+
 /// The candidate that `text` is a synonym of; else the most similar one, if it is similar enough to be a typing error.
 #[must_use]
 pub fn choice<'text>(text: &str, candidates: &'text [String]) -> Option<&'text str> {
     let text = text.to_lowercase();
-    let mut meant = SYNONYMS
-        .iter()
-        .filter(|(others, _)| others.contains(&text.as_str()));
+    let mut meant = synonyms_of(&text);
     if let Some(found) =
-        meant.find_map(|(_, meant)| candidates.iter().find(|candidate| candidate == meant))
+        meant.find_map(|meant| candidates.iter().find(|candidate| *candidate == meant))
     {
         return Some(found);
     }
@@ -221,12 +227,9 @@ mod tests {
             ("sink.s3", "did you mean sink.object_store?"),
             (
                 "delivery.table",
-                "remove it; docs/reference/configuration.md lists every key",
+                "remove it; jetsink settings lists every key",
             ),
-            (
-                "zzzzzzzz",
-                "remove it; docs/reference/configuration.md lists every key",
-            ),
+            ("zzzzzzzz", "remove it; jetsink settings lists every key"),
         ] {
             assert_eq!(remedy(path, root, "file"), expected, "{path}");
         }

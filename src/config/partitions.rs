@@ -84,6 +84,7 @@ impl Settings {
             defaulted: self.defaulted,
             // They concern the whole configuration.
             warnings: Vec::new(),
+            environment_warnings: Vec::new(),
             partitioned: None,
         })
     }

@@ -49,6 +49,8 @@ pub struct Settings {
     pub defaulted: Defaulted,
     /// Warnings for the log at start, without secrets.
     pub warnings: Vec<String>,
+    /// Those of the `warnings` that concern a variable of the process.
+    pub(crate) environment_warnings: Vec<String>,
     /// With `consumer.partitions`, these settings stand for one pipeline for each partition.
     pub partitioned: Option<Partitioned>,
     /// Where the configuration comes from, for the commands that jetsink advises.

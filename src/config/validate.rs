@@ -161,6 +161,7 @@ pub(super) fn validate(
         delivery,
         dead_letter,
         awaited_dead_letter: None,
+        environment_warnings: Vec::new(),
         gate: GateSettings {
             authenticity,
             size: size_policy,
@@ -227,7 +228,10 @@ impl<'run> Validator<'run> {
 
     /// Reports the mistakes, except those about a key that is wrong already. A message names the first of its keys that is
     /// written.
-    fn report(&mut self, checks: Checks<'_>) {
+    fn report(&mut self, mut checks: Checks<'_>) {
+        self.findings
+            .environment_warnings
+            .append(&mut checks.environment_warnings);
         let (mistakes, warnings) = checks.into_findings();
         self.findings.warnings.extend(warnings);
         for Mistake { keys, wrong } in mistakes {
@@ -268,11 +272,11 @@ fn check_batches(sections: &Sections, checks: &mut Checks<'_>) {
             format!("lower delivery.batch_size to {pending} or less, raise consumer.max_ack_pending, or remove the linger"),
         );
     }
-    // A replica is strict by default, and would repeat this warning for each of its tables.
-    let is_replica_default =
-        sections.sink.chosen().has_ledger() && !checks.is_written("delivery.strict");
+    // The warning is not for jetsink's own choice: a sink's default, or the line that a proposal writes
+    // beside a ledger.
     if delivery.strict
-        && !is_replica_default
+        && checks.is_written("delivery.strict")
+        && !sections.sink.chosen().has_ledger()
         && consumer.max_ack_pending != Some(1)
         && consumer.priority_group.is_none()
     {

@@ -33,6 +33,8 @@ pub(super) struct Findings {
     pub(super) invalid_keys: BTreeSet<String>,
     /// Texts about values that are allowed, but could be a mistake.
     pub(super) warnings: Vec<String>,
+    /// Those of the `warnings` that concern a variable of the process.
+    pub(super) environment_warnings: Vec<String>,
     /// Collected on the way, since only then the origin and the form of each value are known.
     pub(super) rule_context: RuleContext,
 }

@@ -261,6 +261,10 @@ codes! {
     /// The [index](docs/guides/elasticsearch-sink.md#indices) is missing or unreadable, does not
     /// sync its writes, or has an unsuitable mapping.
     SinkIndex = "sink_index", "warning or info";
+    /// The index has jetsink's mapping for full records, so
+    /// [plain documents](docs/guides/elasticsearch-sink.md#the-newest-message-of-each-key) cannot be searched
+    /// there. With `--key`, `run` and `init` refuse that index.
+    IndexOfRecords = "index_of_records", "info";
     /// A topic of the [kafka sink](docs/guides/kafka-sink.md#topics), or its journal, would refuse
     /// records or can lose them.
     SinkTopic = "sink_topic", "refusal, warning or info";

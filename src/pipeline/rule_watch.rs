@@ -23,8 +23,8 @@ use crate::stages::encryption::EncryptionSettings;
 use crate::stages::transform::{TransformSettings, UNFILTERED_DELETE_WARNING};
 use crate::stages::watch::unmapped::FieldsWithoutColumn;
 use crate::stages::watch::{
-    Flaw, FlawKind, Horizon, MatchKind, ReachableSubjects, RuleMismatch, flaws_of_paths,
-    flaws_of_subjects, subject_rules,
+    Flaw, FlawKind, Horizon, MatchKind, MismatchStake, ReachableSubjects, RuleMismatch,
+    flaws_of_paths, flaws_of_subjects, subject_rules,
 };
 use crate::telemetry::{Health, LogFormat, Metrics};
 
@@ -259,7 +259,7 @@ impl RuleWatch {
         let FieldsWithoutColumn {
             lines,
             are_in_payload,
-        } = self.gate.fields_without_column();
+        } = self.gate.unknown_fields();
         let count = lines.len();
         let earlier = if are_in_payload {
             self.health.replace_fields_in_payload(lines)
@@ -302,11 +302,58 @@ impl RuleWatch {
         })
     }
 
-    /// Reports the mismatches when the pipeline ends. A backfill reports all of them, however few
-    /// messages it had (`Horizon::Final`).
+    /// Returns the mismatches at the end of a backfill. For a durable's first run, a few messages are
+    /// all the evidence. In a later run, they need not have an optional field or a rare subject.
+    fn final_mismatches(&self, backfill: &Backfill) -> Vec<RuleMismatch> {
+        let mut mismatches = self.gate.mismatches(Horizon::Final);
+        if backfill.is_continued() {
+            let certain = self.gate.mismatches(Horizon::Open);
+            let has_unknown_field = !self.gate.unknown_fields().lines.is_empty();
+            mismatches.retain(|mismatch| match mismatch.stake {
+                MismatchStake::Exposure => true,
+                MismatchStake::EmptyColumn if has_unknown_field => true,
+                MismatchStake::EmptyColumn | MismatchStake::Other => {
+                    certain.iter().any(|other| other.id == mismatch.id)
+                }
+            });
+        }
+        mismatches
+    }
+
+    /// Joins the empty columns and the unknown fields in one warning, since a rename causes both.
+    /// Returns whether there are both.
+    fn join_as_rename(&self, mismatches: &mut Vec<RuleMismatch>) -> bool {
+        let unknown = self.gate.unknown_fields().lines.len();
+        let is_empty = |mismatch: &mut RuleMismatch| {
+            unknown > 0 && mismatch.stake == MismatchStake::EmptyColumn
+        };
+        let empty: Vec<_> = mismatches.extract_if(.., is_empty).collect();
+        let Some(first) = empty.first() else {
+            return false;
+        };
+        let texts: Vec<_> = empty
+            .iter()
+            .map(|mismatch| mismatch.text.as_str())
+            .collect();
+        mismatches.push(RuleMismatch {
+            text: format!(
+                "{}; and the messages have {} that no column reads. If a field was renamed, correct its column's line; {}",
+                texts.join("; "),
+                counted(unknown, "field"),
+                self.new_field_advice
+            ),
+            ..first.clone()
+        });
+        true
+    }
+
+    /// Reports the mismatches when the pipeline ends.
     pub(super) fn finish(&self, backfill: Option<&Backfill>, format: LogFormat) {
         let is_new = self.note_fields_without_column().is_some();
-        if let Some(warning) = self.unstored_fields_warning() {
+        let mut of_backfill =
+            backfill.map_or_else(Vec::new, |backfill| self.final_mismatches(backfill));
+        let is_rename = self.join_as_rename(&mut of_backfill);
+        if let Some(warning) = self.unstored_fields_warning().filter(|_| !is_rename) {
             let is_in_summary = backfill.is_some_and(|backfill| backfill.note_warning(&warning));
             if is_new && (!is_in_summary || format == LogFormat::Json) {
                 warn!("{warning}");
@@ -322,9 +369,9 @@ impl RuleWatch {
             mismatches.extend(others.filter(|mismatch| mismatch.role != MatchKind::Hide));
             return self.report(&mismatches);
         };
-        backfill.set_hint(self.fields_in_payload_hint());
+        backfill.set_hint(self.fields_in_payload_hint().filter(|_| !is_rename));
         let mut to_log = Vec::new();
-        for mismatch in self.gate.mismatches(Horizon::Final) {
+        for mismatch in of_backfill {
             // The summary follows at once, but a program that reads JSON lines does not see it.
             let is_in_summary = backfill.note_warning(&mismatch.text);
             if !is_in_summary || format == LogFormat::Json {

@@ -128,7 +128,7 @@ impl super::SinkTable {
         )
     }
 
-    /// If the sink writes to a search index without `fields`, says how to get them.
+    /// If the sink writes to a search index, says how to get searchable fields, or how to handle deletes.
     pub(crate) fn search_advice(&self) -> Option<&'static str> {
         #[cfg(feature = "elasticsearch")]
         if self.kind == super::SinkType::elasticsearch && !self.is_absent {

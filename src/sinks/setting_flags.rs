@@ -110,3 +110,8 @@ pub(crate) fn own_part_keys(sink: &str) -> &'static [&'static str] {
 pub(crate) fn takes_headers(sink: &str) -> bool {
     sink == "http"
 }
+
+/// Whether `--key` names the id of the sink's documents, and not columns.
+pub(crate) fn has_documents(sink: &str) -> bool {
+    sink == "elasticsearch"
+}

@@ -15,10 +15,6 @@ use crate::base::input::expand_home;
 use crate::base::secret::Secret;
 use crate::base::value::{InvalidValue, PostgresUrl};
 
-const NATS_REMEDY: &str = "name the stream that gets the copies, as in --to 'stream:ARCHIVE/archive.{subject}'. If \
-    that stream is on another server, add --set sink.nats.servers=URL, and its login, such as \
-    --set sink.nats.credentials_file=FILE";
-
 /// How `--to` names a sink.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
@@ -48,6 +44,8 @@ pub struct Destination {
     keys: Vec<(&'static str, String)>,
     /// The keys whose values are not text.
     values: Vec<(&'static str, toml::Value)>,
+    /// The keys that count as given by `--set`, so that both spellings have the same durable.
+    settings: Vec<(&'static str, Secret)>,
     secret: Option<UrlSecret>,
     warning: Option<String>,
     /// What the command of the address has that only a shell could do.
@@ -77,6 +75,7 @@ impl Destination {
             identity,
             keys: Vec::new(),
             values: Vec::new(),
+            settings: Vec::new(),
             secret: None,
             warning: None,
             shell_syntax: None,
@@ -99,6 +98,17 @@ impl Destination {
 
     pub(crate) fn values(&self) -> &[(&'static str, toml::Value)] {
         &self.values
+    }
+
+    /// Sets a key as `--set` would.
+    #[must_use]
+    pub(crate) fn with_setting(mut self, key: &'static str, text: &str) -> Self {
+        self.settings.push((key, Secret::new(text.to_owned())));
+        self
+    }
+
+    pub(crate) fn settings(&self) -> &[(&'static str, Secret)] {
+        &self.settings
     }
 
     /// Notes that `url` has a password. A file gets `url_without`, and `password_env`.
@@ -201,9 +211,6 @@ impl<'a> Address<'a> {
             .iter()
             .find(|(_, shorthand)| shorthand.schemes.contains(&scheme));
         let Some((name, shorthand)) = chosen else {
-            if ["nats", "tls"].contains(&scheme) {
-                return Err(InvalidValue::new("names a NATS server", NATS_REMEDY));
-            }
             let forms: Vec<_> = shorthands.iter().map(|(_, sink)| sink.form).collect();
             // The scheme for TLS ends with an s.
             let names = [scheme, scheme.strip_suffix('s').unwrap_or(scheme)];
@@ -345,7 +352,7 @@ mod tests {
     #[test]
     fn a_guessed_address_gets_the_flags_that_it_means() {
         for (text, flag) in [
-            ("nats://hub:4222", "stream:"),
+            ("nats://hub:4222", "/ARCHIVE/archive.{subject}"),
             ("logs/{payload.service}", "sink.file.partition"),
         ] {
             let refusal = Address::new(text, "").resolve_for(None).unwrap_err();

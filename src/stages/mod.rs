@@ -158,6 +158,11 @@ impl Gate {
         self.sink_watch.fields_without_column()
     }
 
+    /// Those of them that the setting `known_fields` does not list.
+    pub(crate) fn unknown_fields(&self) -> watch::unmapped::FieldsWithoutColumn {
+        self.sink_watch.unknown_fields(&self.context)
+    }
+
     /// The rules and paths that cannot match, have never matched, or have stopped matching.
     pub(crate) fn mismatches(&self, horizon: Horizon) -> Vec<RuleMismatch> {
         let stages = self.stages();

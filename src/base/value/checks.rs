@@ -17,6 +17,8 @@ pub struct Checks<'a> {
     without_bodies: bool,
     mistakes: Vec<Mistake>,
     warnings: Vec<String>,
+    /// Those of the `warnings` that concern a variable of the process.
+    pub(crate) environment_warnings: Vec<String>,
 }
 
 /// A value that cannot be used.
@@ -115,6 +117,13 @@ impl<'a> Checks<'a> {
     /// Adds a warning: a value is allowed, but could be a mistake.
     pub fn warn(&mut self, text: impl Into<String>) {
         self.warnings.push(text.into());
+    }
+
+    /// Adds a warning about a variable. A process with several pipelines gives it only once.
+    #[cfg(any(feature = "mysql", feature = "object_store"))]
+    pub(crate) fn warn_of_environment(&mut self, text: &str) {
+        self.warn(text);
+        self.environment_warnings.push(text.to_owned());
     }
 
     /// Requires a path, and replaces `{instance}` and a leading `~` in it.

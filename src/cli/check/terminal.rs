@@ -6,11 +6,12 @@ use crate::config::Settings;
 use crate::diagnostics::{Code, Finding, Level};
 
 /// Findings for information that often mean a mistake, or that a part was not checked.
-const WORTH_A_LOOK: [Code; 15] = [
+const WORTH_A_LOOK: [Code; 16] = [
     Code::DeadLetterNotConfigured,
     Code::DurableToBeChanged,
     Code::DurableUnwatched,
     Code::ForeignFiles,
+    Code::IndexOfRecords,
     Code::NotSeen,
     Code::ParameterType,
     Code::PermissionMissing,

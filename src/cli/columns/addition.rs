@@ -50,7 +50,7 @@ pub(in crate::cli) fn show(
     let detail = if will_ask {
         ColumnDetail::Example
     } else {
-        ColumnDetail::Source
+        ColumnDetail::Nothing
     };
     let lines = overview::lines(&plan.columns, plan.table.as_ref(), detail, settings)?;
     let destination = settings.sink.chosen().destination();

@@ -112,7 +112,13 @@ fn for_file(arguments: &Arguments) -> Done {
     let text = proposal.text(sink);
     if let Some(proposed) = draft.with_appended(&text) {
         warn_of_trial(&proposal, settings, &proposed.settings, arguments.messages)?;
-        return Ok(output::to_stdout(&text));
+        // In any other file, the list could land in another section.
+        let known = proposal
+            .known_fields_text(sink)
+            .filter(|_| is_standard_output(path));
+        let longer = known.map(|known| format!("\n{known}\n{text}"));
+        let longer = longer.filter(|longer| draft.with_appended(longer).is_some());
+        return Ok(output::to_stdout(&longer.unwrap_or(text)));
     }
     let (columns, left_out) = proposal.text_without_settings(sink);
     if draft.with_appended(&columns).is_some() {

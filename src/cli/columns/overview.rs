@@ -12,13 +12,12 @@ use crate::sinks::catalog::ExistingTable;
 
 const MAX_EXAMPLE_WIDTH: usize = 40;
 
-/// What follows the name and the type of each column.
+/// What follows the name, the type and the source of each column.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::cli) enum ColumnDetail {
-    /// A value of a message, which only a terminal may get.
+    /// A value of a message, which only a terminal may get, and the remark on the column.
     Example,
-    /// The field path or expression.
-    Source,
+    Nothing,
 }
 
 /// Returns a line for each column. A column that the `table` has is shown with its type there.
@@ -28,34 +27,41 @@ pub(in crate::cli) fn lines(
     detail: ColumnDetail,
     settings: &Settings,
 ) -> Result<String, ExitCode> {
-    let details = match detail {
+    let examples = match detail {
         ColumnDetail::Example => examples(columns, settings)?,
-        ColumnDetail::Source => columns
-            .iter()
-            .map(|column| on_one_line(&column.from))
-            .collect(),
+        ColumnDetail::Nothing => vec![String::new(); columns.len()],
     };
-    let names: Vec<_> = columns
-        .iter()
-        .map(|column| on_one_line(&column.name))
-        .collect();
-    let types: Vec<_> = columns
-        .iter()
-        .map(|column| type_name(column, table))
-        .collect();
-    let width = |cells: &[String]| {
-        cells
-            .iter()
+    let cells = |(column, example): (&ProposedColumn, String)| {
+        let remark = column
+            .remark
+            .as_ref()
+            .filter(|_| detail == ColumnDetail::Example);
+        [
+            on_one_line(&column.name),
+            type_name(column, table),
+            on_one_line(&column.from),
+            remark.map_or_else(
+                || example.clone(),
+                |remark| format!("{example}  # {remark}"),
+            ),
+        ]
+    };
+    let rows: Vec<_> = columns.iter().zip(examples).map(cells).collect();
+    let [name_width, type_width, source_width] = [0, 1, 2].map(|position| {
+        let widths = rows.iter().filter_map(|row| row.get(position));
+        widths
             .map(|cell| cell.chars().count())
             .max()
             .unwrap_or(0)
+            .min(MAX_EXAMPLE_WIDTH)
+    });
+    let line = |[name, type_name, source, example]: &[String; 4]| {
+        let line = format!(
+            "  {name:name_width$}  {type_name:type_width$}  {source:source_width$}  {example}"
+        );
+        format!("{}\n", line.trim_end())
     };
-    let (name_width, type_width) = (width(&names), width(&types));
-    let rows = names.iter().zip(&types).zip(&details);
-    let line = |((name, type_name), detail): ((&String, &String), &String)| {
-        format!("  {name:name_width$}  {type_name:type_width$}  {detail}\n")
-    };
-    Ok(rows.map(line).collect())
+    Ok(rows.iter().map(line).collect())
 }
 
 fn examples(columns: &[ProposedColumn], settings: &Settings) -> Result<Vec<String>, ExitCode> {

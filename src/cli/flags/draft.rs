@@ -7,7 +7,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::server::{Secrets, Server};
 use super::text::Text;
-use super::{PipelineFlags, route};
+use super::{PipelineFlags, document_key, route};
 use crate::base::derived_durable;
 use crate::base::secret::Secret;
 use crate::base::text::shell_word;
@@ -73,7 +73,7 @@ impl Draft {
         let mut subjects = flags.subject.clone();
         subjects.sort();
         subjects.dedup();
-        let assignments = flags.assignments_for(sink)?;
+        let assignments = flags.assignments_for(sink, &destination)?;
         let route = if flags.names_durable() {
             Vec::new()
         } else {
@@ -156,6 +156,11 @@ impl Draft {
         }
     }
 
+    /// Whether `--key` has named the id of a search index's documents.
+    pub(super) fn has_document_key(&self) -> bool {
+        self.assignments.iter().any(document_key::is_id)
+    }
+
     pub(super) fn shell_syntax(&self) -> Option<ShellSyntax> {
         self.sink.as_ref()?.1.shell_syntax
     }
@@ -212,7 +217,9 @@ impl Draft {
 
     pub(super) fn has_secret_in_destination(&self) -> bool {
         self.sink.as_ref().is_some_and(|(_, destination)| {
+            let mut settings = destination.settings().iter();
             destination.keys() != destination.keys_without_secrets()
+                || settings.any(|(_, text)| text.expose().contains('@'))
         })
     }
 
@@ -232,7 +239,7 @@ impl Draft {
         let assignments = self
             .sink
             .as_ref()
-            .and_then(|(sink, _)| flags.assignments_for(sink).ok());
+            .and_then(|(sink, to)| flags.assignments_for(sink, to).ok());
         assignments.is_some_and(|assignments| self.for_run().parses_with(assignments))
     }
 
@@ -252,10 +259,20 @@ impl Draft {
         self.write(Secrets::InVariables).with_overrides()
     }
 
+    /// Puts the secrets of the flags into an edited text of [`for_file`](Self::for_file), since this
+    /// process lacks their variables.
+    pub(in crate::cli) fn with_secrets(&self, toml: &str) -> Secret {
+        let inline = self.write(Secrets::Inline);
+        Secret::new(
+            self.write(Secrets::InVariables)
+                .repeat_changes(&inline, toml),
+        )
+    }
+
     fn write(&self, secrets: Secrets) -> Text {
         let mut text = Text::new(self.assignments.clone());
         text.may_lack_columns = self.may_lack_columns;
-        text.comment("A pipeline of jetsink. `jetsink show-config` lists every setting.");
+        text.comment("A pipeline of jetsink. `jetsink settings` explains every setting.");
         self.server.write(&mut text, secrets);
         self.write_consumer(&mut text);
         text.section("dead_letter");

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `server` | the `[nats]` section that the flags for the connection stand for |
 //! | `settings` | `--set`, `--where`, `--column`, `--key`, `--header` and `--format` |
+//! | `document_key` | `--key` for a search index |
 //! | `offline` | the flags of `jetsink explain`, which connects to no server |
 //! | `route` | what `--set` and `--where` add to the derived name of the durable |
 //! | `column_types`, `reserved_names` | propose the types, units and names that `--column` needs |
@@ -19,6 +20,7 @@
 
 mod column_types;
 mod command_line;
+mod document_key;
 mod draft;
 mod offline;
 mod reserved_names;
@@ -35,6 +37,7 @@ use std::convert::Infallible;
 use std::process::ExitCode;
 
 use clap::Args;
+use clap::error::{ContextKind, ContextValue};
 
 pub(super) use self::command_line::CommandLine;
 pub(super) use self::draft::Draft;
@@ -62,8 +65,8 @@ pub(super) struct PipelineFlags {
     #[arg(long, value_name = "NAME", help_heading = heading::PIPELINE)]
     stream: Option<String>,
     /// Where messages go: a directory, sqlite:FILE, postgres://…, clickhouse://…, s3://…, gs://…,
-    /// az://…, https://…, mqtt://…, kafka://…, mysql://…, elasticsearch://…, stream:NAME/SUBJECT,
-    /// iceberg:DIRECTORY, command:PROGRAM, exec:PLUGIN, or - for standard output
+    /// az://…, https://…, mqtt://HOST/TOPIC, kafka://…, mysql://…, elasticsearch://…, stream:NAME/SUBJECT,
+    /// nats://HOST/STREAM/SUBJECT, iceberg:DIRECTORY, command:PROGRAM, exec:PLUGIN, or - for standard output
     #[arg(long, value_name = "DESTINATION", help_heading = heading::PIPELINE)]
     to: Option<Url>,
     /// The table in a database; by default the stream's name in lower case
@@ -81,7 +84,9 @@ pub(super) struct PipelineFlags {
     #[arg(long, value_name = "COLUMN", value_parser = ColumnFlag::parse)]
     #[arg(help_heading = heading::PIPELINE)]
     column: Vec<ColumnFlag>,
-    /// Keep one row for each value of these columns, with the values of the newest message
+    /// Keep one row for each value of these columns, from the newest message; "newest" means the stream's
+    /// order, not a time in the payload. For Elasticsearch, store each payload as the document with this
+    /// field as its id; the settings delete_when and deletes then handle deletes
     #[arg(long, value_name = "COLUMNS", value_delimiter = ',', help_heading = heading::PIPELINE)]
     key: Vec<String>,
     /// The name of the durable consumer; by default it is derived from the stream, the subjects, --where and
@@ -107,7 +112,7 @@ pub(super) struct PipelineFlags {
     #[arg(short = 'H', long, value_name = "HEADER", requires = "to", value_parser = secret)]
     #[arg(help_heading = heading::PIPELINE)]
     header: Vec<Secret>,
-    /// Any setting, such as delivery.batch_size=100; can be repeated. It overrides a configuration
+    /// Any setting that jetsink settings lists, such as delivery.batch_size=100; can be repeated. It overrides a configuration
     /// file and the setting's variable, here JETSINK_DELIVERY__BATCH_SIZE
     #[arg(long, value_name = "KEY=VALUE", value_parser = secret)]
     set: Vec<Secret>,
@@ -118,6 +123,22 @@ pub(super) struct PipelineFlags {
     stray: Vec<Url>,
     #[command(flatten)]
     server: ConnectionFlags,
+}
+
+const SECOND_DESTINATION: &str = "a pipeline has one destination. For several, save each pipeline in one directory, and run them \
+    all in one daemon:
+  jetsink init --stream NAME --to FIRST --output pipelines/first.toml
+  jetsink init --stream NAME --to SECOND --output pipelines/second.toml
+  jetsink run -c pipelines --dlq-init
+";
+
+/// Replaces clap's error if `--to` is repeated.
+pub(super) fn explain_second_destination(error: clap::Error) -> clap::Error {
+    let is_destination = |kind| matches!(error.get(kind), Some(ContextValue::String(flag)) if flag == "--to <DESTINATION>");
+    if is_destination(ContextKind::InvalidArg) && is_destination(ContextKind::PriorArg) {
+        return clap::Error::raw(error.kind(), SECOND_DESTINATION);
+    }
+    error
 }
 
 /// The subject that gets the dead letters of a stream, unless `--dead-letter` names another.

@@ -1,4 +1,4 @@
-//! What `--where` adds to the derived name of a durable, and what `--set` adds if it changes
+//! What `--where` and the `--key` of a search index add to the derived name of a durable, and what `--set` adds if it changes
 //! the source or the destination.
 //! Two jobs with one durable would each get a part of the messages.
 //!
@@ -8,6 +8,7 @@ use std::process::ExitCode;
 
 use serde_json::Value;
 
+use super::document_key;
 use super::settings::{WHERE_FLAG, changes_route, needs_durable};
 use crate::config::{Assignment, Environment, Override, Place};
 use crate::sinks::{Address, Destination};
@@ -22,6 +23,8 @@ pub(super) fn lines(
     for assignment in assignments {
         if assignment.place == Place::Flag(WHERE_FLAG) {
             lines.push(format!("where={}", assignment.text.expose()));
+        } else if document_key::is_id(assignment) {
+            lines.push(format!("key={}", assignment.text.expose()));
         }
     }
     Ok(lines)

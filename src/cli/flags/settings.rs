@@ -5,12 +5,15 @@ use std::process::ExitCode;
 use clap::Args;
 use serde_json::{Map, Value, json};
 
-use super::{EXIT_USAGE, PipelineFlags};
+use super::{EXIT_USAGE, PipelineFlags, document_key};
 use crate::base::secret::Secret;
 use crate::base::value::InvalidValue;
 use crate::cli::{EXIT_CONFIG, fail, heading};
 use crate::config::{self, Assignment};
-use crate::sinks::setting_flags::{FORMATS, chooses_destination, format_keys, takes_headers};
+use crate::sinks::Destination;
+use crate::sinks::setting_flags::{
+    FORMATS, chooses_destination, format_keys, has_documents, takes_headers,
+};
 use crate::stages::transform::WHERE_KEY;
 
 pub(super) const HEADER_FLAG: &str = "--header";
@@ -82,8 +85,23 @@ impl PipelineFlags {
     }
 
     /// What `--set`, its shorthands and `--durable` change in the pipeline of `--to`.
-    pub(super) fn assignments_for(&self, sink: &str) -> Result<Vec<Assignment>, ExitCode> {
+    pub(super) fn assignments_for(
+        &self,
+        sink: &str,
+        to: &Destination,
+    ) -> Result<Vec<Assignment>, ExitCode> {
         let mut assignments = Vec::new();
+        for (key, text) in to.settings() {
+            assignments.push(Assignment::of_flag(
+                "--to",
+                format!("sink.{sink}.{key}"),
+                text.expose(),
+            ));
+        }
+        let has_document_key = has_documents(sink) && !self.key.is_empty();
+        if has_document_key {
+            assignments.extend(document_key::assignments(sink, &self.key)?);
+        }
         if let Some(format) = &self.format {
             let keys = format_keys(sink, format).map_err(|InvalidValue { what, remedy }| {
                 fail(EXIT_CONFIG, &format!("--format: {what}; {remedy}"))
@@ -110,6 +128,9 @@ impl PipelineFlags {
             assignments.push(Assignment::of_flag(HEADER_FLAG, path, value));
         }
         assignments.extend(self.assignments_without_consuming()?);
+        if has_document_key && self.column.is_empty() {
+            return Ok(assignments);
+        }
         // These come last, because a `--set` of all columns would replace them.
         let of_table = self.table_assignments(sink, &mut assignments)?;
         assignments.extend(of_table);
@@ -198,7 +219,7 @@ pub(in crate::cli) fn parse_assignments(
     let mut assignments = Vec::new();
     for setting in settings {
         let Some((key, value)) = split(setting.expose(), '=') else {
-            let text = "--set takes KEY=VALUE, such as delivery.batch_size=100";
+            let text = "--set takes KEY=VALUE, such as delivery.batch_size=100; to find a key, run: jetsink settings";
             return Err(fail(EXIT_USAGE, text));
         };
         assignments.push(Assignment::of_flag("--set", key, value));

@@ -1,5 +1,6 @@
 //! Writes a configuration as TOML, and loads it. A problem names the flag that has set its key.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -7,7 +8,7 @@ use toml::Value;
 
 use super::settings::HEADER_FLAG;
 use crate::base::text::on_one_line;
-use crate::cli::{EXIT_CONFIG, fail};
+use crate::cli::{EXIT_CONFIG, fail, settings};
 use crate::config::{self, Assignment, ConfigError, Environment, Loaded, Override, Place, Problem};
 use crate::message::proposal::column::ProposedColumn;
 use crate::operations::columns::{
@@ -202,6 +203,7 @@ impl Text {
         {
             self.push(Some(key), format!("{key} = {value}  # {purpose}"));
         }
+        self.add_known_fields(sink, proposal);
         // TOML allows no section for a table that dotted keys have begun.
         let configured = self.take_columns(&of_sink);
         self.add_columns(&of_sink, &proposal.heading, &proposal.columns);
@@ -214,6 +216,15 @@ impl Text {
         self.set_columns(sink, &proposal.completed);
     }
 
+    /// The sink's section must be the one that gets the next line.
+    fn add_known_fields(&mut self, sink: &str, proposal: &Proposal) {
+        if let Some(lines) = proposal.known_fields_text(sink)
+            && self.line_of("known_fields").is_none()
+        {
+            self.push(Some("known_fields"), lines);
+        }
+    }
+
     /// Adds these columns to the section `columns` of a sink, or replaces their lines there.
     pub(in crate::cli) fn set_columns(&mut self, sink: &str, columns: &[ProposedColumn]) {
         self.section(&format!("sink.{sink}.columns"));
@@ -223,11 +234,10 @@ impl Text {
     }
 
     /// Replaces the table, the key and the columns of this sink by statements and their parameters.
-    /// `heading` says where these come from.
     pub(in crate::cli) fn add_statements(
         &mut self,
         sink: &str,
-        heading: &str,
+        proposal: &Proposal,
         statements: &ProposedStatements,
     ) {
         let of_sink = format!("sink.{sink}");
@@ -261,7 +271,8 @@ impl Text {
             "To write a further column, add it to the statements and to the columns below.",
         );
         self.push(Some("sql"), format!("sql = {}", statements.sql));
-        self.add_columns(&of_sink, heading, &statements.parameters);
+        self.add_known_fields(sink, proposal);
+        self.add_columns(&of_sink, &proposal.heading, &statements.parameters);
     }
 
     /// Removes the lines of the columns that flags or variables have set, and returns them.
@@ -331,6 +342,30 @@ impl Text {
         toml
     }
 
+    /// Makes the changes that lead from this text to `other` in a third text, as far as that still has
+    /// this text's lines.
+    pub(super) fn repeat_changes(&self, other: &Self, toml: &str) -> String {
+        let mut changed = toml.to_owned();
+        let lines_beyond = |ours: &Self, theirs: &Self, section: &str| {
+            let keys = ours
+                .lines
+                .iter()
+                .filter(|line| line.section == section && line.key.is_some());
+            let own = keys.filter(|line| theirs.lines.iter().all(|their| their.text != line.text));
+            Vec::from_iter(own.map(|line| format!("\n{}", line.text)))
+        };
+        for section in BTreeSet::from_iter(self.lines.iter().map(|line| &line.section)) {
+            let old = lines_beyond(self, other, section);
+            let mut new = Some(lines_beyond(other, self, section).concat());
+            if old.iter().all(|line| changed.contains(line)) {
+                for line in &old {
+                    changed = changed.replacen(line, &new.take().unwrap_or_default(), 1);
+                }
+            }
+        }
+        changed
+    }
+
     pub(in crate::cli) fn variables(&self) -> &[String] {
         &self.variables
     }
@@ -350,7 +385,8 @@ impl Text {
             let ConfigError::Invalid(problems) = &error else {
                 return fail(EXIT_CONFIG, &error.to_string());
             };
-            let lines: Vec<_> = problems.iter().map(|found| self.describe(found)).collect();
+            let mut lines: Vec<_> = problems.iter().map(|found| self.describe(found)).collect();
+            lines.extend(settings::pointer_for(problems));
             fail(EXIT_CONFIG, &lines.join("\n"))
         })
     }

@@ -29,6 +29,7 @@ use super::flags::{
 };
 use super::{DEFAULT_CONFIG, Done, fail, heading, output, with_connection};
 use crate::base::error::chain;
+use crate::config::Loaded;
 use crate::jetstream::preflight::{never_exhausts, unwatchable};
 use crate::nats::FactsReader;
 use crate::pipeline::changes::review_start;
@@ -183,6 +184,7 @@ fn write_one_file(arguments: &Arguments) -> Done {
         Err(refusal) => return Err(refusal.report()),
     };
     let command = arguments.flags.require_column_types(&draft)?;
+    draft.refuse_index_of_records()?;
     draft.warn_of_destination();
     if arguments.propose_columns {
         let request = ProposalRequest {
@@ -207,7 +209,9 @@ fn write(out: &Path, text: &Text, next_commands: &[&str]) -> Done {
         text.load()?;
         return Ok(output::to_stdout(&text.toml()));
     }
-    save(out, text)?;
+    let loaded = text.load()?;
+    save(out, &text.toml(), &loaded)?;
+    portability::report_dependencies(&loaded);
     let file = out.display().to_string();
     let mut steps = next_steps(&file, text.variables(), next_commands);
     if text.lacks_columns() {
@@ -221,11 +225,9 @@ fn write(out: &Path, text: &Text, next_commands: &[&str]) -> Done {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Checks the configuration, writes it to a new file, and says so.
-pub(super) fn save(out: &Path, text: &Text) -> Result<(), ExitCode> {
-    let loaded = text.load()?;
-    create(out, &text.toml())?;
-    portability::report_dependencies(&loaded);
+/// Writes the text of this configuration to a new file, and says so.
+pub(super) fn save(out: &Path, toml: &str, loaded: &Loaded) -> Result<(), ExitCode> {
+    create(out, toml)?;
     let durable = &loaded.settings.consumer.durable;
     output::to_stderr(&format!(
         "Wrote {}, with durable {durable}.\n",
@@ -275,10 +277,21 @@ const fn setup_commands(has_dead_letter_stream: bool) -> &'static [&'static str]
 fn next_steps(file: &str, variables: &[String], commands: &[&str]) -> String {
     let mut steps = secret_notes(variables);
     steps.push_str("Next:\n");
+    steps.push_str(&missing_exports(variables));
     for command in commands {
         steps.push_str(&format!("  jetsink {command} -c {}\n", shell_word(file)));
     }
     steps
+}
+
+/// A line for each of these variables that the shell of this process lacks.
+pub(super) fn missing_exports(variables: &[String]) -> String {
+    let missing = variables
+        .iter()
+        .filter(|name| std::env::var_os(name).is_none());
+    missing
+        .map(|name| format!("  export {name}=SECRET  # write the secret here\n"))
+        .collect()
 }
 
 pub(super) fn secret_notes(variables: &[String]) -> String {
@@ -290,6 +303,14 @@ pub(super) fn secret_notes(variables: &[String]) -> String {
 
 fn create(path: &Path, text: &str) -> Result<(), ExitCode> {
     let name = path.display();
+    if let Some(directory) = path.parent() {
+        std::fs::create_dir_all(directory).map_err(|error| {
+            fail(
+                1,
+                &format!("cannot create the directory of {name}: {error}"),
+            )
+        })?;
+    }
     let mut file = File::create_new(path).map_err(|error| {
         let text = if error.kind() == ErrorKind::AlreadyExists {
             format!("{name} exists and is left as it is; name another file with --output")

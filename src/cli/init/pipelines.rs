@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use super::directory::{GeneratedDirectory, report, safe_name};
 use super::existing_files::{self, ExistingFile};
-use super::{capacity, memory, portability, secret_notes};
+use super::{capacity, memory, next_steps, portability};
 use crate::base::error::chain;
 use crate::base::text::{counted, shell_word};
 use crate::cli::flags::{Draft, EXIT_USAGE, PipelineFlags, Text};
@@ -201,8 +201,12 @@ impl<'a> PipelineDirectory<'a> {
             summary += &format!("{}.\n", self.connections());
             summary += &self.memory(peak);
         }
-        summary += &secret_notes(self.common.for_file().variables());
-        summary += &format!("Next:\n  jetsink run -c {path} --dlq-init\n");
+        summary += &next_steps(
+            &self.directory.path.display().to_string(),
+            self.common.for_file().variables(),
+            &[],
+        );
+        summary += &format!("  jetsink run -c {path} --dlq-init\n");
         if self.existing.is_empty() {
             summary += &format!("When there is a new {unit}, repeat this init command.\n");
         } else if !self.new.is_empty() {

@@ -96,7 +96,7 @@ impl ProposalRequest<'_> {
         };
         let with_proposal = |mut text: Text| {
             match &statements {
-                Some(statements) => text.add_statements(sink, &proposal.heading, statements),
+                Some(statements) => text.add_statements(sink, &proposal, statements),
                 None => text.add_proposal(sink, &proposal),
             }
             text
@@ -108,7 +108,7 @@ impl ProposalRequest<'_> {
             Some(statements) => self.describe_statements(statements, &proposal),
             None => self.describe_mirror(&proposal),
         }
-        note_added_columns(&proposal, &settings);
+        note_added_columns(&proposal, &settings, self.will_ask);
         columns::warn(trial.describe_refusals());
         // The other choices say what they do to an existing row.
         if matches!(
@@ -275,9 +275,7 @@ impl ProposalRequest<'_> {
         };
         let problem = format!("{misfit}; add --column NAME=EXPRESSION, or choose another --table");
         let mut lines = vec![on_one_line(&problem)];
-        if let Some(command) = self.with_probable_fields(misfit) {
-            lines.push(command.advice("If you mean that"));
-        }
+        lines.extend(self.insert_advice(misfit));
         if self.can_write(proposal, PartialWrite::Update) {
             let purpose = "To change only rows that exist, which needs no further value";
             lines.push(
@@ -288,18 +286,26 @@ impl ProposalRequest<'_> {
         Err(fail(EXIT_CONFIG, &lines.join("\n")))
     }
 
-    /// The command with a field for each required column, if each has one that is probably meant.
-    fn with_probable_fields(&self, misfit: &TableMisfit) -> Option<CommandLine> {
+    /// The command with a value for each required column. The user fills in those that are not evident.
+    fn insert_advice(&self, misfit: &TableMisfit) -> Option<String> {
         let TableMisfit::Unsupplied { columns, .. } = misfit else {
             return None;
         };
         let mut command = self.command.clone();
         for column in columns {
-            let field = column.probable_field()?;
+            let field = column.probable_field().unwrap_or("payload.FIELD");
             let column = ProposedColumn::new(&column.name, field, ColumnOptions::default());
             add_column(&mut command, &column);
         }
-        Some(command)
+        let evident = columns
+            .iter()
+            .filter_map(|column| column.probable_field())
+            .count();
+        match evident {
+            0 => None,
+            _ if evident == columns.len() => Some(command.advice("If you mean that")),
+            _ => Some(command.advice("To insert rows, with the name of a field for each FIELD")),
+        }
     }
 
     fn merge_advice(&self) -> String {
@@ -342,12 +348,13 @@ fn refuse_unfit_values(trial: &ProposalTrial) -> Result<(), ExitCode> {
 }
 
 /// Users can take `--column` for a selection.
-fn note_added_columns(proposal: &Proposal, settings: &Settings) {
+fn note_added_columns(proposal: &Proposal, settings: &Settings, will_ask: bool) {
     let configured = settings.sink.chosen().table_outline().unwrap_or_default();
     if !proposal.adds_fields_to(&configured) {
         return;
     }
     let selection = match proposal.table {
+        _ if will_ask => "answer e, and delete the other lines",
         Some(_) => "save the file with jetsink init, and delete the other lines",
         None => "give each a type, and leave out --propose-columns",
     };

@@ -45,12 +45,12 @@ pub(super) fn for_file(settings: Settings) -> Result<Preparation, ExitCode> {
     )])))
 }
 
-/// Returns the names of the streams that [`for_file`] would create.
-pub(super) fn missing_streams(settings: &Settings) -> Result<Vec<String>, ExitCode> {
-    let names = with_connection(settings, "dlq", async |connection| {
-        file_request().missing_streams(connection, settings).await
+/// Returns the name of the dead-letter stream that [`for_file`] would create.
+pub(super) fn missing_stream(settings: &Settings) -> Result<Option<String>, ExitCode> {
+    let name = with_connection(settings, "dlq", async |connection| {
+        file_request().missing_stream(connection, settings).await
     })?;
-    names.map_err(unavailable)
+    name.map_err(unavailable)
 }
 
 /// Pipelines without a file share an advisory stream, so that experiments do not leave one each.

@@ -43,6 +43,7 @@ pub(super) fn prepare(
     creates_streams: bool,
 ) -> Result<(Loaded, Option<String>), ExitCode> {
     let mut survey = draft.survey()?.map_err(|error| error.report())?;
+    draft.refuse_index_of_records()?;
     let mut loaded = draft.load()?;
     review::before_start(vec![&mut loaded.settings])?;
     draft.record_filter(&mut loaded.settings);
@@ -72,6 +73,8 @@ pub(super) fn prepare(
         None if creates_streams => {
             output::to_stderr("Rejected messages will wait for a dead-letter stream.\n")
         }
+        // A later run says so only if it rejects a message.
+        None if survey.durable.is_some() => {}
         None => output::to_stderr(
             "Rejected messages need a dead-letter stream; add --dlq-init to create it.\n",
         ),

@@ -90,7 +90,10 @@ impl ConfigDirectory {
             if extended.contains(&identity(&path)) && layers.as_ref().is_ok_and(is_partial) {
                 directory.shared.insert(name, path);
             } else {
-                let checked = check(&name, layers, path, environment);
+                let mut checked = check(&name, layers, path, environment);
+                if let Ok(file) = &mut checked {
+                    directory.take_environment_warnings(&mut file.loaded.settings);
+                }
                 directory.pipelines.insert(name, checked.map_err(Arc::new));
             }
         }
@@ -103,6 +106,16 @@ impl ConfigDirectory {
         directory.refuse_conflicts();
         directory.warn_of_mixed_objects();
         Ok(directory)
+    }
+
+    /// Makes the warnings about variables those of the directory, so that each comes once.
+    fn take_environment_warnings(&mut self, settings: &mut Settings) {
+        for warning in std::mem::take(&mut settings.environment_warnings) {
+            settings.warnings.retain(|own| *own != warning);
+            if !self.warnings.contains(&warning) {
+                self.warnings.push(warning);
+            }
+        }
     }
 
     /// The pipelines whose files are valid.

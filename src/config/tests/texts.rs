@@ -118,7 +118,7 @@ typ = "file"
         "c.toml:18: sink.typ: unknown key; did you mean sink.type?",
         "environment variable JETSINK_DELIVERY__BATCH_SIZE: delivery.batch_size: takes a whole number, found text; write it as \
          digits, such as 100",
-        "environment variable JETSINK_NO__SUCH: no.such: unknown key; remove it; docs/reference/configuration.md lists every key",
+        "environment variable JETSINK_NO__SUCH: no.such: unknown key; remove it; jetsink settings lists every key",
     ];
     assert_eq!(found, expected);
 }

@@ -12,7 +12,7 @@ pub(crate) struct ProposedColumn {
     /// The field path or expression of its value.
     pub(crate) from: String,
     pub(crate) options: ColumnOptions,
-    /// What the user should know about the values, such as `in 3 of 10`. Only a file shows it.
+    /// What the user should know about the values, such as `in 3 of 10`.
     pub(crate) remark: Option<String>,
 }
 

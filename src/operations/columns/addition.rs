@@ -93,7 +93,7 @@ impl ColumnProposer {
         let mut plan = planner.plan(fields)?;
         if fields.is_empty() {
             plan.notes
-                .extend(strays.into_iter().chain(sample.compression_note()));
+                .extend(strays.into_iter().chain(sample.decoding_note()));
         }
         Ok(plan)
     }

@@ -69,13 +69,14 @@ impl<'a> TableFit<'a> {
         let withheld_columns: Vec<_> = supplied_columns
             .extract_if(.., |column| self.withholds(column, &key))
             .collect();
+        let is_mirror = self.uses_ledger() && !(key.is_empty() && self.outline.key.is_empty());
         let mut proposal = Proposal {
             has_chosen_key: key.iter().any(|name| self.is_configured(name)),
             key,
             ledger: self.needs_ledger().then_some(ledger),
             misfit: nested_row.or_else(|| self.misfit(&supplied_columns, &values)),
             has_too_many_fields: self.sample.body.has_too_many_fields,
-            completed: self.completed_columns(),
+            completed: self.completed_columns(is_mirror),
             lacks_own_columns: !self.uses_ledger() && !self.has_columns_of_jetsink(),
             follows_source: self.may_follow_source && self.needs_ledger(),
             supplied_columns: supplied_columns
@@ -184,8 +185,9 @@ impl<'a> TableFit<'a> {
         })
     }
 
-    /// Returns the configured columns whose plain paths need a `unit` or a `format`.
-    fn completed_columns(&self) -> Vec<ProposedColumn> {
+    /// Returns the configured columns whose plain paths need a `unit` or a `format`. In a mirror, a
+    /// time of creation that comes from NATS gets `insert_only`, because each update would change it.
+    fn completed_columns(&self, is_mirror: bool) -> Vec<ProposedColumn> {
         let complete = |(name, value): &(String, RowExpression)| {
             let path = value.as_path()?.to_string();
             let field = self.sample.result_of(value);
@@ -193,7 +195,9 @@ impl<'a> TableFit<'a> {
             supplied.field = Some(&field);
             let sampled = self.options(self.table.column(name)?, &supplied);
             let written = self.outline.options_of(name);
-            let options = with_reading_of(&sampled, &written);
+            let mut options = with_reading_of(&sampled, &written);
+            options.insert_only |=
+                is_mirror && path == "timestamp" && letters_of(name).starts_with("creat");
             (options != written).then(|| ProposedColumn::new(name, &path, options))
         };
         self.outline.values.iter().filter_map(complete).collect()
@@ -377,11 +381,12 @@ impl<'a> TableFit<'a> {
         let columns: Vec<_> = columns
             .map(|column| UnsuppliedColumn {
                 name: column.name.clone(),
-                hint: hint(&column.name, supplied_columns, values),
+                hint: hint(&column.name, supplied_columns, values)
+                    .or_else(|| self.time_hint(column, supplied_columns, values)),
             })
             .collect();
         let table = self.table.name.clone();
-        let has_hint = columns.iter().any(|column| column.hint.is_some());
+        let has_hint = columns.iter().any(UnsuppliedColumn::has_namesake);
         let has_no_column =
             supplied_columns.is_empty() && self.outline.values.is_empty() && !has_hint;
         if self.sample.body.has_too_many_fields && (has_no_column || !columns.is_empty()) {
@@ -391,6 +396,32 @@ impl<'a> TableFit<'a> {
             return Some(TableMisfit::NoColumn(table));
         }
         (!columns.is_empty()).then_some(TableMisfit::Unsupplied { table, columns })
+    }
+
+    /// Returns where a required time can come from. A copy of a source table takes only its own values.
+    fn time_hint(
+        &self,
+        column: &ExistingColumn,
+        supplied_columns: &[SuppliedColumn<'_>],
+        values: &SuppliedValues<'_>,
+    ) -> Option<ValueHint> {
+        if column.content != ColumnContent::Time || self.sample.has_changes {
+            return None;
+        }
+        let is_stored = |path: &str| {
+            self.stores_value(path) || supplied_columns.iter().any(|(_, value)| value.path == path)
+        };
+        let times: Vec<_> = values
+            .time_fields()
+            .filter(|path| !is_stored(path))
+            .collect();
+        // A key from the time of arrival would never find its row again.
+        let is_key = self.outline.key.contains(&column.name)
+            || self.table.primary_key.contains(&column.name);
+        match only(&times) {
+            Some(path) => Some(ValueHint::TimeField((*path).to_owned())),
+            None => (!is_key).then_some(ValueHint::StoredAt),
+        }
     }
 
     /// Returns the options, such as `unit` or `format`, that converting the value needs in addition

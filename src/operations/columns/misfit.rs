@@ -63,17 +63,31 @@ pub(super) enum ValueHint {
     NestedFields(Vec<String>),
     /// The path of the message's metadata that has the column's name.
     Metadata(String),
+    /// For a time: the path of the only field with times that no column stores.
+    TimeField(String),
+    /// For a time that no field can supply.
+    StoredAt,
 }
 
 impl UnsuppliedColumn {
-    /// Returns the path of the field that is probably meant, if there is exactly one.
+    /// Returns the path of the value that is probably meant, if there is exactly one.
     pub(crate) fn probable_field(&self) -> Option<&str> {
         match &self.hint {
             Some(ValueHint::NestedFields(paths)) if paths.len() == 1 => {
                 paths.first().map(String::as_str)
             }
+            Some(ValueHint::TimeField(path)) => Some(path),
+            Some(ValueHint::StoredAt) => Some("timestamp"),
             Some(ValueHint::NestedFields(_) | ValueHint::Metadata(_)) | None => None,
         }
+    }
+
+    /// Whether something in the messages has the column's name.
+    pub(super) const fn has_namesake(&self) -> bool {
+        matches!(
+            self.hint,
+            Some(ValueHint::NestedFields(_) | ValueHint::Metadata(_))
+        )
     }
 }
 
@@ -81,6 +95,9 @@ impl fmt::Display for ValueHint {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NestedFields(paths) => write!(formatter, "did you mean {}?", paths.join(" or ")),
+            Self::TimeField(path) => write!(formatter, "did you mean {path}?"),
+            Self::StoredAt => formatter
+                .write_str("the expression timestamp is the time at which NATS stored the message"),
             Self::Metadata(path) => write!(
                 formatter,
                 "the NATS message's own {path} would replace your application's values; to store it \

@@ -293,7 +293,10 @@ impl ColumnProposer {
             },
         };
         proposal.notes.extend(note);
-        proposal.notes.extend(sample.compression_note());
+        proposal.notes.extend(sample.decoding_note());
+        if !proposal.follows_source {
+            proposal.known_fields = sample.known_fields();
+        }
         proposal.table = table.cloned();
         proposal.is_of_changes = sample.has_changes;
         let target = self.table_for_partial_writes(table, &proposal, settings, sample.has_changes);

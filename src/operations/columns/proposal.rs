@@ -1,7 +1,7 @@
 //! Merges the JSON of sampled messages into one tree of fields with their types. The columns of a
 //! table are proposed from this tree.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::column_lines::ColumnLines;
 use super::lines::NewTableColumns;
@@ -14,8 +14,9 @@ use crate::base::value::{ColumnOptions, DataType, Digits};
 use crate::message::expression::RowExpression;
 use crate::message::proposal::declared::Declared;
 use crate::message::proposal::shape::{Shape, declared_options};
-use crate::message::record::{FieldPath, JsonBody, PathStep, Record};
+use crate::message::record::{FieldPath, JsonBody, PathStep, Record, child_path};
 use crate::sinks::TableOutline;
+use crate::stages::watch::unmapped::is_field_name;
 
 /// Deeper objects become one JSON column.
 pub(super) const MAX_DEPTH: usize = 3;
@@ -27,7 +28,9 @@ pub(super) const MAX_FIELDS: usize = 300;
 const MAX_HEADERS: usize = 50;
 /// The digits of a decimal that every sink supports.
 const PORTABLE_PRECISION: u8 = 38;
-const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+/// The name of each compression in `decode`, and how its output begins.
+const COMPRESSIONS: [(&str, &[u8]); 2] =
+    [("gzip", &[0x1f, 0x8b]), ("zstd", &[0x28, 0xb5, 0x2f, 0xfd])];
 
 /// The fields and headers that the sampled messages contain.
 #[derive(Default)]
@@ -48,8 +51,10 @@ pub(super) struct MessageSample {
     texts: usize,
     /// Bodies that are not UTF-8.
     binaries: usize,
-    /// Those of them that begin as gzip does.
-    gzipped: usize,
+    /// Those of the texts that have control characters, as small messages of Protobuf do.
+    unprintable: usize,
+    /// How many of the binary bodies have each compression.
+    compressed: BTreeMap<&'static str, usize>,
     strays: Strays,
     pub(super) nested_objects: NestedObjects,
     /// The results of the expressions that the user has written.
@@ -100,22 +105,39 @@ impl MessageSample {
         match JsonBody::new(body).skipping_byte_order_mark().text() {
             Some(json) => self.body.add(json, stored_at, 0),
             None if body.is_empty() => {}
-            None if std::str::from_utf8(body).is_ok() => self.texts += 1,
+            None if std::str::from_utf8(body).is_ok() => {
+                self.texts += 1;
+                // Logs can have white space, and the escape of colours.
+                let is_unprintable =
+                    |byte: &u8| byte.is_ascii_control() && !b"\t\n\r\x1b".contains(byte);
+                self.unprintable += usize::from(body.iter().any(is_unprintable));
+            }
             None => {
                 self.binaries += 1;
-                self.gzipped += usize::from(body.starts_with(&GZIP_MAGIC));
+                if let Some((name, _)) = COMPRESSIONS
+                    .iter()
+                    .find(|(_, start)| body.starts_with(start))
+                {
+                    *self.compressed.entry(name).or_default() += 1;
+                }
             }
         }
     }
 
-    /// Returns a note if payloads are compressed, so that no column can read their fields.
-    pub(super) fn compression_note(&self) -> Option<String> {
-        (self.gzipped > 0).then(|| {
-            format!(
-                "gzip hides the fields of {}; to read them, give a transform rule decode = [\"gzip\"], as with \
-                 --set 'transform.rules=[{{ decode = [\"gzip\"] }}]'",
-                counted(self.gzipped, "payload")
-            )
+    /// Returns a note if payloads are compressed or binary, so that no column can read their fields.
+    pub(super) fn decoding_note(&self) -> Option<String> {
+        if let Some((name, count)) = self.compressed.iter().next() {
+            return Some(format!(
+                "{name} hides the fields of {}; to read them, give a transform rule decode = [\"{name}\"], as with \
+                 --set 'transform.rules=[{{ decode = [\"{name}\"] }}]'",
+                counted(*count, "payload")
+            ));
+        }
+        (self.binaries + self.unprintable > self.body.values).then(|| {
+            "the payloads are binary, so their fields get no columns; for Protobuf, MessagePack or CBOR, give a \
+             transform rule decode, as with --set 'transform.rules=[{ decode = [\"msgpack\"] }]'. To see what Protobuf \
+             needs, run: jetsink settings protobuf"
+                .to_owned()
         })
     }
 
@@ -177,6 +199,13 @@ impl MessageSample {
     /// Lets a schema decide the fields and types of the array items.
     pub(super) fn declare_item(&mut self, declared: Declared) {
         self.item.declare(declared, MAX_FIELDS);
+    }
+
+    /// Returns the paths for the setting `known_fields`.
+    pub(super) fn known_fields(&self) -> Vec<String> {
+        let mut paths = self.body.paths_within("payload");
+        paths.extend(self.item.paths_within("item"));
+        paths
     }
 
     /// Whether any body has this top-level field.
@@ -276,6 +305,19 @@ impl SampledField {
         self.declared.is_none()
             && !self.children.is_empty()
             && self.shape.data_type() != DataType::Timestamp
+    }
+
+    /// Returns the paths of the innermost fields. Keys that look like data are left out.
+    fn paths_within(&self, path: &str) -> Vec<String> {
+        let mut paths = Vec::new();
+        for (name, child) in self.children.iter().filter(|(name, _)| is_field_name(name)) {
+            let path = child_path(path, name);
+            match child.paths_within(&path) {
+                inner if inner.is_empty() => paths.push(path),
+                inner => paths.extend(inner),
+            }
+        }
+        paths
     }
 
     fn at(&self, steps: &[PathStep]) -> Option<&Self> {

@@ -3,7 +3,8 @@
 use super::lines::NewColumn;
 use super::payload_column;
 use super::proposal::{MessageSample, SampledField};
-use crate::message::proposal::names::letters_of;
+use crate::base::value::DataType;
+use crate::message::proposal::names::{letters_of, snake_case};
 use crate::message::record::{FieldPath, child_path};
 
 /// A value in the messages, and the column name that matches it.
@@ -134,6 +135,21 @@ impl<'a> SuppliedValues<'a> {
                 .own_name
                 .is_some_and(|name| letters_of(name) == wanted)
         })
+    }
+
+    /// Returns the paths of the fields that have a time in every message.
+    pub(super) fn time_fields(&self) -> impl Iterator<Item = &str> {
+        let is_time = |value: &&SuppliedValue<'_>| {
+            let options = value
+                .field
+                .map(|field| field.shape.options(&snake_case(&value.name)));
+            value.is_always_set
+                && options.is_some_and(|options| options.data_type == Some(DataType::Timestamp))
+        };
+        self.fields
+            .iter()
+            .filter(is_time)
+            .map(|value| value.path.as_str())
     }
 
     /// Returns the value that is named like the column. An exact name wins over another spelling.

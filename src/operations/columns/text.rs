@@ -6,7 +6,9 @@ use super::erasures::ErasedValues;
 use super::existing_row::{ChoiceObstacle, ExplicitNull, PartialWrite};
 use super::misfit::TableMisfit;
 use super::statements::{ProposedStatements, StatementTarget};
+use crate::base::terminal::wrap;
 use crate::base::text::on_one_line;
+use crate::config;
 use crate::message::proposal::column::ProposedColumn;
 use crate::message::proposal::names::toml_string;
 use crate::sinks::TableOutline;
@@ -14,6 +16,8 @@ use crate::sinks::catalog::ExistingTable;
 
 /// Explains the setting `ledger` in a file.
 pub(crate) const LEDGER_PURPOSE: &str = "jetsink records the applied messages in this table";
+
+const KNOWN_FIELDS_WIDTH: usize = 100;
 
 /// The columns of a table, and the other settings of the sink that they need.
 #[derive(Debug, Default)]
@@ -38,6 +42,8 @@ pub(crate) struct Proposal {
     pub(crate) heading: String,
     /// The lines of the section `columns`.
     pub(crate) columns: ColumnLines,
+    /// The paths of all sampled fields.
+    pub(super) known_fields: Vec<String>,
     /// The configured columns to which the sample adds options, such as a type or a unit.
     pub(crate) completed: Vec<ProposedColumn>,
     /// What the user should know before the first run.
@@ -109,6 +115,32 @@ impl Proposal {
         columns
     }
 
+    /// Returns the proposal for a file that the user has edited, and that has the `configured` columns.
+    /// A column that is unchanged keeps its remark.
+    pub(crate) fn as_edited(
+        &self,
+        configured: &TableOutline,
+        table: Option<ExistingTable>,
+    ) -> Self {
+        let is_unchanged = |ours: &&ProposedColumn| {
+            let without_remark = ProposedColumn {
+                remark: None,
+                ..(*ours).clone()
+            };
+            configured_columns(configured).any(|theirs| theirs == without_remark)
+        };
+        Self {
+            completed: self
+                .columns
+                .columns()
+                .filter(is_unchanged)
+                .cloned()
+                .collect(),
+            table,
+            ..Self::default()
+        }
+    }
+
     /// Whether the proposal has columns for fields besides the `configured` columns.
     pub(crate) fn adds_fields_to(&self, configured: &TableOutline) -> bool {
         let is_added = |column: &ProposedColumn| {
@@ -147,6 +179,23 @@ impl Proposal {
             });
         }
         settings
+    }
+
+    /// Returns the lines of the setting `known_fields`, if this sink has it.
+    pub(crate) fn known_fields_text(&self, sink: &str) -> Option<String> {
+        if self.known_fields.is_empty() || !config::is_key(&format!("sink.{sink}.known_fields")) {
+            return None;
+        }
+        let paths: Vec<_> = self
+            .known_fields
+            .iter()
+            .map(|path| toml_string(path) + ",")
+            .collect();
+        let lines = wrap(paths.iter().map(String::as_str), KNOWN_FIELDS_WIDTH);
+        Some(format!(
+            "known_fields = [  # a run reports only other fields without a column; this list stores nothing\n  {}\n]",
+            lines.join("\n  ")
+        ))
     }
 
     /// Returns the TOML to append to a file whose last section is `[sink.<sink>]`.

@@ -68,6 +68,12 @@ impl ColumnProposer {
                     if let (Some(value), None) = (value, &example) {
                         let mut results = self.results(value, record).into_iter();
                         *example = results.find(|json| json != "null");
+                        if example.is_none()
+                            && value.is_whole_payload()
+                            && !record.payload.is_empty()
+                        {
+                            *example = Some(format!("({} bytes)", record.payload.len()));
+                        }
                     }
                 }
             };

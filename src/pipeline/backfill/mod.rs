@@ -86,6 +86,8 @@ pub(crate) struct Backfill {
 struct Shared {
     /// The range, and the metrics that count its messages. `None` before the first bind.
     progress: Option<(Range, Arc<Metrics>)>,
+    /// The durable had delivered messages before this run.
+    is_continued: bool,
     outcome: Outcome,
     given_back: usize,
     has_given_up: bool,
@@ -182,8 +184,15 @@ impl Backfill {
                 "the backfill begins"
             );
         }
-        self.shared.lock().progress = Some((range, Arc::clone(metrics)));
+        let mut shared = self.shared.lock();
+        shared.progress = Some((range, Arc::clone(metrics)));
+        shared.is_continued = bound.info.delivered.consumer_seq > 0;
         Ok(range.last)
+    }
+
+    /// Whether an earlier run has had messages of the durable.
+    pub(super) fn is_continued(&self) -> bool {
+        self.shared.lock().is_continued
     }
 
     /// Notes that the runner has nothing more to do.

@@ -118,6 +118,15 @@ async fn inspect_mapping(
     let added = additions::find(cluster, settings, &mapping, role).await?;
     let name = format!("index {}", index_name::shown(&settings.index, &index.name));
     let mut findings = Vec::new();
+    if settings.record == RecordContent::Payload && mapping.is_created_by_jetsink() {
+        let observation = format!(
+            "{name} has jetsink's mapping for full records, so the fields of plain documents could not be searched there"
+        );
+        findings.push(Finding {
+            remedy: "name a new index".to_owned(),
+            ..Finding::info(Code::IndexOfRecords, observation)
+        });
+    }
     if !added.is_some_and(|added| added.is_created_by_jetsink()) {
         findings.extend(compare(settings, &name, &mapping));
     }

@@ -214,11 +214,29 @@ impl Default for ElasticsearchSettings {
 impl ElasticsearchSettings {
     /// See [`SinkTable::search_advice`](crate::sinks::SinkTable::search_advice).
     pub(in crate::sinks) fn search_advice(&self) -> Option<&'static str> {
-        (self.fields.is_empty() && self.record == RecordContent::Full).then_some(
-            "A query such as level:error needs that field in the index, and @timestamp is the time at which NATS \
-             stored the message. To take both from the payloads of new messages, add a flag like this:\n  \
-             --set 'sink.elasticsearch.fields={ level = { from = \"payload.level\" }, \"@timestamp\" = { from = \"payload.time\" } }'",
-        )
+        match (self.record, &self.id) {
+            (RecordContent::Full, _) if self.fields.is_empty() => Some(
+                "Each document is a whole record. For plain documents with a field of the payload as their id, use \
+                 --key FIELD and a new index.\n\
+                 A query such as level:error needs that field in the index, and @timestamp is the time at which NATS \
+                 stored the message. To take both from the payloads of new messages, add a flag like this:\n  \
+                 --set 'sink.elasticsearch.fields={ level = { from = \"payload.level\" }, \"@timestamp\" = { from = \"payload.time\" } }'",
+            ),
+            (RecordContent::Payload, Some(_)) if self.deletes == Deletes::Mark => {
+                Some(match self.delete_when {
+                    None => {
+                        "If some messages are deletes, name them with a flag like the first. A delete leaves a document with \
+                    \"deleted\": true; the second flag (deletes = \"remove\") removes it instead. Both apply to new messages:\n  \
+                    --set 'sink.elasticsearch.delete_when=payload.op == \"delete\"' --set sink.elasticsearch.deletes=remove"
+                    }
+                    Some(_) => {
+                        "A delete leaves a document with \"deleted\": true. To remove the documents of new deletes instead \
+                    (deletes = \"remove\"), add:\n  --set sink.elasticsearch.deletes=remove"
+                    }
+                })
+            }
+            _ => None,
+        }
     }
 
     /// The URL that `url`, one of its secret forms or `cloud_id` gives now.

@@ -47,6 +47,11 @@ pub struct IcebergSettings {
     /// Example: `{ total = { from = "payload.total", type = "decimal(12,2)" } }`.
     #[serde(skip_serializing_if = "DeclaredColumns::is_empty")]
     pub(super) columns: DeclaredColumns,
+    /// The fields that the messages had when the columns were proposed. A run does not report them if
+    /// they have no column. See docs/guides/tables.md#when-the-messages-change.
+    /// Example: `["payload.id", "payload.buyer.email"]`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    known_fields: Vec<String>,
     /// With `json_only`, a message whose payload is not JSON becomes a dead letter. The other modes
     /// store each payload unchanged.
     pub(super) payload_mode: PayloadMode,
@@ -61,6 +66,7 @@ impl Default for IcebergSettings {
             catalog: CatalogSettings::default(),
             partition: vec![DEFAULT_PARTITION.to_owned()],
             columns: DeclaredColumns::default(),
+            known_fields: Vec::new(),
             payload_mode: PayloadMode::default(),
             upkeep: true,
         }

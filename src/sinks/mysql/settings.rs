@@ -68,7 +68,7 @@ impl UrlSettings for MysqlSettings {
                 let port = variable::read("MYSQL_TCP_PORT")
                     .filter(|_| !has_port && server.socket.is_none());
                 if port.is_some_and(|port| port != server.port.to_string()) {
-                    checks.warn(
+                    checks.warn_of_environment(
                         "the mysql sink does not read MYSQL_TCP_PORT; write the port in the URL",
                     );
                 }

@@ -281,7 +281,7 @@ impl ObjectStoreSettings {
             && self.tls.ca_file.is_none()
             && variable::read("AWS_CA_BUNDLE").is_some()
         {
-            checks.warn(
+            checks.warn_of_environment(
                 "jetsink does not read the variable AWS_CA_BUNDLE; set sink.object_store.ca_file",
             );
         }
@@ -291,7 +291,7 @@ impl ObjectStoreSettings {
     fn warn_of_other_destination(&self, bucket: &str, checks: &mut Checks<'_>) {
         let has_key = self.access_key().has_id() || variable::read("AWS_ACCESS_KEY_ID").is_some();
         if !has_key && variable::read("AWS_PROFILE").is_some() {
-            checks.warn(
+            checks.warn_of_environment(
                 "jetsink does not read the variable AWS_PROFILE; set the variables that `aws configure \
                  export-credentials --format env` prints",
             );

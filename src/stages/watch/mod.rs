@@ -24,6 +24,7 @@ pub(super) use self::declared::DeclaredPaths;
 pub(crate) use self::flaws::{Flaw, FlawKind, flaws_of_paths};
 pub(super) use self::paths::{PathCounters, SinkWatch};
 pub use self::settings::RuleContext;
+use self::settings::key_within_sink;
 pub(super) use self::subjects::SubjectWatch;
 pub(crate) use self::subjects::{ReachableSubjects, SubjectRule, flaws_of_subjects, subject_rules};
 
@@ -34,6 +35,34 @@ pub(crate) struct RuleMismatch {
     /// Identifies the warning. Unlike `text`, it stays the same while the counts change.
     pub(crate) id: String,
     pub(crate) text: String,
+    pub(crate) stake: MismatchStake,
+}
+
+/// What can go wrong if a rule or path does not match.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum MismatchStake {
+    /// Values are stored that a mask or encryption was meant to hide.
+    Exposure,
+    /// A column of the table stays empty.
+    EmptyColumn,
+    Other,
+}
+
+impl MismatchStake {
+    fn of(reading: &MatchReport, readings: &[MatchReport]) -> Self {
+        let rule = reading.key.split_inclusive(']').next().unwrap_or_default();
+        let selects_messages = matches!(reading.role, MatchKind::Subject | MatchKind::Condition);
+        let hides =
+            |other: &MatchReport| other.role == MatchKind::Hide && other.key.starts_with(rule);
+        let is_protective = rule.starts_with("encryption.") || readings.iter().any(hides);
+        if reading.role == MatchKind::Hide || (selects_messages && is_protective) {
+            Self::Exposure
+        } else if key_within_sink(&reading.key).is_some_and(|key| key.starts_with("columns.")) {
+            Self::EmptyColumn
+        } else {
+            Self::Other
+        }
+    }
 }
 
 /// Returns a warning for each rule or path that cannot match, has never matched, or has stopped
@@ -59,6 +88,7 @@ pub(super) fn mismatches(
             role: reading.role,
             id: format!("{} {}", reading.key, reading.target),
             text,
+            stake: MismatchStake::of(reading, readings),
         })
     };
     readings.iter().filter_map(mismatch).collect()

@@ -154,6 +154,11 @@ impl SinkWatch {
     }
 
     pub(crate) fn fields_without_column(&self) -> FieldsWithoutColumn {
-        self.unmapped.report()
+        self.unmapped.report(&[])
+    }
+
+    /// The same, without those that the setting `known_fields` lists.
+    pub(crate) fn unknown_fields(&self, context: &RuleContext) -> FieldsWithoutColumn {
+        self.unmapped.report(&context.known_fields)
     }
 }

@@ -18,6 +18,8 @@ pub struct RuleContext {
     pub(super) has_table: bool,
     /// A column stores the whole payload, so a field without a column is not lost.
     pub(crate) stores_payload: bool,
+    /// The sink's setting `known_fields`.
+    pub(super) known_fields: Vec<String>,
     inherited_sections: Vec<String>,
 }
 
@@ -31,6 +33,9 @@ impl RuleContext {
     /// `form` says whether that value is a template, an expression or something else.
     pub(crate) fn add_sink_text(&mut self, key: &str, text: &str, form: Form) {
         self.has_table |= matches!(key_within_sink(key), Some("table" | "ledger"));
+        if key_within_sink(key).is_some_and(|key| key.starts_with("known_fields[")) {
+            return self.known_fields.push(text.to_owned());
+        }
         let outline = if matches!(form, Form::Template | Form::Url) {
             Template::parse(text)
                 .map(|template| template.outline())

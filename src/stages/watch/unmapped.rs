@@ -168,7 +168,8 @@ impl UnmappedFields {
         !self.payload.can_miss_fields() && !self.item.can_miss_fields()
     }
 
-    pub(super) fn report(&self) -> FieldsWithoutColumn {
+    /// Leaves out the fields in the list `known`.
+    pub(super) fn report(&self, known: &[String]) -> FieldsWithoutColumn {
         let mut taken = self.columns.clone();
         let line = |field: &UnmappedField| {
             let mut name = snake_case(&field.keys.join("_"));
@@ -187,8 +188,12 @@ impl UnmappedFields {
             taken.insert(name);
             line
         };
+        let found = self.found.lock();
+        let new = found
+            .iter()
+            .filter(|field| !known.iter().any(|path| overlap(path, &field.path)));
         FieldsWithoutColumn {
-            lines: self.found.lock().iter().map(line).collect(),
+            lines: new.map(line).collect(),
             are_in_payload: self.stores_payload,
         }
     }
@@ -241,8 +246,14 @@ impl UnmappedFieldSearch<'_> {
     }
 }
 
+/// Whether two paths are the same, or one leads into the other.
+fn overlap(one: &str, other: &str) -> bool {
+    let rest = one.strip_prefix(other).or_else(|| other.strip_prefix(one));
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
+}
+
 /// False for keys that are probably data, such as e-mail addresses, numbers and UUIDs.
-fn is_field_name(key: &str) -> bool {
+pub(crate) fn is_field_name(key: &str) -> bool {
     let name = key.trim_start_matches(['@', '$', '_']);
     key.len() <= MAX_NAME_BYTES
         && name.starts_with(char::is_alphabetic)
@@ -266,7 +277,7 @@ mod tests {
         let values: Vec<_> = settings.iter().map(value).collect();
         let fields = UnmappedFields::new(&values, stores_payload);
         fields.examine(payload, rows, Timestamp(1_798_240_615_000_000_000));
-        fields.report().lines
+        fields.report(&[]).lines
     }
 
     #[test]
@@ -310,6 +321,18 @@ mod tests {
         assert_eq!(lines(&[id, all], payload, None).len(), 1);
         assert!(lines(&[all, ("columns.on", "subject")], payload, None).is_empty());
         assert!(lines(&[("table", "payload.id")], payload, None).is_empty());
+    }
+
+    #[test]
+    fn a_known_field_covers_its_object_and_its_parts_but_no_longer_name() {
+        for (found, is_known) in [
+            ("payload.buyer", true),
+            ("payload.buyer.name.first", true),
+            ("payload.buy", false),
+            ("payload.buyer.age", false),
+        ] {
+            assert_eq!(overlap("payload.buyer.name", found), is_known, "{found}");
+        }
     }
 
     #[test]

@@ -5,6 +5,7 @@
 
 use std::process::ExitCode;
 
+use super::question::{self, FileDraft};
 use super::{ProposalFlags, new_file};
 use crate::base::input::Input;
 use crate::base::text::shell_word;
@@ -43,9 +44,14 @@ pub(super) fn begin(
     }
     let plan = show_plan(request, settings)?;
     if request.will_ask() {
-        new_file::ask(request, settings, "add and fill these columns, and start")?;
+        confirm(request, settings)?;
     }
-    new_file::write(request, &draft.for_file())?;
+    let text = draft.for_file();
+    let file = FileDraft {
+        toml: text.toml(),
+        loaded: text.load()?,
+    };
+    new_file::write(request, &file, &text)?;
     add_columns(request, draft, settings, &plan)
 }
 
@@ -72,9 +78,18 @@ pub(super) fn continue_with(
     }
     let plan = show_plan(request, &settings)?;
     if request.will_ask() {
-        new_file::ask(request, &settings, "add and fill these columns, and start")?;
+        confirm(request, &settings)?;
     }
     add_columns(request, draft, &settings, &plan)
+}
+
+fn confirm(request: &ProposalFlags, settings: &Settings) -> Result<(), ExitCode> {
+    question::name_new_stream(settings)?;
+    let question = format!(
+        "Save {}, add and fill these columns, and start",
+        request.path().display()
+    );
+    output::confirm(&question, false).map_err(|text| fail(1, &text))
 }
 
 fn show_plan(request: &ProposalFlags, settings: &Settings) -> Result<AdditionPlan, ExitCode> {

@@ -6,12 +6,15 @@
 //! | file | what it does |
 //! |---|---|
 //! | `new_file` | proposes the columns, asks, and saves the file |
+//! | `question`, `editor` | show the columns, and let the user agree or edit the file |
 //! | `default_table` | gives jetsink's default table typed columns instead |
 //! | `launch` | replaces this process by the run of the file |
 
 mod default_table;
+mod editor;
 mod launch;
 mod new_file;
+mod question;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -21,7 +24,7 @@ use clap::Args;
 use super::Arguments;
 use crate::base::text::{on_one_line, shell_word};
 use crate::cli::flags::{Draft, EXIT_USAGE, SavedFile};
-use crate::cli::init::ExistingRowFlag;
+use crate::cli::init::{ExistingRowFlag, missing_exports};
 use crate::cli::{ConfigFile, DEFAULT_CONFIG, Done, EXIT_CONFIG, columns, fail, output, report};
 use crate::config::{self, Environment};
 use crate::pipeline::Until;
@@ -30,7 +33,7 @@ use crate::pipeline::changes::Losses;
 #[derive(Debug, Args)]
 pub(super) struct ProposalFlags {
     /// Save a file with a typed column for each field, as jetsink init does, and run it with
-    /// --dlq-init. A terminal shows the columns first, and asks. If the file exists, run it as it is
+    /// --dlq-init. A terminal shows the columns first, and lets you edit them. If the file exists, run it as it is
     #[arg(long, requires = "to")]
     pub(super) propose_columns: bool,
     #[command(flatten)]
@@ -81,12 +84,12 @@ pub(super) fn run(arguments: &Arguments, until: Option<Until>) -> Done {
         draft.ok_or_else(|| fail(EXIT_USAGE, "--propose-columns needs --stream and --to"))?;
     draft.may_lack_columns = true;
     draft.is_backfill = until.is_some();
-    let is_fresh = path.symlink_metadata().is_err();
-    if is_fresh {
-        new_file::save(request, &flags, &mut draft)?;
+    let is_fresh = if path.symlink_metadata().is_err() {
+        new_file::save(request, &flags, &mut draft)?
     } else {
         continue_with_saved_file(request, &mut draft)?;
-    }
+        false
+    };
     Err(launch::run_file(path, is_fresh, &draft, until, arguments))
 }
 
@@ -107,7 +110,8 @@ fn continue_with_saved_file(request: &ProposalFlags, draft: &mut Draft) -> Resul
         let text = format!(
             "{name} exists, and is for {difference}. For a second pipeline, name a new file with --output. To propose \
              again, move the file away, and compare the new columns with its lines: a proposal matches an existing \
-             table only by names. To run the file as it is:\n  jetsink run -c {name} --dlq-init"
+             table only by names. To run the file as it is:\n{}  jetsink run -c {name} --dlq-init",
+            missing_exports(draft.for_file().variables())
         );
         return Err(fail(EXIT_CONFIG, &text));
     }

@@ -3,29 +3,28 @@
 
 use std::process::ExitCode;
 
+use super::question::{self, FileDraft};
 use super::{ProposalFlags, default_table};
-use crate::base::text::on_one_line;
-use crate::cli::columns::overview::{self, ColumnDetail};
 use crate::cli::flags::{Draft, PipelineFlags, Survey, Text};
 use crate::cli::init::{self, ProposalRequest};
-use crate::cli::run::dlq_init;
 use crate::cli::{EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, fail, output, refuse, unavailable};
 use crate::config::Settings;
-use crate::operations::columns::{ColumnProposer, Proposal, SampleError, has_builtin_columns};
+use crate::operations::columns::{ColumnProposer, SampleError, has_builtin_columns};
 use crate::sinks::ReadBackError;
 use crate::sinks::catalog::ExistingTable;
 
+/// Returns whether the file is as it was proposed.
 pub(super) fn save(
     request: &ProposalFlags,
     flags: &PipelineFlags,
     draft: &mut Draft,
-) -> Result<(), ExitCode> {
+) -> Result<bool, ExitCode> {
     let survey = draft.survey()?.map_err(|error| error.report())?;
     let settings = draft.for_run().load()?.settings;
     ColumnProposer::open(&settings).map_err(refuse)?;
     match read_table(&settings)? {
         Some(table) if has_builtin_columns(&table) => {
-            return default_table::begin(request, draft, &settings, &survey);
+            return default_table::begin(request, draft, &settings, &survey).map(|()| true);
         }
         Some(_) => {}
         None => refuse_used_durable(&survey, &settings)?,
@@ -39,12 +38,17 @@ pub(super) fn save(
         will_ask: request.will_ask(),
     };
     let (text, proposal) = proposal_request.propose(draft)?;
-    text.load()?;
-    if request.will_ask() {
-        show(&proposal, &settings)?;
-        ask(request, &settings, "and start")?;
-    }
-    write(request, &text)
+    let proposed = FileDraft {
+        toml: text.toml(),
+        loaded: text.load()?,
+    };
+    let agreed = if request.will_ask() {
+        question::ask_until_agreed(request.path(), draft, proposed, &proposal, &settings)?
+    } else {
+        proposed
+    };
+    write(request, &agreed, &text)?;
+    Ok(agreed.toml == text.toml())
 }
 
 /// `None` if the table does not exist, or the sink has no catalog.
@@ -86,51 +90,13 @@ fn refuse_used_durable(survey: &Survey, settings: &Settings) -> Result<(), ExitC
     Err(fail(EXIT_CONFIG, &text))
 }
 
-fn show(proposal: &Proposal, settings: &Settings) -> Result<(), ExitCode> {
-    let sink = settings.sink.chosen();
-    let outline = sink.table_outline().unwrap_or_default();
-    let columns = proposal.all_columns(&outline);
-    let lines = overview::lines(
-        &columns,
-        proposal.table.as_ref(),
-        ColumnDetail::Example,
-        settings,
-    )?;
-    let key = match [proposal.key.as_slice(), &outline.key].concat().as_slice() {
-        [] => "none, so each message adds its own rows".to_owned(),
-        names => on_one_line(&names.join(", ")),
-    };
-    let state = match (&proposal.table, outline.names_sql_table) {
-        (Some(_), _) => ", which exists",
-        (None, true) => ", which jetsink will create",
-        (None, false) => "",
-    };
-    output::to_stderr(&format!(
-        "Columns to write {}{state}:\n{lines}Key: {key}\n",
-        sink.destination()
-    ));
-    Ok(())
-}
-
-/// Names the streams that the run will create, and asks. `then` says what follows the saving.
-pub(super) fn ask(
+/// Saves the file. `text` is its origin, which knows the variables of its secrets.
+pub(super) fn write(
     request: &ProposalFlags,
-    settings: &Settings,
-    then: &str,
+    file: &FileDraft,
+    text: &Text,
 ) -> Result<(), ExitCode> {
-    let streams = dlq_init::missing_streams(settings)?;
-    if !streams.is_empty() {
-        output::to_stderr(&format!(
-            "New streams, for rejected messages: {}\n",
-            streams.join(", ")
-        ));
-    }
-    let question = format!("Save {}, {then}", request.path().display());
-    output::confirm(&question, false).map_err(|text| fail(1, &text))
-}
-
-pub(super) fn write(request: &ProposalFlags, text: &Text) -> Result<(), ExitCode> {
-    init::save(request.path(), text)?;
+    init::save(request.path(), &file.toml, &file.loaded)?;
     output::to_stderr(&init::secret_notes(text.variables()));
     Ok(())
 }

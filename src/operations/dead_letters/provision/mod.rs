@@ -113,26 +113,16 @@ impl ProvisionRequest {
         })
     }
 
-    /// The names of the streams that [`run`](Self::run) would create for a pipeline, if it accepts
-    /// existing streams.
-    pub(crate) async fn missing_streams(
+    /// Returns the name of the dead-letter stream that this request would create for the configuration.
+    pub(crate) async fn missing_stream(
         &self,
         connection: &Connection,
         settings: &Settings,
-    ) -> Result<Vec<String>, DlqError> {
-        let mut plans = vec![self.dead_letters(Some(settings), None, 1)?];
-        plans.extend(
-            self.advisories(Some(settings), 1)
-                .map(|advisories| advisories.plan),
-        );
-        let mut names = Vec::new();
-        for StreamPlan { name, subjects, .. } in plans {
-            let subject = subjects.first().map_or("", String::as_str);
-            if find_capturing_stream(connection, subject).await?.is_none() {
-                names.push(name);
-            }
-        }
-        Ok(names)
+    ) -> Result<Option<String>, DlqError> {
+        let StreamPlan { name, subjects, .. } = self.dead_letters(Some(settings), None, 1)?;
+        let subject = subjects.first().map_or("", String::as_str);
+        let capturing = find_capturing_stream(connection, subject).await?;
+        Ok(capturing.is_none().then_some(name))
     }
 }
 

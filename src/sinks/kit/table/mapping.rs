@@ -23,6 +23,8 @@ pub struct RowMapping {
     /// The columns that identify the parent of the items.
     pub(super) parent_key: Vec<String>,
     pub(super) ledger: LedgerKeys,
+    /// Only the warnings about fields without a column use this setting.
+    pub(super) known_fields: Vec<String>,
     /// The transform can mark messages as deletes.
     pub(super) expects_deletes: bool,
     /// The stream is a key-value bucket. Set by `TableSettings::for_stream`.

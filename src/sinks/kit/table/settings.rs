@@ -67,6 +67,11 @@ struct TableKeys {
     /// Example: `{ id = { from = "payload.id", type = "integer" }, region = "tokens[1]" }`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     columns: BTreeMap<String, ColumnSetting>,
+    /// The fields that the messages had when the columns were proposed. A run does not report them if
+    /// they have no column. See docs/guides/tables.md#when-the-messages-change.
+    /// Example: `["payload.id", "payload.buyer.email"]`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    known_fields: Vec<String>,
     /// At startup, add each column in `columns` that the table lacks. jetsink never drops or
     /// changes a column. See docs/guides/tables.md#when-the-messages-change.
     add_columns: bool,
@@ -135,6 +140,7 @@ impl From<TableKeys> for TableSettings {
                 parent_key: keys.parent_key,
                 tables: keys.tables,
                 delete_when: keys.delete_when,
+                known_fields: keys.known_fields,
                 ledger: LedgerKeys {
                     name: keys.ledger,
                     sql: keys.sql,
@@ -184,6 +190,7 @@ impl From<TableSettings> for TableKeys {
             add_columns: settings.add_columns,
             parent_key: settings.mapping.parent_key,
             delete_when: settings.mapping.delete_when,
+            known_fields: settings.mapping.known_fields,
             payload_mode: settings.payload_mode,
             ledger: settings.mapping.ledger.name,
             sql: settings.mapping.ledger.sql,
