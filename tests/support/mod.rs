@@ -20,6 +20,7 @@ mod mqtt;
 mod ports;
 mod proxy;
 mod raw;
+pub(crate) mod recipe;
 mod rig;
 mod sandbox;
 mod segments;

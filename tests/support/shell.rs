@@ -9,6 +9,7 @@ use tempfile::{NamedTempFile, TempDir};
 use tokio::process::Child;
 use tokio::time::timeout;
 
+use super::recipe::assert_announced;
 use super::terminal::Terminal;
 use super::{
     Client, CommandOutput, DEADLINE, Jetsink, Server, ServerKind, ServerPlan, ensure, eventually,
@@ -83,6 +84,14 @@ impl Shell {
 
     pub(crate) async fn run(&self, line: &str) -> CommandOutput {
         self.start(line).ends().await
+    }
+
+    /// Runs commands from this page of the manual. They must succeed, and cause no warning that the page
+    /// does not announce.
+    pub(crate) async fn run_recipe(&self, commands: &str, page: &str) -> CommandOutput {
+        let ran = self.run(commands).await.assert_success();
+        assert_announced(&ran.combined(), page);
+        ran
     }
 }
 

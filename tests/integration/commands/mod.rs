@@ -15,3 +15,4 @@ mod message_tools;
 mod protobuf_columns;
 mod restore;
 pub(crate) mod run;
+mod settings;

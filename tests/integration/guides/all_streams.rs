@@ -16,10 +16,10 @@ async fn add_stream(shell: &Shell, name: &str, retention: &str) {
 }
 
 async fn output_of(shell: &Shell, commands: &str) -> String {
+    let script = format!("set -e\n{commands}");
     shell
-        .run(&format!("set -e\n{commands}"))
+        .run_recipe(&script, &guide("all-at-once"))
         .await
-        .assert_success()
         .text()
 }
 
@@ -34,10 +34,14 @@ async fn the_recipe_archives_an_account_and_restores_it_into_an_empty_server() {
         nats object add files; seq 5000 > numbers; nats object put files numbers";
     output_of(&shell, buckets).await;
 
-    let ran = shell.run(&format!("set -e\n{}", steps[0])).await;
+    let ran = shell
+        .run_recipe(&format!("set -e\n{}", steps[0]), &recipe)
+        .await;
     assert_ended(&ran, 0, "Left out JOBS: it is a work queue");
     add_stream(&shell, "Later-1", "limits").await;
-    let ran = shell.run(&format!("set -e\n{}", steps[0])).await;
+    let ran = shell
+        .run_recipe(&format!("set -e\n{}", steps[0]), &recipe)
+        .await;
     assert_ended(&ran, 0, "Wrote 1 pipeline into pipelines; 3 streams had");
     assert_ended(&ran, 0, "Left out advisories-pipelines");
     let jobs = shell.client.stream_info("JOBS").await;

@@ -54,7 +54,7 @@ impl Example {
     /// Returns the standard output of commands that must succeed.
     async fn run(&self, commands: &str) -> String {
         let script = format!("set -e\n{SQLITE}\n{commands}");
-        self.shell.run(&script).await.assert_success().text()
+        self.shell.run_recipe(&script, &self.text).await.text()
     }
 
     async fn run_commands(&self) -> String {

@@ -6,6 +6,7 @@
 use regex::Regex;
 
 use super::{SQLITE, inline_code};
+use crate::support::recipe::assert_announced;
 use crate::support::{Jetsink, Server, ServerPlan, free_port};
 
 const README: &str = include_str!("../../../README.md");
@@ -55,7 +56,7 @@ const FUNCTIONS: &str = r#"set -m; trap 'kill $(jobs -p) 2>/dev/null' EXIT
     plain() { sed -E 's/[0-9-]{10}T[0-9:.]+Z|[0-9-]{10} [0-9:]{5}|file-.…[0-9a-f]{4}|(file|sqlite)-[0-9a-f]{12}|\/[^ ]*\/orders.db|in [0-9.]+ s\.//g' <<<"$1" | tr -d ' \r\n'; }
     soon() {
         for _ in $(seq 120); do
-            output=$(bash -c "$1" 2>&1) && [[ $(plain "$output") == *"$(plain "$2")"* ]] && return
+            output=$(bash -c "$1" 2>&1) && [[ $(plain "$output") == *"$(plain "$2")"* ]] && echo "$output" && return
             sleep 0.5
         done
         printf 'failed: %s\nexpected: %s\n%s\n' "$1" "$2" "$output"
@@ -175,11 +176,11 @@ fn script(page: &str) -> String {
     steps.join("\n")
 }
 
-/// Runs a script in an empty folder, with a server of its own.
-async fn run(script: &str) {
+/// Runs a page in an empty folder, with a server of its own. `preparation` comes first.
+async fn run(preparation: &str, page: &str) {
     let server = Server::start(&ServerPlan::default()).await;
     let folder = tempfile::tempdir().unwrap();
-    let script = format!("{SQLITE}\n{FUNCTIONS}{script}")
+    let script = format!("{SQLITE}\n{FUNCTIONS}{preparation}{}", script(page))
         .replace(":4222", &format!(":{}", server.port()))
         .replace(":9464", &format!(":{}", free_port()))
         .replace(
@@ -190,24 +191,24 @@ async fn run(script: &str) {
         .dir(&folder)
         .env("PROJECT", env!("CARGO_MANIFEST_DIR"))
         .env("NATS_URL", server.url());
-    shell.run().await.assert_success();
+    assert_announced(&shell.run().await.assert_success().combined(), page);
 }
 
 #[tokio::test]
 async fn a_newcomer_gets_from_nothing_to_a_redriven_dead_letter() {
-    run(&script(GETTING_STARTED)).await;
+    run("", GETTING_STARTED).await;
 }
 
 #[tokio::test]
 async fn the_readme_stores_a_stream_in_a_table() {
     let order = inline_code(README, r#"{"id":"#);
     let publish = format!("nats request orders.new '{order}' || exit 1\n");
-    run(&format!("{STREAM}{publish}{}", script(README))).await;
+    run(&format!("{STREAM}{publish}"), README).await;
 }
 
 #[tokio::test]
 async fn the_commands_of_how_it_works_run() {
-    run(&format!("{STREAM}{}", script(HOW_IT_WORKS))).await;
+    run(STREAM, HOW_IT_WORKS).await;
 }
 
 #[test]
@@ -252,4 +253,14 @@ fn a_block_in_another_language_fails() {
 #[should_panic(expected = "no `jetsink run` follows")]
 fn a_configuration_that_nothing_runs_fails() {
     script("```toml\nsink.type = 'stdout'\n```");
+}
+
+#[test]
+#[should_panic(expected = "does not announce: [\n    \"Warning: a loss")]
+fn a_warning_that_the_page_does_not_announce_fails() {
+    let output = "0 warnings\n10:00:00Z warning: a pause\nWarning: a loss";
+    assert_announced(
+        output,
+        "jetsink warns of\n\"a pause\". It prints \"a loss\".",
+    );
 }

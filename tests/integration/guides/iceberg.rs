@@ -10,6 +10,7 @@ use crate::servers::IcebergReader;
 use crate::servers::iceberg::pyiceberg;
 use crate::support::audit::{audit, counts};
 use crate::support::crashes::crash_at;
+use crate::support::recipe::assert_announced;
 use crate::support::{Daemon, Jetsink, Rig, RigPlan, Server, ServerPlan, Settings, small};
 
 const PAGE: &str = include_str!("../../../docs/guides/iceberg-sink.md");
@@ -22,7 +23,7 @@ async fn a_newcomer_gets_from_a_stream_to_a_query_over_typed_columns() {
     let shell = Jetsink::shell(&script)
         .dir(&folder)
         .env("NATS_URL", server.url());
-    shell.run().await.assert_success();
+    assert_announced(&shell.run().await.assert_success().combined(), PAGE);
 
     // The reader has its extensions already, and runs in another folder.
     let lake = format!("'{}/lake/", folder.path().display());

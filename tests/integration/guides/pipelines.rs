@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::blocks;
 use crate::commands::folder::run_in;
 use crate::servers::Bucket;
+use crate::support::recipe::assert_announced;
 use crate::support::{Daemon, Endpoint, RigPlan};
 
 const PAGE: &str = include_str!("../../../docs/guides/pipelines.md");
@@ -49,6 +50,7 @@ async fn the_recipe_fans_out_to_a_bucket_and_a_webhook_that_is_down_at_first() {
     for command in before {
         let (code, out, err) = run_in(rig.folder(), command);
         assert_eq!(code, Some(0), "{command}\n{out}{err}");
+        assert_announced(&format!("{out}{err}"), PAGE);
     }
     assert_eq!(*run, "run -c pipelines");
 

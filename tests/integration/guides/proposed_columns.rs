@@ -13,7 +13,7 @@ use crate::support::{CommandOutput, ServerKind};
 async fn follow(recipe: &str, shell: &Shell, database: &Database) {
     let script =
         database.backfill_script(blocks(recipe, "sh")[0], "postgres://jetsink@127.0.0.1/shop");
-    let ran = shell.run(&script).await;
+    let ran = shell.run_recipe(&script, recipe).await;
     assert_ended(&ran, 0, " 0 dead letters");
 }
 

@@ -30,24 +30,22 @@ async fn the_history_is_archived_audited_and_restored() {
         panic!("the guide has other commands");
     };
 
-    shell.run(&script(create)).await.assert_success();
+    shell.run_recipe(&script(create), GUIDE).await;
     for body in [r#"{"total":20}"#, "not JSON", r#"{"total":2.5}"#] {
         shell.client.publish("orders.new", body).await;
     }
     shell
-        .run(&script(&format!("{archive} --until-end")))
-        .await
-        .assert_success();
+        .run_recipe(&script(&format!("{archive} --until-end")), GUIDE)
+        .await;
     shell.client.api("STREAM.PURGE.ORDERS", &Value::Null).await;
-    shell.run(&script(audit)).await.assert_success();
+    shell.run_recipe(&script(audit), GUIDE).await;
 
     let restore = restore
         .replace("2026-11-01", "1d")
         .replace("2026-12-01", "2200-01-01");
     shell
-        .run(&script(&format!("{restore} --yes")))
-        .await
-        .assert_success();
+        .run_recipe(&script(&format!("{restore} --yes")), GUIDE)
+        .await;
     assert_eq!(
         shell.client.messages("REPLAY").await[1].payload,
         b"not JSON"
@@ -59,7 +57,7 @@ async fn the_history_is_archived_audited_and_restored() {
         "sink = { type = 'sqlite', sqlite = { path = 'a.db', table = 'a' } }",
     );
     let rebuild = format!("{rebuild} --yes");
-    let rebuilt = shell.run(&rebuild).await.assert_success().text();
+    let rebuilt = shell.run_recipe(&rebuild, GUIDE).await.text();
     assert!(rebuilt.starts_with("wrote 3 messages"), "{rebuilt}");
 
     // A message that expires unread fails the audit.

@@ -145,3 +145,82 @@ async fn check_refuses_no_new_durable_while_it_cannot_read_the_table() {
         "the server says: database \"absent\" does not exist",
     );
 }
+
+#[tokio::test]
+async fn a_topic_or_a_server_in_the_address_gives_the_file_of_its_setting() {
+    let shell = Shell::new(ServerKind::New).await;
+    for (address, with_setting) in [
+        (
+            "'mqtt://broker/a/{tokens[1]}'",
+            "mqtt://broker --set 'sink.mqtt.topic=a/{tokens[1]}'",
+        ),
+        (
+            "'nats://hub:4223/COPY/a.{subject}'",
+            "'stream:COPY/a.{subject}' --set sink.nats.servers=nats://hub:4223",
+        ),
+        (
+            "tls://ada:hunter2@hub/COPY/a",
+            "stream:COPY/a --set sink.nats.servers=tls://ada:hunter2@hub",
+        ),
+    ] {
+        let init = "jetsink init -o - --stream ORDERS --to";
+        let ours = shell.run(&format!("{init} {address}")).await;
+        let theirs = shell.run(&format!("{init} {with_setting}")).await;
+        assert_eq!(
+            (ours.code, ours.text()),
+            (theirs.code, theirs.text()),
+            "{}",
+            ours.err
+        );
+        assert!(!ours.combined().contains("hunter2"), "{}", ours.combined());
+    }
+    for address in [
+        "mqtt://ada:1/hunter2@broker",
+        "nats://ada:1/a/hunter2@hub/COPY/a",
+        "nats://hub/a.b",
+    ] {
+        let refused = shell
+            .run(&format!("jetsink init -o - --stream ORDERS --to {address}"))
+            .await;
+        assert_ended(&refused, 78, "write it like");
+        assert!(
+            !refused.combined().contains("hunter2"),
+            "{}",
+            refused.combined()
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_stream_of_another_server_gets_the_copies() {
+    let (shell, other) = tokio::join!(Shell::new(ServerKind::New), Shell::new(ServerKind::New));
+    shell.publish("orders.new", 3).await;
+    let line = format!(
+        "jetsink run --stream ORDERS --until-end --to '{}/ORDERS/{{subject}}'",
+        other.server.url()
+    );
+    assert_ended(&shell.run(&line).await, 0, "complete: 3 stored");
+    assert_eq!(other.client.messages("ORDERS").await.len(), 3);
+}
+
+#[tokio::test]
+async fn a_second_destination_gets_the_commands_for_a_directory() {
+    let shell = Shell::new(ServerKind::New).await;
+    shell.publish("orders.new", 3).await;
+    let refused = shell
+        .run("jetsink run --stream ORDERS --to archive --to sqlite:shop.db")
+        .await;
+    assert_ended(&refused, 2, "a pipeline has one destination");
+    let commands: Vec<_> = refused
+        .err
+        .lines()
+        .filter(|line| line.starts_with("  jetsink "))
+        .collect();
+    let script = commands
+        .join(" && ")
+        .replace("NAME", "ORDERS")
+        .replace("FIRST", "archive")
+        .replace("SECOND", "sqlite:shop.db");
+    let ran = shell.run_recipe(&format!("{script} --until-end"), "").await;
+    assert_eq!(ran.err.matches("3 stored").count(), 2, "{}", ran.err);
+}

@@ -8,6 +8,8 @@ pub(crate) mod changes;
 mod closed_sink;
 mod destinations;
 mod directory;
+mod edited_proposals;
+mod few_warnings;
 mod first_try;
 mod flags;
 mod losses;

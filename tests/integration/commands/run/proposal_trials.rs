@@ -81,7 +81,7 @@ async fn takes_no_generated_key_silently(database: &Database, serial: &str) {
     let mut terminal = proposing
         .shell
         .on_terminal(&format!("exec {}", proposing.command));
-    terminal.shows("[y/N]").await;
+    terminal.shows("[y/e/N]").await;
     let shown = terminal.text();
     assert!(shown.contains("would overwrite 1 existing row"), "{shown}");
     terminal.types("n");

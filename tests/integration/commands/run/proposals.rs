@@ -10,15 +10,15 @@ use crate::support::shell::{Shell, assert_ended};
 use crate::support::{CommandOutput, ServerKind};
 
 const RUN: &str = "jetsink run --stream ORDERS --until-end";
-const PROPOSE: &str = "jetsink run --stream ORDERS --until-end --propose-columns";
+pub(super) const PROPOSE: &str = "jetsink run --stream ORDERS --until-end --propose-columns";
 
-async fn shell_with(events: &[Value]) -> Shell {
+pub(super) async fn shell_with(events: &[Value]) -> Shell {
     let shell = Shell::new(ServerKind::New).await;
     publish(&shell, events).await;
     shell
 }
 
-async fn publish(shell: &Shell, events: &[Value]) {
+pub(super) async fn publish(shell: &Shell, events: &[Value]) {
     for event in events {
         shell.client.publish("orders.new", event.to_string()).await;
     }
@@ -107,7 +107,7 @@ async fn a_terminal_asks_once_and_a_no_leaves_nothing_behind() {
     let shell = shell_with(&[order(1)]).await;
     let command = format!("exec {PROPOSE} --to sqlite:shop.db --key id");
     let mut declined = shell.on_terminal(&command);
-    declined.shows("[y/N]").await;
+    declined.shows("[y/e/N]").await;
     for shown in ["Buyer-1", "Key: id", "ORDERS_DLQ"] {
         assert!(declined.text().contains(shown), "{}", declined.text());
     }
@@ -124,7 +124,7 @@ async fn a_terminal_asks_once_and_a_no_leaves_nothing_behind() {
     );
 
     let mut agreed = shell.on_terminal(&command);
-    agreed.shows("[y/N]").await;
+    agreed.shows("[y/e/N]").await;
     agreed.types("y");
     assert_eq!(agreed.ends().await, Some(0));
     for unasked in [

@@ -82,7 +82,10 @@ impl Machine {
     /// Runs commands of the operator, which must succeed. Returns their standard output.
     pub(super) async fn run(&self, commands: &str) -> String {
         let script = format!("set -eo pipefail; umask 022; unset NATS_URL\n{commands}");
-        self.shell.run(&script).await.assert_success().text()
+        let pages = ["production-host", "kubernetes", "replica"]
+            .map(guide)
+            .concat();
+        self.shell.run_recipe(&script, &pages).await.text()
     }
 
     /// A script that runs jetsink as the service's user, with an empty home and only these variables.

@@ -6,6 +6,7 @@ mod conformance;
 mod daemon;
 pub(crate) mod gateway;
 mod indices;
+mod key_flag;
 mod keys;
 mod kills;
 mod mappings;
@@ -137,6 +138,7 @@ async fn run_all_parts(mut server: SearchServer, api: &Api) {
         indices::an_alias_rolls_over(api),
         keys::the_newest_message_wins(api),
         keys::a_bucket_is_mirrored_and_audited(api),
+        key_flag::gives_plain_documents_and_refuses_an_index_of_records(api),
         keys::a_delete_can_remove_its_routed_document(api),
         network::credentials_and_tls(api),
         network::limits_of_a_proxy(api),

@@ -97,7 +97,8 @@ async fn follow_the_guide(program: &'static str, connector: &str) {
     let replica = start_copy(program, &source).await;
     let source = Database::Mysql(source);
     let mut debezium = replica.start_debezium(&properties).await;
-    replica.backfill().await.assert_success();
+    let page = replica.section("Make the copy");
+    replica.shell.run_recipe(&replica.recipe(), &page).await;
     assert_eq!(checksums(&replica.database).await, checksums(&source).await);
 
     let mut random = Rng::seeded(1);
