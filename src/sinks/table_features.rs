@@ -29,6 +29,7 @@ closed_set! {
         IdentityIndex = "identity_index",
         Invisible = "invisible",
         Vector = "vector",
+        ZeroDate = "zero_date",
     }
 }
 
@@ -53,6 +54,8 @@ pub(crate) struct TableFeatures {
     pub(crate) invisible_columns: Vec<String>,
     /// MySQL: the columns of the type `vector`, which jetsink cannot write.
     pub(crate) vector_columns: Vec<String>,
+    /// MySQL: the columns whose default is the date `0000-00-00`.
+    pub(crate) zero_date_columns: Vec<String>,
     /// PostgreSQL: other tables can inherit from it, so a `DELETE` needs `ONLY` to spare their rows.
     /// That is not so for a partitioned table, which has no rows of its own.
     pub(super) is_inheritable: bool,
@@ -132,6 +135,7 @@ impl TableFeatures {
                 TableFeature::Erased => features.erased_columns.add(name, sql),
                 TableFeature::IdentityIndex => features.identity_index.add(name, sql),
                 TableFeature::Invisible => features.invisible_columns.push(name),
+                TableFeature::ZeroDate => features.zero_date_columns.push(name),
                 TableFeature::Vector => features.vector_columns.push(name),
             }
         }

@@ -3,7 +3,7 @@
 use crate::sinks::kit::table::Dependence::{Certain, Indexed, Named};
 use crate::sinks::kit::table::{RetypedColumn, literal};
 use crate::sinks::table_features::TableFeature::{
-    Invisible, Name, Reference, Unavoidable, Vector, View,
+    Invisible, Name, Reference, Unavoidable, Vector, View, ZeroDate,
 };
 
 pub(super) fn select_cascades(parent: &str) -> String {
@@ -47,6 +47,8 @@ pub(super) fn select_features(name: &str) -> String {
          SELECT '{View}' {tables} AND table_type = 'VIEW'; \
          SELECT '{Invisible}', {columns} AND extra LIKE '%INVISIBLE%' ORDER BY ordinal_position; \
          SELECT '{Vector}', {columns} AND data_type = 'vector' ORDER BY ordinal_position; \
+         SELECT '{ZeroDate}', {columns} AND data_type IN ('date', 'datetime', 'timestamp') \
+           AND column_default LIKE '%0000-00-00%' ORDER BY ordinal_position; \
          SELECT '{Reference}', CONCAT(unique_constraint_schema, '.', referenced_table_name) \
            FROM information_schema.referential_constraints WHERE constraint_schema = {schema} AND table_name = {table}; \
          SELECT '{Unavoidable}', trigger_name, CONCAT('DROP TRIGGER ', {}, '.', {}, ';') FROM information_schema.triggers \

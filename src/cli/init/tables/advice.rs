@@ -81,6 +81,10 @@ fn mysql_column_warnings(copies: &[SubjectTable]) -> Vec<String> {
         listed(|table| &table.features.invisible_columns).map(|names| format!(
             "a reload sets invisible columns to NULL, unless Debezium has a column.exclude.list: {names}"
         )),
+        listed(|table| &table.features.zero_date_columns).map(|names| format!(
+            "Debezium turns the date 0000-00-00 into NULL or 1970-01-01, and these columns have it as their \
+             default: {names}"
+        )),
         listed(|table| &table.features.vector_columns).map(|names| format!(
             "jetsink cannot write MySQL's type vector, so a pipeline waits at its first value. Leave these fields \
              out with remove in the transform: {names}"

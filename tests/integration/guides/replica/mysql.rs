@@ -13,7 +13,10 @@ use crate::support::shell::assert_ended;
 async fn init_names_only_the_columns_that_a_snapshot_changes() {
     let replica = Replica::new(Database::Mysql(Mysql::start().await)).await;
     replica
-        .sql("CREATE TABLE visits (id int PRIMARY KEY, revenue float, exact double, hidden int INVISIBLE)")
+        .sql(
+            "CREATE TABLE visits (id int PRIMARY KEY, revenue float, exact double, hidden int INVISIBLE,
+             seen date NOT NULL DEFAULT '0000-00-00', born date DEFAULT '2000-01-01')",
+        )
         .await;
     let types = [
         ("id", "int32"),
@@ -38,6 +41,7 @@ async fn init_names_only_the_columns_that_a_snapshot_changes() {
     let ran = replica.backfill().await;
     assert_ended(&ran, 0, "reload their tables: visits.revenue\n");
     assert_ended(&ran, 0, "column.exclude.list: visits.hidden\n");
+    assert_ended(&ran, 0, "as their default: visits.seen\n");
     assert_prints_settings(&ran, "A MySQL or MariaDB source");
     assert_eq!(replica.sql("SELECT hidden FROM visits").await, ["9"]);
 }
@@ -54,8 +58,8 @@ async fn the_check_before_a_reload_names_each_obstacle() {
         ("keyless", "id int", 1),
         (
             "damaged",
-            "state enum('b', 'a') PRIMARY KEY, price float, hidden int INVISIBLE",
-            3,
+            "state enum('b', 'a') PRIMARY KEY, price float, hidden int INVISIBLE, seen date DEFAULT '0000-00-00'",
+            4,
         ),
     ] {
         replica
