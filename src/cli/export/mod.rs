@@ -101,6 +101,11 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         elapsed: began.elapsed(),
     };
     to_stderr(&summary.text());
+    if arguments.output.adds_to_whole_messages() {
+        to_stderr(
+            "Parquet also has each whole payload and its headers. For only the named columns, export CSV.\n",
+        );
+    }
     Ok(if exported.is_clean() {
         ExitCode::SUCCESS
     } else {

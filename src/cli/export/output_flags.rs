@@ -38,7 +38,8 @@ pub(super) struct OutputFlags {
     #[arg(help_heading = heading::OUTPUT)]
     format: Option<ExportFormat>,
     /// For CSV and Parquet: a column, as a field path such as payload.total or as NAME=EXPRESSION,
-    /// in Parquet also with a type, as in payload.total:float; can be repeated
+    /// in Parquet also with a type, as in payload.total:float; can be repeated. CSV gets only these
+    /// columns, and Parquet also the whole message
     #[arg(long, value_name = "COLUMN", value_parser = ColumnFlag::parse_without_items)]
     #[arg(help_heading = heading::OUTPUT)]
     column: Vec<ColumnFlag>,
@@ -92,6 +93,11 @@ impl OutputFlags {
     pub(super) fn name(&self) -> String {
         let name = self.path().map(|path| path.display().to_string());
         name.unwrap_or_else(|| "standard output".into())
+    }
+
+    /// Whether the output has whole messages, although the flags name single columns.
+    pub(super) fn adds_to_whole_messages(&self) -> bool {
+        !self.column.is_empty() && self.chosen_format() == Ok(ExportFormat::Parquet)
     }
 
     /// Whether the records, or a program that reads them, may use the terminal.

@@ -9,9 +9,11 @@ use crate::base::error::chain;
 use crate::base::value::Form;
 use crate::cli::connection::{ConnectionFlags, ConnectionFlagsError};
 use crate::cli::flags::{EXIT_USAGE, parse_assignments};
+use crate::cli::output::to_stderr;
 use crate::cli::{ConfigFile, EXIT_CONFIG, connect, directory, fail, missing_stream, report};
 use crate::config::{self, Assignment, Settings};
 use crate::nats::{Connection, ConnectionSettings, NatsError};
+use crate::pipeline::changes::Losses;
 
 /// Where the messages come from.
 pub(super) enum ExportSource {
@@ -47,6 +49,9 @@ impl ExportSource {
             report(&error);
             ExitCode::from(EXIT_CONFIG)
         })?;
+        if !arguments.set.is_empty() {
+            warn_of_replaced_rules(&file, &settings);
+        }
         Ok(Self::File(Box::new(settings)))
     }
 
@@ -97,6 +102,20 @@ impl ExportSource {
             Self::Flags { connection, .. } => Connection::open(connection, Arc::new(())).await,
             Self::File(settings) => connect(settings, "export", Arc::new(())).await,
         }
+    }
+}
+
+/// `--set` replaces a whole list of rules, so one more mask would drop the masks of the file.
+fn warn_of_replaced_rules(file: &ConfigFile, settings: &Settings) {
+    // A pipe cannot be read twice.
+    if file.config.is_file()
+        && let Ok(written) = config::export::load(&file.config, &file.environment(Vec::new()))
+        && let Some(losses) = Losses::of_protection(&written, settings)
+    {
+        to_stderr(&format!(
+            "warning: --set replaces rules of {} ({losses}); if that is a mistake, repeat them in --set\n",
+            file.config.display()
+        ));
     }
 }
 

@@ -4,6 +4,7 @@ mod disturbed;
 mod fields;
 mod follow;
 mod formats;
+mod masks;
 mod ranges;
 mod selection;
 mod storing;
