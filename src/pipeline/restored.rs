@@ -55,7 +55,8 @@ pub(crate) async fn repeated_by_new_durable(
         stored_sequences(sink, &source, sequences, times),
     )
     .await;
-    let remedy = "start after the restored messages, at the sequence that jetsink restore has printed: --from-sequence N, or \
+    let remedy = "unless this pipeline wrote the archive, first give it what it lacks: jetsink restore --from ARCHIVE -c FILE \
+        --through-pipeline. Then start after the restored messages, at the sequence that jetsink restore has printed: --from-sequence N, or \
         consumer.deliver_policy = \"start_sequence\" with start_sequence = N. To store them again, start at 1 or set \
         deliver_policy = \"all\". See docs/guides/restore.md#replacing-a-lost-stream";
     let problem = format!(

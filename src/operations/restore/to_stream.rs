@@ -13,7 +13,7 @@ use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::error::chain;
 use crate::base::text::counted;
 use crate::jetstream::api::StreamInfo;
-use crate::message::envelope::Origin;
+use crate::message::envelope::{Origin, bucket_of};
 use crate::message::record::{Record, Template};
 use crate::nats::{Connection, Requests, StreamReader};
 use crate::operations::progress::{PhaseGuard, ProgressReporter};
@@ -92,22 +92,13 @@ impl StreamPlan {
         };
         let has_source_name = source.selection.stream.as_ref() == Some(name);
         if has_source_name && target.state.first_seq > 1 {
-            // The target has the source's name and has removed messages, so it may be the source.
-            // If an interrupted restore filled it instead, the error about removed messages fits
-            // better.
-            let first = StreamReader::new(connection, name)
-                .get(target.state.first_seq)
-                .await;
-            if first.is_ok_and(|first| Origin::of_restored(&first.headers, name).is_some()) {
-                refuse_removed(&target, 0)?;
-            }
-            return Err(RestoreObstacle::TargetIsSource(name.clone()).into());
+            return Err(refusal_of_source(connection, &target).await.into());
         }
         let contents = scan(source, &requirements, progress).await?;
         let summary = &contents.summary;
         let target = target::read(connection, name).await?;
         if target::is_source(&target, summary) {
-            return Err(RestoreObstacle::TargetIsSource(name.clone()).into());
+            return Err(refusal_of_source(connection, &target).await.into());
         }
         let is_replacement = *name == summary.stream;
         if is_replacement && transforms_again(&target, &request.subject) {
@@ -130,6 +121,14 @@ impl StreamPlan {
         let missing = summary.messages - earlier.present.len();
         let bytes = missing.saturating_mul(summary.bytes / summary.messages + ADDED_BYTES);
         warnings.extend(target::check_room(&target, missing, bytes)?);
+        let other_values = target.state.messages.saturating_sub(earlier.present.len());
+        if bucket_of(name).is_some() && other_values > 0 && missing > 0 {
+            warnings.push(format!(
+                "the bucket already has {}, and a restored value replaces the value of its key even if \
+                 that value is newer; to keep them, restore into a new bucket",
+                counted(other_values, "other value")
+            ));
+        }
         if earlier.overtaken > 0 {
             warnings.push(format!(
                 "{} will be out of order, behind later ones that stream {name} has already; for the \
@@ -248,6 +247,18 @@ impl StreamPlan {
         }
         Ok(publisher.confirm_until(0).await?)
     }
+}
+
+/// The refusal of a target that may be the source. If an interrupted restore has filled the target
+/// instead, the error about removed messages is the true one.
+async fn refusal_of_source(connection: &Connection, target: &StreamInfo) -> RestoreObstacle {
+    let name = &target.config.name;
+    let first = StreamReader::new(connection, name)
+        .get(target.state.first_seq)
+        .await;
+    let is_restored = first.is_ok_and(|first| Origin::of_restored(&first.headers, name).is_some());
+    let removed = refuse_removed(target, 0).err().filter(|_| is_restored);
+    removed.unwrap_or_else(|| RestoreObstacle::TargetIsSource(name.clone()))
 }
 
 /// Whether the target's transform would change the archived subjects. It may add a partition, or

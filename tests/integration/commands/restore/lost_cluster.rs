@@ -6,8 +6,8 @@ use std::ops::RangeInclusive;
 use serde_json::{Value, json};
 
 use super::{record, write_archive};
-use crate::support::ServerKind;
 use crate::support::shell::{Shell, assert_ended};
+use crate::support::{CommandOutput, ServerKind};
 
 const ARCHIVE: &str = "jetsink run --stream ORDERS --to archive --until-end";
 const TABLE: &str = "--stream ORDERS --to sqlite:shop.db --table orders";
@@ -36,7 +36,7 @@ async fn put(shell: &Shell, key: &str, pieces: u64) {
 }
 
 /// Writes the file of the bucket's mirror for the present server, and runs it.
-async fn run_mirror(shell: &Shell) {
+async fn run_mirror(shell: &Shell) -> CommandOutput {
     shell
         .run(&format!("rm -f jetsink.toml; jetsink init {MIRROR}"))
         .await
@@ -47,7 +47,7 @@ async fn run_mirror(shell: &Shell) {
     shell
         .run("jetsink dlq init && jetsink run --until-end")
         .await
-        .assert_success();
+        .assert_success()
 }
 
 fn numbers(shell: &Shell, query: &str) -> Vec<u64> {
@@ -105,7 +105,9 @@ async fn after_the_procedure_each_destination_has_each_message_once() {
     put(&shell, "c", 4).await;
 
     for unchanged in [ARCHIVE, &format!("jetsink run {TABLE} --until-end")] {
-        assert_ended(&shell.run(unchanged).await, 78, "restored messages");
+        let refused = shell.run(unchanged).await;
+        assert_ended(&refused, 78, "restored messages");
+        assert_ended(&refused, 78, "--through-pipeline");
     }
     let start = printed_start(&orders.err);
     shell
@@ -208,4 +210,55 @@ async fn a_subject_transform_is_not_applied_twice() {
         assert_ended(&shell.run(&line).await, 1, "subject transform");
     }
     assert!(shell.client.messages("ORDERS").await.is_empty());
+}
+
+#[tokio::test]
+async fn a_table_warns_only_if_it_is_ahead_of_its_restored_bucket() {
+    for is_ahead in [true, false] {
+        let mut shell = Shell::new(ServerKind::New).await;
+        create_bucket(&shell).await;
+        put(&shell, "a", 1).await;
+        shell.run(BUCKET_ARCHIVE).await.assert_success();
+        if is_ahead {
+            put(&shell, "a", 2).await;
+        }
+        run_mirror(&shell).await;
+        shell.lose_cluster().await;
+        create_bucket(&shell).await;
+        let restore = "jetsink restore --from stock --to KV_stock --yes";
+        shell.run(restore).await.assert_success();
+        let log = run_mirror(&shell).await.err;
+        assert_eq!(log.contains("differs from the bucket"), is_ahead, "{log}");
+    }
+}
+
+#[tokio::test]
+async fn a_restore_warns_before_it_replaces_the_values_of_a_bucket() {
+    let mut shell = Shell::new(ServerKind::New).await;
+    create_bucket(&shell).await;
+    put(&shell, "a", 1).await;
+    shell.run(BUCKET_ARCHIVE).await.assert_success();
+    shell.lose_cluster().await;
+    create_bucket(&shell).await;
+    let preview = "jetsink restore --from stock --to KV_stock --dry-run";
+    let empty = shell.run(preview).await.assert_success();
+    assert!(!empty.err.contains("other value"), "{}", empty.err);
+    put(&shell, "a", 2).await;
+    assert_ended(&shell.run(preview).await, 0, "already has 1 other value");
+}
+
+#[tokio::test]
+async fn a_restored_bucket_that_has_replaced_a_value_is_not_called_the_source() {
+    let mut shell = Shell::new(ServerKind::New).await;
+    create_bucket(&shell).await;
+    for pieces in [1, 2] {
+        put(&shell, "a", pieces).await;
+        shell.run(BUCKET_ARCHIVE).await.assert_success();
+    }
+    let restore = "jetsink restore --from stock --to KV_stock --yes";
+    assert_ended(&shell.run(restore).await, 1, "is the source");
+    shell.lose_cluster().await;
+    create_bucket(&shell).await;
+    shell.run(restore).await.assert_success();
+    assert_ended(&shell.run(restore).await, 1, "has removed its message 1");
 }

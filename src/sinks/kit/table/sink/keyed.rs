@@ -249,12 +249,23 @@ impl TableSink {
         if !self.layout.is_of_bucket || !in_table.iter().any(is_earlier) {
             return;
         }
-        // The rows of a restored bucket keep the time of the earlier bucket.
-        if self.begins_with_restore(epochs).await == Some(true) {
-            return;
-        }
         let stream = &self.source.stream;
         let table = target.database.table();
+        // The rows of a restored bucket keep the time of the earlier bucket.
+        if self.begins_with_restore(epochs).await == Some(true) {
+            let earlier = in_table.iter().filter(|epoch| is_earlier(epoch));
+            let newest = earlier.map(Epoch::newest).max_by_key(|row| row.created);
+            if let Some((newest, restored)) = newest.zip(self.last_restored(epochs).await)
+                && newest.sequence > restored.sequence
+            {
+                let detail = format!(
+                    "table {table} has newer changes than the restore of stream {stream}, and keeps them, so it \
+                     differs from the bucket. To roll the table back too, fill a new table"
+                );
+                self.notices.add(SinkNotice::NeedsAttention { detail });
+            }
+            return;
+        }
         if self.layout.ledger.is_some() {
             let detail = format!(
                 "ledger {table} has keys of an earlier bucket: stream {stream} was created again, and \

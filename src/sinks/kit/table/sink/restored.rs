@@ -73,6 +73,14 @@ impl TableSink {
         let headers = stream.headers(first.sequence).await.ok()??;
         Some(Identity::before_restores(&headers, &self.source.stream, epochs.began).is_some())
     }
+
+    /// Returns the original of the stream's last message, if that is a restored one.
+    pub(super) async fn last_restored(&self, epochs: &Epochs) -> Option<Identity> {
+        let stream = self.followed_stream()?;
+        let last = stream.last_sequence().await.ok()??;
+        let headers = stream.headers(last).await.ok()??;
+        Identity::before_restores(&headers, &self.source.stream, epochs.began)
+    }
 }
 
 impl KeyedTable<'_> {
