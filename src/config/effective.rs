@@ -1,7 +1,7 @@
 //! The values in effect, and where each comes from. jetsink shows no secret: no password in a URL, and no text that can be a
 //! secret which somebody wrote in place of its file or variable.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -22,6 +22,8 @@ use crate::dead_letter::Redaction;
 pub struct Effective {
     /// Shared, because a daemon keeps several copies of each pipeline's configuration.
     entries: Arc<[Entry]>,
+    /// The whole value of each key of which `entries` hides a part, such as the path of a URL.
+    hidden: Arc<BTreeMap<String, Secret>>,
     /// The text of a configuration that came from a pipe or has no file, for a reload.
     pub(super) piped_text: Option<Secret>,
     /// The settings of flags, for a reload.
@@ -98,8 +100,9 @@ impl Effective {
         let redacted_headers = json!(Redaction::usual(
             &sections.message_authenticity.headers.signature
         ));
+        let mut hidden = BTreeMap::new();
         let entries = keys::leaves(table).into_iter().map(|(path, key)| {
-            let (value, origin) = match (written.places.get(&path), &sections.nats.context) {
+            let (whole, origin) = match (written.places.get(&path), &sections.nats.context) {
                 (Some(place), _) => (find(&tree, &path), Origin::Written(place.clone())),
                 (None, Some(name)) if CONTEXT_KEYS.contains(&path.as_str()) => {
                     (None, Origin::Context(name.clone()))
@@ -115,11 +118,14 @@ impl Effective {
                     ),
                 },
             };
-            let mut value = value.map(|value| redacted(value, &key.kind));
+            let mut value = whole.map(|whole| redacted(whole, &key.kind));
             if let Some(Value::Object(headers)) =
                 value.as_mut().filter(|_| keys::is_header_map(&path))
             {
                 redact_headers(headers, &path, written);
+            }
+            if let Some(whole) = whole.filter(|whole| value.as_ref() != Some(whole)) {
+                hidden.insert(path.clone(), Secret::new(whole.to_string()));
             }
             Entry {
                 path,
@@ -127,8 +133,10 @@ impl Effective {
                 origin,
             }
         });
+        let entries = entries.collect();
         Self {
-            entries: entries.collect(),
+            entries,
+            hidden: Arc::new(hidden),
             piped_text: None,
             flags: Vec::new(),
         }
@@ -184,6 +192,16 @@ impl Effective {
             .union(&differs(other, self))
             .cloned()
             .collect()
+    }
+
+    /// As [`changed`](Self::changed), and also the keys that differ only in what is not shown.
+    pub(crate) fn changed_with_secrets(&self, other: &Self) -> Vec<String> {
+        let secrets = self.hidden.iter();
+        let secrets = secrets
+            .filter(|(key, value)| other.hidden.get(*key).is_some_and(|other| other != *value));
+        let mut keys = BTreeSet::from_iter(self.changed(other));
+        keys.extend(secrets.map(|(key, _)| key.clone()));
+        keys.into_iter().collect()
     }
 
     /// As TOML, each value with its origin as a comment. Keys without a value are comments, and so are tables without a

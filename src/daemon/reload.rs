@@ -104,7 +104,7 @@ fn apply(
     loaded: Loaded,
 ) -> Result<Vec<String>, ReloadError> {
     pipeline.reload(loaded.settings)?;
-    let mut changed = first.changed(&loaded.effective);
+    let mut changed = first.changed_with_secrets(&loaded.effective);
     changed.retain(|key| !is_reloadable(key));
     Ok(changed)
 }
