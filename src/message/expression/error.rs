@@ -196,6 +196,18 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
+    /// The text for a failed condition, with the remedy for an optional field.
+    pub(crate) fn in_condition(&self) -> String {
+        if let Self::Missing(path) = self
+            && path.starts_with("payload.")
+        {
+            return format!(
+                "{self}; if that field is optional, begin the condition with has({path}) &&"
+            );
+        }
+        self.to_string()
+    }
+
     /// The operator or function does not take values of these types.
     pub(super) fn types<'value, 'a: 'value>(
         function: &'static str,

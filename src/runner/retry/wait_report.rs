@@ -93,11 +93,16 @@ impl WaitReport {
         self.text = (!parts.is_empty() && !is_sink_down).then(|| parts.join("; ").into());
         self.refreshed = now;
         for message in &summary.unlogged {
+            let (stream_sequence, error) = (message.sequence, &*message.error);
             if is_outage {
-                let (stream_sequence, error) = (message.sequence, &*message.error);
                 info!(
                     stream_sequence,
                     error, "the message waits while the sink is down"
+                );
+            } else if is_paused && !message.may_be_bad {
+                info!(
+                    stream_sequence,
+                    error, "the message waits, since the destination has asked for a pause"
                 );
             } else {
                 log(message, exemption(), &self.context.settings);

@@ -181,7 +181,10 @@ pub(super) fn is_delete(
         Err(Failure::NotJson) if record.body == Body::Present && record.payload.is_empty() => {
             Ok(true)
         }
-        Err(failure) => Err(Refusal::by_sink(format!("delete_when: {failure}"))),
+        Err(failure) => Err(Refusal::by_sink(format!(
+            "delete_when: {}",
+            failure.in_condition()
+        ))),
     }
 }
 

@@ -167,6 +167,8 @@ async fn explain_failure(
     let mut detail = describe_status(status.as_u16());
     if status.is_redirection() {
         detail += &format!(", {}", redirect(&response));
+    } else if matches!(status.as_u16(), 401 | 403) && meaning == Meaning::Down {
+        detail += "; check whether the credentials have expired, or lack a permission";
     }
     let read = timeout(ERROR_BODY_TIMEOUT, web::body(response)).await;
     let body = read.ok().and_then(Result::ok).unwrap_or_default();

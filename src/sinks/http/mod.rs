@@ -30,7 +30,9 @@ use self::request::{Draft, Request, destination, destination_name};
 use self::route_check::RouteCheck;
 use self::secrets::Secrets;
 use self::url::UrlTemplate;
-use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
+use crate::delivery::{
+    BoxFuture, Guarantee, Sink, SinkLimits, SinkNotice, Turn, WriteBatch, WriteReport,
+};
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::record::Record;
 use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
@@ -79,11 +81,12 @@ impl HttpSink {
         Ok(sink)
     }
 
-    /// Sends a request, and returns what its response means.
+    /// Sends a request, whose first message has this `sequence`, and returns what its response means.
     async fn exchange(
         &self,
         request: Request,
         has_url_per_message: bool,
+        sequence: u64,
         call: &Call<'_>,
     ) -> Result<(), Fault> {
         let is_delete = request.method == Method::DELETE;
@@ -92,6 +95,7 @@ impl HttpSink {
             .send(request, &self.client, &self.auth)
             .await?;
         let status = response.status();
+        self.route_check.note_response(status);
         let classifier = Classifier {
             settings: &self.settings,
             has_url_per_message,
@@ -102,7 +106,7 @@ impl HttpSink {
             && status == StatusCode::NOT_FOUND
             && !self.settings.statuses.contains_key(status.as_str())
         {
-            Box::pin(self.verify_route()).await?;
+            Box::pin(self.verify_route(sequence)).await?;
         }
         Ok(())
     }
@@ -173,8 +177,12 @@ impl Writer for Sender<'_> {
                 .await?;
             let sink = self.sink.clone();
             let has_url_per_message = self.url.is_per_message();
+            let first = call.messages().first();
+            let sequence = first.map_or(0, |message| message.stream_sequence);
             call.continue_with(|call| async move {
-                let result = sink.exchange(request, has_url_per_message, &call).await;
+                let result = sink
+                    .exchange(request, has_url_per_message, sequence, &call)
+                    .await;
                 (call, result)
             });
             Ok(())
@@ -198,6 +206,10 @@ impl Sink for HttpSink {
 
     fn guarantee(&self) -> Guarantee {
         Guarantee::AtLeastOnce
+    }
+
+    fn take_notices(&self) -> Vec<SinkNotice> {
+        self.route_check.notices.take()
     }
 
     fn order_key(&self, record: &Record) -> Option<u64> {

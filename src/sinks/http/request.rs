@@ -123,9 +123,9 @@ impl Draft {
     ) -> Result<Destination, Refusal> {
         let address = url.of(record)?;
         if let Some(condition) = &settings.delete_when {
-            self.is_delete = condition
-                .holds(record)
-                .map_err(|failure| Refusal::by_sink(format!("sink.http.delete_when: {failure}")))?;
+            self.is_delete = condition.holds(record).map_err(|failure| {
+                Refusal::by_sink(format!("sink.http.delete_when: {}", failure.in_condition()))
+            })?;
         }
         let mut headers = HeaderMap::new();
         if !self.is_delete {

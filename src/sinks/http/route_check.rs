@@ -7,12 +7,16 @@ use reqwest::{Method, StatusCode};
 use tokio::sync::Mutex;
 
 use super::HttpSink;
+use crate::delivery::{SinkNotice, SinkNotices};
 use crate::disposition::Fault;
 
 #[derive(Default)]
 pub(super) struct RouteCheck {
     /// Whether a probe has ever had a 2xx response. Otherwise its 404 proves nothing.
     has_passed: AtomicBool,
+    /// Whether a request has had a 2xx response, or the operator knows that none has.
+    is_route_settled: AtomicBool,
+    pub(super) notices: SinkNotices,
     /// The number of probes that deletes have begun.
     begun: AtomicU64,
     /// The number and the result of the last such probe. The lock allows one probe at a time.
@@ -24,14 +28,33 @@ impl RouteCheck {
         self.has_passed
             .fetch_or(status.is_success(), Ordering::Relaxed);
     }
+
+    pub(super) fn note_response(&self, status: StatusCode) {
+        self.is_route_settled
+            .fetch_or(status.is_success(), Ordering::Relaxed);
+    }
+
+    /// A wrong path or missing credentials give 404 too, and nothing has ruled them out yet.
+    fn note_unproven_delete(&self, sequence: u64) {
+        if !self.is_route_settled.swap(true, Ordering::Relaxed) {
+            let detail = format!(
+                "the delete of message {sequence} got status 404 and counts as done, but the endpoint has \
+                 not accepted any request since the start. If the URL or the credentials are wrong, the \
+                 document still exists: correct them, and send the messages from sequence {sequence} \
+                 again with a new durable"
+            );
+            self.notices.add(SinkNotice::NeedsAttention { detail });
+        }
+    }
 }
 
 impl HttpSink {
     /// Fails unless the 404 that a DELETE has just got can be trusted. All deletes that had their
     /// response before a probe began share that probe.
-    pub(super) async fn verify_route(&self) -> Result<(), Fault> {
+    pub(super) async fn verify_route(&self, sequence: u64) -> Result<(), Fault> {
         let check = &self.route_check;
         if !check.has_passed.load(Ordering::Relaxed) {
+            check.note_unproven_delete(sequence);
             return Ok(());
         }
         let begun_earlier = check.begun.load(Ordering::SeqCst);

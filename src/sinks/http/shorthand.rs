@@ -33,12 +33,28 @@ fn read(address: &Address<'_>) -> Result<Destination, InvalidValue> {
     let destination = Destination::new(identity(&url)).with("url", address.text);
     // An `@` anywhere, since a password with a slash in it is parsed as a path.
     let may_have_secret = address.text.contains(['@', '?', '#'])
-        || url.path().split('/').any(|part| part.len() >= TOKEN_LENGTH);
+        || url
+            .path()
+            .split('/')
+            .any(|part| literal_length(part) >= TOKEN_LENGTH);
     Ok(if may_have_secret {
         destination.with_url_in("WEBHOOK_URL")
     } else {
         destination
     })
+}
+
+/// The length of a percent-encoded path segment without its placeholders, such as `{payload.id}`.
+fn literal_length(segment: &str) -> usize {
+    let pieces = segment.split("%7B");
+    pieces
+        .map(|piece| {
+            piece
+                .split_once("%7D")
+                .map_or(piece, |(_, rest)| rest)
+                .len()
+        })
+        .sum()
 }
 
 /// Identifies the destination by host, path and the query parameters that are not credentials.

@@ -195,7 +195,13 @@ impl<'a> RowEncoder<'a> {
             Err(Failure::NotJson) if self.is_bare_delete(record) => Ok(true),
             Err(failure) => Err(failure),
         };
-        holds.map_err(|failure| message.failed("delete_when", &failure))
+        holds.map_err(|failure| {
+            if failure == Failure::NotJson {
+                message.failed("delete_when", &failure)
+            } else {
+                Refusal::by_sink(format!("delete_when: {}", failure.in_condition()))
+            }
+        })
     }
 
     /// Appends one value. `evaluation` caches the column's prepared expression for the next item.
