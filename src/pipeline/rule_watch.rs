@@ -170,7 +170,7 @@ fn finding(flaw: Flaw) -> Finding {
             );
             return Finding::info(Code::RuleUnreachable, text);
         }
-        FlawKind::Unreachable => Code::RuleUnreachable,
+        FlawKind::Unreachable | FlawKind::UnusedKey => Code::RuleUnreachable,
         FlawKind::NotInSchema => Code::PathNotInSchema,
         FlawKind::ImpossibleComparison => Code::ComparisonImpossible,
         FlawKind::DoubtfulExpression => Code::ExpressionDoubtful,
@@ -295,7 +295,7 @@ impl RuleWatch {
         let count = self.health.missing_columns().len();
         (count > 0).then(|| {
             format!(
-                "the messages have {} that no column stores; {}",
+                "the messages have {} that no column stores (list those that you do not want in known_fields); {}",
                 counted(count, "field"),
                 self.new_field_advice
             )

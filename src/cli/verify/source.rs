@@ -108,7 +108,9 @@ async fn from_server(
                 if let DlqError::Nats(error) = failure {
                     SourceError::Server(error)
                 } else {
-                    SourceError::LeftOut(failure.to_string())
+                    SourceError::LeftOut(format!(
+                        "{failure}. If the source stream still has the original, verify that with --stream and --sequence"
+                    ))
                 }
             });
     }

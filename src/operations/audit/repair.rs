@@ -14,6 +14,7 @@ use super::auditor::Auditor;
 use super::report::AuditReport;
 use super::tally::AuditTally;
 use crate::base::clock::Timestamp;
+use crate::base::reason::ReasonCode;
 use crate::config::Settings;
 use crate::delivery::{Rejected, Rejection};
 use crate::message::envelope::Envelope;
@@ -226,5 +227,10 @@ fn obstacle(previewer: &Previewer, envelope: Envelope) -> Option<String> {
 }
 
 fn cause_of(rejection: &Rejection) -> String {
-    format!("{}: {}", rejection.reason, rejection.detail)
+    let remedy = if rejection.reason == ReasonCode::KeyIdMismatch {
+        "; if you have removed that key, list it in its rule again, with not_after"
+    } else {
+        ""
+    };
+    format!("{}: {}{remedy}", rejection.reason, rejection.detail)
 }

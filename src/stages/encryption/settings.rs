@@ -274,6 +274,12 @@ impl EncryptionSettings {
         ids
     }
 
+    pub(crate) fn key_ids_of_rule(&self, index: usize) -> Vec<String> {
+        let rule = self.rules.get(index).into_iter();
+        let ids = rule.flat_map(EncryptionRuleSettings::key_ids);
+        ids.map(str::to_owned).collect()
+    }
+
     /// The index, the pattern and the key ids of the rule for a subject. An exemption has no keys.
     pub(crate) fn rule_for(&self, subject: &str) -> Option<(usize, &SubjectPattern, Vec<&str>)> {
         let mut rules = self.rules.iter().enumerate();

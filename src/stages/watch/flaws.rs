@@ -27,6 +27,8 @@ pub(crate) enum FlawKind {
     /// An unreachable rule that comes from a shared file, and is probably meant for another
     /// pipeline.
     ForOtherPipelines,
+    /// An earlier rule takes all messages of a rule that has a further key.
+    UnusedKey,
     NotInSchema,
     ImpossibleComparison,
     DoubtfulExpression,

@@ -75,7 +75,9 @@ pub(super) fn mismatches(
     let mismatch = |reading: &MatchReport| {
         // A match disproves a flaw: a stream can have messages of subjects it no longer captures.
         let flaw = if reading.counts.matched == 0 {
-            flaws.iter().find(|flaw| flaw.key == reading.key)
+            let is_about_subject = |flaw: &&Flaw| flaw.kind != FlawKind::UnusedKey;
+            let mut flaws = flaws.iter().filter(is_about_subject);
+            flaws.find(|flaw| flaw.key == reading.key)
         } else {
             None
         };
@@ -91,5 +93,14 @@ pub(super) fn mismatches(
             stake: MismatchStake::of(reading, readings),
         })
     };
-    readings.iter().filter_map(mismatch).collect()
+    // The subject of such a rule does match, so no reading shows the flaw.
+    let unused_keys = flaws.iter().filter(|flaw| flaw.kind == FlawKind::UnusedKey);
+    let unused_keys = unused_keys.map(|flaw| RuleMismatch {
+        role: MatchKind::Subject,
+        id: flaw.key.clone(),
+        text: flaw.seen.clone(),
+        stake: MismatchStake::Other,
+    });
+    let mismatches = readings.iter().filter_map(mismatch);
+    mismatches.chain(unused_keys).collect()
 }

@@ -23,6 +23,8 @@ pub(crate) struct SubjectRule {
     pub(crate) subject: SubjectPattern,
     /// The rule has `when`, so its subject alone does not say which messages it gets.
     has_condition: bool,
+    /// The keys with which the rule encrypts or verifies.
+    key_ids: Vec<String>,
 }
 
 impl SubjectRule {
@@ -47,6 +49,7 @@ pub(crate) fn subject_rules(settings: &GateSettings) -> Vec<SubjectRule> {
             index,
             subject: subject.clone(),
             has_condition: section == "transform" && settings.transform.has_condition(index),
+            key_ids: key_ids(settings, section, index),
         }));
     };
     let metadata = &settings.metadata;
@@ -75,6 +78,19 @@ pub(crate) fn subject_rules(settings: &GateSettings) -> Vec<SubjectRule> {
     add("transform", &mut settings.transform.subjects());
     add("encryption", &mut settings.encryption.subjects());
     rules
+}
+
+fn key_ids(settings: &GateSettings, section: &str, index: usize) -> Vec<String> {
+    match (section, &settings.authenticity) {
+        ("encryption", _) => settings.encryption.key_ids_of_rule(index),
+        ("message_authenticity", Authenticity::Required(authenticity)) => {
+            let rule = authenticity.rules.get(index);
+            let signatures = rule.into_iter().flat_map(|rule| &rule.signature);
+            let keys = signatures.flat_map(|signature| &signature.keys);
+            keys.map(|key| key.key_id.clone()).collect()
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// The subjects that messages can have. A subject must match both lists; an empty list matches all.
@@ -151,7 +167,8 @@ impl ReachableSubjects {
     }
 }
 
-/// Returns a flaw for each rule whose subject the stream or the consumer never delivers.
+/// Returns a flaw for each rule whose subject the stream or the consumer never delivers, and for each
+/// key that no message reaches.
 pub(crate) fn flaws_of_subjects<'a>(
     rules: impl IntoIterator<Item = &'a SubjectRule>,
     reach: &ReachableSubjects,
@@ -185,7 +202,40 @@ pub(crate) fn flaws_of_subjects<'a>(
             key,
         })
     };
-    rules.into_iter().filter_map(flaw).collect()
+    let rules: Vec<_> = rules.into_iter().collect();
+    let flaws = rules.iter().filter_map(|rule| {
+        let is_own = !context.is_inherited(rule.section);
+        flaw(rule).or_else(|| is_own.then(|| unused_key(rule, &rules, reach))?)
+    });
+    flaws.collect()
+}
+
+/// A flaw if an earlier rule takes all reachable subjects of a rule with a further key, as when the
+/// rule of a new key was appended. The validation finds those that are covered on any stream.
+fn unused_key(
+    rule: &SubjectRule,
+    rules: &[&SubjectRule],
+    reach: &ReachableSubjects,
+) -> Option<Flaw> {
+    let earlier = rules.iter().find(|earlier| {
+        earlier.section == rule.section
+            && earlier.index < rule.index
+            && reach.is_within(&earlier.subject)
+    })?;
+    let is_reported = earlier.subject.covers(&rule.subject);
+    let key_id = rule.key_ids.iter().find(|id| !earlier.key_ids.contains(id));
+    let key_id = key_id.filter(|_| !is_reported && !earlier.key_ids.is_empty())?;
+    let (key, first) = (rule.key(), earlier.key());
+    Some(Flaw {
+        kind: FlawKind::UnusedKey,
+        seen: format!(
+            "{key} never applies, so its key {key_id} is not used: {first} comes first, and its subject {} \
+             covers every message",
+            earlier.subject
+        ),
+        remedy: format!("put the key into {first}, or remove one of the rules"),
+        key,
+    })
 }
 
 /// Whether the patterns differ by one typing error, or by the case of letters.
@@ -205,14 +255,16 @@ fn is_typo_away(one: &SubjectPattern, other: &SubjectPattern) -> bool {
 #[derive(Debug)]
 pub(crate) struct SubjectWatch {
     sampler: Sampler,
+    rules: Vec<SubjectRule>,
     counters: Vec<(SubjectRule, MatchCounter)>,
 }
 
 impl SubjectWatch {
     pub(crate) fn new(settings: &GateSettings) -> Self {
-        let mut rules = subject_rules(settings);
-        rules.retain(|rule| rule.subject != SubjectPattern::everything());
-        let counters = rules.into_iter().map(|rule| {
+        let rules = subject_rules(settings);
+        let everything = SubjectPattern::everything();
+        let counted = rules.iter().filter(|rule| rule.subject != everything);
+        let counters = counted.cloned().map(|rule| {
             let counter =
                 MatchCounter::new(MatchKind::Subject, rule.key(), rule.subject.to_string());
             (rule, counter)
@@ -220,6 +272,7 @@ impl SubjectWatch {
         Self {
             sampler: Sampler::default(),
             counters: counters.collect(),
+            rules,
         }
     }
 
@@ -237,7 +290,7 @@ impl SubjectWatch {
     }
 
     pub(crate) fn rules(&self) -> impl Iterator<Item = &SubjectRule> {
-        self.counters.iter().map(|(rule, _)| rule)
+        self.rules.iter()
     }
 
     pub(crate) fn readings(&self) -> impl Iterator<Item = MatchReport> {
