@@ -1,7 +1,7 @@
 //! What a changed set-up means for each sink. The matches name every sink, so that a new sink
 //! cannot be added without an answer.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 #[cfg(feature = "_url")]
 use super::kit::url::UrlSettings;
@@ -36,6 +36,38 @@ impl SinkTable {
             SinkType::sqlite => false,
         };
         has_effects && !self.is_absent
+    }
+
+    /// The settings in use without which the sink would take the same messages, but store other
+    /// fields or keep deleted records.
+    pub(crate) fn decisive_settings(&self) -> Vec<&'static str> {
+        let outline = self.chosen().table_outline().unwrap_or_default();
+        let settings = [
+            outline.has_delete_condition.then_some("delete_when"),
+            #[cfg(feature = "http")]
+            (self.kind == SinkType::http && self.http.delete_when.is_some())
+                .then_some("delete_when"),
+            #[cfg(feature = "http")]
+            (self.kind == SinkType::http && self.http.body.is_some()).then_some("body"),
+            #[cfg(feature = "elasticsearch")]
+            (self.kind == SinkType::elasticsearch && self.elasticsearch.delete_when.is_some())
+                .then_some("delete_when"),
+            #[cfg(feature = "elasticsearch")]
+            (self.kind == SinkType::elasticsearch && self.elasticsearch.id.is_some())
+                .then_some("id"),
+        ];
+        settings.into_iter().flatten().collect()
+    }
+
+    /// The variables of a command, which must never be shown.
+    pub(crate) fn command_variables(&self) -> Option<String> {
+        self.is(SinkType::exec).then(|| self.exec.variables())
+    }
+
+    /// The working directory of a command that has a relative file as an argument.
+    pub(crate) fn command_directory(&self) -> Option<PathBuf> {
+        self.is(SinkType::exec)
+            .then(|| self.exec.directory_of_arguments())?
     }
 
     /// A text that is equal for two spellings of one destination, whatever their login. It has the

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use tokio::task::spawn_blocking;
 
+use super::kit::disk::owner_of_collected;
 use super::{SinkTable, SinkType};
 use crate::base::clock::Timestamp;
 use crate::message::envelope::SourceNames;
@@ -20,6 +21,8 @@ pub(crate) enum UnrecognizedContents {
         /// The highest sequence of a record. `None` if the lines have only payloads.
         last_stored: Option<u64>,
     },
+    /// Nothing, but the directory belongs to another durable, whose files a program may have collected.
+    Collected { stream: String, durable: String },
     /// Data files with other names, as a compaction leaves them, or in the directories of another `partition`.
     #[cfg_attr(
         not(feature = "object_store"),
@@ -61,6 +64,11 @@ impl SinkTable {
         stream_created: Timestamp,
         since: Timestamp,
     ) -> Option<UnrecognizedContents> {
+        if let Some((stream, durable)) = self.output_directory().and_then(owner_of_collected)
+            && (&stream, &durable) != (&source.stream, &source.consumer)
+        {
+            return Some(UnrecognizedContents::Collected { stream, durable });
+        }
         #[cfg(feature = "object_store")]
         if self.is(SinkType::object_store) {
             return Box::pin(self.object_store.foreign_files(&source, stream_created)).await;

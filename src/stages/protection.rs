@@ -1,12 +1,15 @@
-//! What the transform hides and the encryption covers, and which of that other settings would expose.
+//! What the transform hides, the encryption covers and the checks keep out, and which of that other
+//! settings would expose.
 //!
-//! In both sections the first matching rule applies, so the comparison goes subject by subject.
+//! The first matching rule applies, so the comparison goes subject by subject.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use super::GateSettings;
+use super::authenticity::Authenticity;
+use super::policy::Policy;
 pub(crate) use super::transform::HiddenValue;
 use super::transform::HidingRule;
 use super::watch::ReachableSubjects;
@@ -19,14 +22,33 @@ pub(crate) struct Protection {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     hidden: Vec<HidingRule>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    encrypted: Vec<EncryptedSubject>,
+    encrypted: Vec<GuardedSubject>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    signed: Vec<GuardedSubject>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    policy: Vec<GuardedSubject>,
 }
 
+/// A rule that applies a stage to its subjects, or exempts them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct EncryptedSubject {
+struct GuardedSubject {
     subject: SubjectPattern,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     exempt: bool,
+}
+
+impl GuardedSubject {
+    /// If a stage rejects the subjects without a rule, it guards those too.
+    fn list<'a>(
+        rules: impl Iterator<Item = (&'a SubjectPattern, bool)>,
+        rejects_unmatched: bool,
+    ) -> Vec<Self> {
+        let rules = rules.map(|(subject, exempt)| (subject.clone(), exempt));
+        rules
+            .chain(rejects_unmatched.then(|| (SubjectPattern::everything(), false)))
+            .map(|(subject, exempt)| Self { subject, exempt })
+            .collect()
+    }
 }
 
 /// Values that are protected, or no longer are.
@@ -35,18 +57,34 @@ pub(crate) struct ProtectedValues {
     /// Each hidden value, with the subjects concerned.
     pub(crate) hidden: BTreeMap<HiddenValue, Vec<SubjectPattern>>,
     pub(crate) encrypted: Vec<SubjectPattern>,
+    /// The subjects whose messages need a signature.
+    pub(crate) signed: Vec<SubjectPattern>,
+    /// The subjects on which a policy is enforced.
+    pub(crate) under_policy: Vec<SubjectPattern>,
 }
 
 impl Protection {
     pub(crate) fn of(settings: &GateSettings) -> Self {
-        let encrypted = settings.encryption.subjects_and_exemptions();
-        let encrypted = encrypted.map(|(subject, exempt)| EncryptedSubject {
-            subject: subject.clone(),
-            exempt,
-        });
+        let signed = match &settings.authenticity {
+            Authenticity::Required(check) => {
+                let rules = check.rules.iter();
+                let rules = rules.map(|rule| (&rule.subject, rule.signature.is_none()));
+                GuardedSubject::list(rules, !check.allow_unmatched)
+            }
+            Authenticity::NotRequired => Vec::new(),
+        };
+        let policy = match &settings.policy {
+            Policy::Required(check) if !check.only_warns => {
+                let rules = check.rules.iter().map(|rule| (&rule.subject, false));
+                GuardedSubject::list(rules, !check.allow_unmatched)
+            }
+            Policy::Required(_) | Policy::NotRequired => Vec::new(),
+        };
         Self {
             hidden: settings.transform.hiding_rules(),
-            encrypted: encrypted.collect(),
+            encrypted: GuardedSubject::list(settings.encryption.subjects_and_exemptions(), false),
+            signed,
+            policy,
         }
     }
 
@@ -67,8 +105,18 @@ impl Protection {
         }
         let fallback = HidingRule::hiding_nothing();
         for subjects in self.regions(successor, reach) {
-            if self.encrypts(&subjects) && !successor.encrypts(&subjects) {
-                add_pattern(&mut exposed.encrypted, &subjects);
+            for (before, after, lost) in [
+                (
+                    &self.encrypted,
+                    &successor.encrypted,
+                    &mut exposed.encrypted,
+                ),
+                (&self.signed, &successor.signed, &mut exposed.signed),
+                (&self.policy, &successor.policy, &mut exposed.under_policy),
+            ] {
+                if guards(before, &subjects) && !guards(after, &subjects) {
+                    add_pattern(lost, &subjects);
+                }
             }
             let before = self.rules_for(&subjects, &fallback);
             let after = successor.rules_for(&subjects, &fallback);
@@ -98,15 +146,10 @@ impl Protection {
 
     fn subjects(&self) -> BTreeSet<SubjectPattern> {
         let hidden = self.hidden.iter().map(|rule| &rule.subject);
-        let encrypted = self.encrypted.iter().map(|rule| &rule.subject);
-        let subjects = hidden.chain(encrypted).cloned();
+        let guarded = [&self.encrypted, &self.signed, &self.policy].into_iter();
+        let guarded = guarded.flatten().map(|rule| &rule.subject);
+        let subjects = hidden.chain(guarded).cloned();
         subjects.chain([SubjectPattern::everything()]).collect()
-    }
-
-    fn encrypts(&self, subjects: &SubjectPattern) -> bool {
-        let mut rules = self.encrypted.iter();
-        let first = rules.find(|rule| rule.subject.covers(subjects));
-        first.is_some_and(|rule| !rule.exempt)
     }
 
     /// The rules that can apply to all these subjects, up to the first without a condition.
@@ -126,8 +169,13 @@ impl Protection {
 
 impl ProtectedValues {
     pub(crate) fn is_empty(&self) -> bool {
-        self.hidden.is_empty() && self.encrypted.is_empty()
+        *self == Self::default()
     }
+}
+
+fn guards(rules: &[GuardedSubject], subjects: &SubjectPattern) -> bool {
+    let first = rules.iter().find(|rule| rule.subject.covers(subjects));
+    first.is_some_and(|rule| !rule.exempt)
 }
 
 /// Keeps only the widest patterns.

@@ -25,13 +25,18 @@ pub(super) fn describe_record(durable: &ConsumerInfo) -> String {
         (None, false) => "a configuration without a file",
     };
     let protected = record.protection.values();
-    let risk = record
-        .late_messages
-        .map(|_| "can replace newer values".to_owned());
+    let risk = (record.late_messages.is_some() || record.last_write_wins)
+        .then(|| "can replace newer values".to_owned());
     let lists = [
         ("writes", Vec::from_iter(record.destination.clone())),
         ("hides", describe_hidden(&protected)),
         ("encrypts", describe_subjects(&protected.encrypted)),
+        ("requires signatures", describe_subjects(&protected.signed)),
+        (
+            "enforces a policy",
+            describe_subjects(&protected.under_policy),
+        ),
+        ("sets", record.sink_settings.iter().cloned().collect()),
         ("columns", record.columns.keys().cloned().collect()),
         ("a redrive", Vec::from_iter(risk)),
     ];

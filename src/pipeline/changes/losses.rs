@@ -17,11 +17,14 @@ const MAX_NAMED: usize = 10;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Losses {
     exposed: ProtectedValues,
+    dropped_settings: Vec<String>,
     dropped_columns: Vec<String>,
     /// The columns that get another source.
     changed_columns: Vec<String>,
     /// The earlier and the present destination, as the log shows them.
     destinations: Option<(String, String)>,
+    /// The earlier and the present working directory of a command with relative paths.
+    directories: Option<(String, String)>,
 }
 
 /// A pipeline that loses something of its durable's record.
@@ -42,6 +45,7 @@ impl Losses {
     ) -> Self {
         let mut losses = Self {
             exposed: recorded.protection.exposed_by(&current.protection, reach),
+            dropped_settings: Vec::from_iter(&recorded.sink_settings - &current.sink_settings),
             ..Self::default()
         };
         let mut remaining = recorded.columns.clone();
@@ -56,8 +60,12 @@ impl Losses {
         if !current.follows_source {
             losses.dropped_columns = remaining.into_keys().collect();
         }
-        let addresses = recorded.address.as_ref().zip(current.address.as_ref());
-        if addresses.is_some_and(|(earlier, present)| earlier != present) {
+        if differ(recorded.directory.as_ref(), current.directory.as_ref()) {
+            losses.directories = recorded.directory.clone().zip(current.directory.clone());
+        }
+        if differ(recorded.address.as_ref(), current.address.as_ref())
+            || differ(recorded.environment.as_ref(), current.environment.as_ref())
+        {
             losses.destinations = recorded
                 .destination
                 .clone()
@@ -66,7 +74,7 @@ impl Losses {
         losses
     }
 
-    /// What `wanted` hides or encrypts, and `actual` does not.
+    /// What `wanted` hides, encrypts or checks, and `actual` does not.
     pub(crate) fn of_protection(wanted: &Settings, actual: &Settings) -> Option<Self> {
         let reach = crate::pipeline::reach(actual, None, None);
         Self::of_rules(&Protection::of(&wanted.gate), actual, &reach)
@@ -86,7 +94,12 @@ impl Losses {
 
     /// Whether values are no longer hidden or encrypted.
     pub(crate) fn has_protection(&self) -> bool {
-        !self.exposed.is_empty()
+        !(self.exposed.hidden.is_empty() && self.exposed.encrypted.is_empty())
+    }
+
+    /// Whether protection, a check or a setting of the sink is lost.
+    pub(super) fn has_safeguards(&self) -> bool {
+        !(self.exposed.is_empty() && self.dropped_settings.is_empty())
     }
 
     pub(super) const fn has_columns(&self) -> bool {
@@ -102,6 +115,15 @@ impl fmt::Display for Losses {
                 "no longer encrypted",
                 describe_subjects(&self.exposed.encrypted),
             ),
+            (
+                "signatures no longer required",
+                describe_subjects(&self.exposed.signed),
+            ),
+            (
+                "policy no longer enforced",
+                describe_subjects(&self.exposed.under_policy),
+            ),
+            ("no longer set for the sink", self.dropped_settings.clone()),
             ("columns no longer written", self.dropped_columns.clone()),
             ("columns with another source", self.changed_columns.clone()),
         ];
@@ -112,10 +134,17 @@ impl fmt::Display for Losses {
             .collect();
         clauses.extend(self.destinations.iter().map(|(earlier, present)| {
             if earlier == present {
-                format!("another path, query, topic, format or argument in writing {present}")
+                format!(
+                    "another path, query, topic, format, argument or variable in writing {present}"
+                )
             } else {
                 format!("writing {present}, and no longer {earlier}")
             }
+        }));
+        clauses.extend(self.directories.iter().map(|(earlier, present)| {
+            format!(
+                "the command's relative paths name files in {present}, and no longer in {earlier}"
+            )
         }));
         // Whoever may change the durable can write its record.
         formatter.write_str(&on_one_line(&clauses.join("; ")))
@@ -152,8 +181,7 @@ impl PipelineChange {
         let mut losses = Losses::between(recorded, current, reach);
         // Whoever names a durable has chosen its position for the new destination, unless the name
         // has come with a copy of a file.
-        let files = recorded.file.as_ref().zip(current.file.as_ref());
-        let is_other_file = files.is_some_and(|(earlier, present)| earlier != present);
+        let is_other_file = differ(recorded.file.as_ref(), current.file.as_ref());
         if !(location.derives(durable) || is_other_file) {
             losses.destinations = None;
         }
@@ -176,6 +204,9 @@ impl PipelineChange {
     /// The warning of a start, a reload or a check.
     pub(crate) fn finding(&self, location: &Location) -> Finding {
         let mut remedy = match (&self.recorded_file, self.is_lasting) {
+            _ if self.losses.directories.is_some() => {
+                "if that is a mistake, start jetsink in the earlier directory".to_owned()
+            }
             (Some(file), true) => format!("if that is a mistake, use -c {}", shell_word(file)),
             _ if location.flags.is_some() => "if that is a mistake, correct the flags".to_owned(),
             _ => "if that is a mistake, correct the configuration".to_owned(),
@@ -211,6 +242,11 @@ impl fmt::Display for PipelineChange {
             "the pipeline differs from what durable {durable} has recorded{file} ({losses})"
         )
     }
+}
+
+/// Whether both records have a value, and the values differ.
+fn differ(earlier: Option<&String>, present: Option<&String>) -> bool {
+    earlier.is_some() && present.is_some() && earlier != present
 }
 
 /// Each hidden value, such as `payload.email on orders.eu`.

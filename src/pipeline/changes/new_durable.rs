@@ -79,7 +79,7 @@ pub(super) fn exposure(
             "the new durable {} has the destination of durable {}, but not its protection ({losses})",
             settings.consumer.durable, other.name
         );
-        let remedy = "if that is a mistake, repeat the transform.rules and encryption.rules of that pipeline";
+        let remedy = "if that is a mistake, repeat the rules of that pipeline";
         Some(Finding::warning(Code::PipelineChanged, seen, remedy))
     })
 }

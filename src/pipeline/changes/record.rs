@@ -1,7 +1,7 @@
 //! What a durable remembers of its pipeline. Later releases read this format, so it only grows
 //! (docs/reference/formats.md#the-record-of-a-pipeline).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -33,12 +33,24 @@ pub(crate) struct PipelineRecord {
     pub(super) follows_source: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) late_messages: Option<LateMessageRisk>,
+    /// Whether a late message replaces a newer value, as a PUT does.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) last_write_wins: bool,
+    /// The settings of the sink that decide what a message does there, such as `delete_when`.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) sink_settings: BTreeSet<String>,
     /// As the log shows it. `None` if each daemon has its own.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) destination: Option<String>,
     /// A digest of the whole address. `None` if each daemon has its own.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) address: Option<String>,
+    /// A digest of a command's variables, which can choose its destination.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) environment: Option<String>,
+    /// The working directory of a command that has a relative path as an argument.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) directory: Option<String>,
     /// Whether only flags have described the pipeline so far.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) flags: bool,
@@ -53,7 +65,7 @@ pub(crate) enum Authority {
     /// A file, standard input or variables, which a person has written.
     Deliberate,
     /// Flags or a fresh proposal, from which something is easily missing. They erase neither
-    /// protection nor the columns of a configuration.
+    /// safeguards nor the columns of a configuration.
     Provisional,
 }
 
@@ -75,6 +87,9 @@ impl PipelineRecord {
         // An MQTT sink names its instance in the client id, which is not part of the destination.
         let is_shared = !settings.has_sink_per_instance || sink.as_mqtt_publisher().is_some();
         let address = is_shared.then(|| sink.secret_address()).flatten();
+        let variables = sink.command_variables().filter(|_| is_shared);
+        let directory = sink.command_directory().filter(|_| is_shared);
+        let settings_in_use = sink.decisive_settings().into_iter();
         Self {
             protection: Protection::of(&settings.gate),
             columns: columns
@@ -82,8 +97,12 @@ impl PipelineRecord {
                 .collect(),
             follows_source: outline.follows_source,
             late_messages: outline.late_message_risk(),
+            last_write_wins: sink.chosen().last_write_wins().is_some(),
+            sink_settings: settings_in_use.map(str::to_owned).collect(),
             destination: is_shared.then(|| sink.chosen().destination()),
             address: address.map(|address| short_digest(&address, ADDRESS_DIGEST_BYTES)),
+            environment: variables.map(|text| short_digest(&text, ADDRESS_DIGEST_BYTES)),
+            directory: directory.map(|directory| directory.display().to_string()),
             flags: location.flags.is_some(),
             file: location.file().map(|file| file.display().to_string()),
         }
@@ -135,7 +154,7 @@ impl PipelineRecord {
     /// Whether this record stays when a pipeline with these `losses` runs.
     pub(super) fn outlasts(&self, losses: &Losses, authority: Authority) -> bool {
         authority == Authority::Provisional
-            && (losses.has_protection() || (losses.has_columns() && !self.flags))
+            && (losses.has_safeguards() || (losses.has_columns() && !self.flags))
     }
 }
 

@@ -36,6 +36,17 @@ pub(super) async fn stored_again(
             let is_start_named = consumer.start_sequence.is_some() || consumer.start_time.is_some();
             (!is_start_named).then(|| foreign_files(&destination, &example))
         }
+        UnrecognizedContents::Collected { stream, durable } => {
+            let seen = format!(
+                "the new durable writes {destination}, an empty directory of durable {durable} of stream {stream}, \
+                 so it locks that pipeline out, and can write collected messages again"
+            );
+            let remedy = format!(
+                "if that is a mistake, choose another directory, or repeat the settings of that pipeline, with:\n  {}",
+                settings.location.durable_setting(&durable)
+            );
+            Some(Finding::warning(Code::EffectsRepeated, seen, remedy))
+        }
         UnrecognizedContents::Segments {
             last_named,
             last_stored,

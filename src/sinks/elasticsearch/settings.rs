@@ -90,12 +90,12 @@ pub struct ElasticsearchSettings {
     /// one. Not set: each message has its own document.
     /// Example: `"payload.article"`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) id: Option<Expression>,
+    pub(in crate::sinks) id: Option<Expression>,
     /// With `id`: a message for which this is true is a delete. A key-value bucket needs none. See
     /// docs/guides/elasticsearch-sink.md#deletes.
     /// Example: `'payload.op == "d"'`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) delete_when: Option<Expression>,
+    pub(in crate::sinks) delete_when: Option<Expression>,
     /// With `id`: what a delete does to the document of its key.
     pub(super) deletes: Deletes,
     /// A field path or expression whose value chooses the shard. With `id`, it must be the same for

@@ -25,6 +25,7 @@ pub(super) mod shell_syntax;
 mod shorthand;
 mod stderr;
 mod supervisor;
+mod surroundings;
 pub(crate) mod tester;
 
 use std::time::Duration;

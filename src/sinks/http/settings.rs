@@ -46,11 +46,11 @@ pub struct HttpSettings {
     /// If this condition is true, the request is a DELETE without a body. `delivery.strict` is then
     /// on by default.
     /// Example: `'payload.op == "remove"'`.
-    pub(super) delete_when: Option<Expression>,
+    pub(in crate::sinks) delete_when: Option<Expression>,
     /// An expression whose result is sent instead of the payload, also within a batch: as JSON, or
     /// with `record = "raw"` as plain text. The URL and the headers still read the whole payload.
     /// Example: `"payload.document"`.
-    pub(super) body: Option<Expression>,
+    pub(in crate::sinks) body: Option<Expression>,
     /// What one request contains: one message (`none`), or a batch as `lines` (also called
     /// `ndjson`) or as a `json_array`. The messages of a batch have the same URL and headers.
     pub batch: Batching,

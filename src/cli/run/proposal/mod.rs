@@ -157,7 +157,7 @@ fn require_protection(path: &Path, draft: &Draft) -> Result<(), ExitCode> {
     let name = shell_word(&path.to_string_lossy());
     let text = format!(
         "{name} exists, and would run instead of the flags, but it lacks their protection ({exposed}). Nothing was \
-         written. Add the rules to [transform] or [encryption] in that file. If it lacks them on purpose, remove them \
+         written. Add the rules to that file. If it lacks them on purpose, remove them \
          from the flags"
     );
     Err(fail(EXIT_CONFIG, &text))

@@ -72,11 +72,19 @@ impl PipelineWarnings {
         let reader = FactsReader::new(&session.connection, RECORD_TIMEOUT);
         let info = Box::pin(reader.consumer(stream, durable)).await;
         let record = info.found().and_then(PipelineRecord::read);
-        if let Some(risk) = record.and_then(|record| record.late_messages) {
-            let command = format!("a redrive for durable {}", on_one_line(durable));
+        let Some(record) = record else {
+            return;
+        };
+        let command = format!("a redrive for durable {}", on_one_line(durable));
+        if let Some(risk) = record.late_messages {
             session
                 .reporter
                 .warn(&describe_late_messages(risk, &command));
+        } else if record.last_write_wins {
+            session.reporter.warn(&format!(
+                "{command} can replace newer values and bring deleted ones back. With -c FILE, jetsink keeps \
+                 such outdated letters; jetsink init writes that file from the flags of run"
+            ));
         }
     }
 }

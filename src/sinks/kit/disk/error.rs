@@ -159,7 +159,8 @@ const fn remedy(errno: Errno) -> &'static str {
             "; put a real directory or file there: jetsink follows no links"
         }
         Errno::NOENT | Errno::STALE => {
-            "; bring the directory back, or restart jetsink to begin a new one"
+            "; bring the directory back, or restart jetsink to begin a new one. A program that \
+             collects the files must leave .jetsink alone"
         }
         Errno::IO => "; check the disk",
         Errno::FBIG => "; raise the limit on file size",

@@ -31,6 +31,8 @@ use crate::sinks::OpenError;
 const LOCK_FILE: &str = "lock";
 /// jetsink reads no more than this. The text of a lock file is much shorter.
 const MAX_OWNER_BYTES: u64 = 64 << 10;
+/// The layout in the lock file of the files sink.
+const FILES_LAYOUT: &str = "one_file_per_message";
 /// The layout in the lock file of the object_store sink.
 const OBJECTS_LAYOUT: &str = "objects";
 
@@ -56,7 +58,7 @@ impl Owner {
     pub(in crate::sinks) fn new(source: &SourceNames, directory: &OutputDirectory) -> Self {
         let layout = match directory.layout {
             Layout::Segments => "segments",
-            Layout::OneFilePerMessage => "one_file_per_message",
+            Layout::OneFilePerMessage => FILES_LAYOUT,
         };
         Self {
             stream: source.stream.clone(),
@@ -155,6 +157,14 @@ pub(in crate::sinks) fn belongs_to_another(
     source: &SourceNames,
 ) -> Option<OpenError> {
     Owner::new(source, directory).conflict_at(&directory.path)
+}
+
+/// The stream and the durable of a files sink that owns this empty directory. That sink keeps no
+/// index, so its directory is also empty after a program has collected the files.
+pub(in crate::sinks) fn owner_of_collected(path: &Path) -> Option<(String, String)> {
+    let (owner, base_dir, state_dir) = Owner::read(path)?;
+    (owner.layout == FILES_LAYOUT && has_no_records(&base_dir, &state_dir))
+        .then_some((owner.stream, owner.consumer))
 }
 
 /// Whether the directory belongs to a pipeline with the object_store sink.

@@ -35,7 +35,7 @@ pub(in crate::sinks) use error::FileFailure;
 pub(in crate::sinks) use failure_probe::FailureProbe;
 pub(in crate::sinks) use fsync_pool::{FileJob, FsyncPool, parallel_map};
 pub(in crate::sinks) use handle::{DirectoryHandle, temporary_name, with_parents};
-pub(in crate::sinks) use lock::{Lock, holds_objects, stream_of_objects};
+pub(in crate::sinks) use lock::{Lock, holds_objects, owner_of_collected, stream_of_objects};
 pub(in crate::sinks) use name::{first_of_segment, message_file, stem, stream_prefix};
 pub(in crate::sinks) use origin::stream_created_at;
 pub(in crate::sinks) use outcome::CommitResults;

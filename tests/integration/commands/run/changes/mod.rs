@@ -1,9 +1,12 @@
 //! A changed set-up: the record of a pipeline in its durable, and the warnings that follow from it.
 
+mod checks;
 mod commands;
 mod harmless;
+mod plugins;
 pub(crate) mod sinks;
 mod updates;
+mod webhooks;
 
 use std::fs;
 
