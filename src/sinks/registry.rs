@@ -137,6 +137,20 @@ impl super::SinkTable {
         None
     }
 
+    /// What a repair can spoil, because the destination removes or merges rows by itself.
+    #[cfg_attr(
+        not(feature = "clickhouse"),
+        expect(clippy::unused_async, reason = "only that sink asks its server")
+    )]
+    pub(crate) async fn repair_risks(&self) -> Vec<String> {
+        #[cfg(feature = "clickhouse")]
+        if self.is(super::SinkType::clickhouse) {
+            let risks = Box::pin(self.clickhouse.repair_risks()).await;
+            return risks.unwrap_or_default();
+        }
+        Vec::new()
+    }
+
     /// What to do about a key of the database sinks that another sink with a table lacks.
     pub(crate) fn remedy_if_unsupported(path: &str) -> Option<&'static str> {
         let key = path.strip_prefix("sink.iceberg.")?;

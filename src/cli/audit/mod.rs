@@ -20,7 +20,7 @@ use self::print::Printer;
 use self::run_flags::{FormatFlags, IgnoredFlags};
 use super::dlq::parse_range;
 use super::flags::PipelineFlags;
-use super::output::quoted;
+use super::output::{on_one_line, quoted, to_stderr};
 use super::partition::PartitionFlag;
 use super::progress::TerminalProgress;
 use super::{
@@ -237,6 +237,9 @@ async fn audit(
         if plan.writable() > 0 {
             columns::compare(&settings, arguments.flags.stream().is_some()).await?;
             changes::compare(&connection, &settings).await?;
+            for risk in settings.sink.repair_risks().await {
+                to_stderr(&format!("warning: {}\n", on_one_line(&risk)));
+            }
         }
         repair::confirm(&plan, &settings, arguments.yes)?;
         Ok(auditor.repair(plan).await?)

@@ -45,6 +45,16 @@ impl ClickhouseAudit {
     }
 }
 
+impl ClickhouseSettings {
+    /// See [`Schema::repair_risks`]. `None` if the table cannot be read, which fails the repair too.
+    pub(in crate::sinks) async fn repair_risks(&self) -> Option<Vec<String>> {
+        let server = Server::new(self, self.client().ok()?).ok()?;
+        let (name, layout) = (&self.table.table, TableLayout::new(&self.table));
+        let schema = next_in_time(name, Schema::read(&server, name, &layout)).await;
+        Some(schema.ok()?.ok()?.repair_risks(&layout))
+    }
+}
+
 #[async_trait]
 impl AuditConnection for ClickhouseAudit {
     async fn describe(

@@ -98,7 +98,11 @@ impl TableInspector for Inspection<'_> {
             .await
             .is_ok_and(|value| value.trim() == "1");
         let mut warnings = Vec::from_iter(self.schema.warning(&self.settings.table.table, syncs));
-        warnings.extend(self.views().await?.warnings);
+        let views = self.views().await?;
+        if !self.layout().key.is_empty() {
+            warnings.extend(views.counting_versions());
+        }
+        warnings.extend(views.warnings);
         Ok(warnings)
     }
 }

@@ -147,17 +147,46 @@ impl Schema {
         missing.map(|missing| missing.finding("run"))
     }
 
-    /// Whether the engine would merge the rows of one message into one.
-    fn merges_items(&self, layout: &TableLayout) -> bool {
+    /// Whether the engine merges the rows that have the same sorting key.
+    fn merges_rows(&self) -> bool {
         let family = self.engine.split(['(', ' ']).next().unwrap_or_default();
         let family = family
             .trim_start_matches("Replicated")
             .trim_start_matches("Shared");
-        let merges_rows = family.ends_with("MergeTree") && family != "MergeTree";
+        family.ends_with("MergeTree") && family != "MergeTree"
+    }
+
+    /// Why a message whose row is missing may have had its effect, so that a repair does harm.
+    pub(super) fn repair_risks(&self, layout: &TableLayout) -> Vec<String> {
+        let is_by_message = key_columns(&self.sorting_key)
+            .iter()
+            .any(|column| column == "stream_sequence");
+        let merging = (self.merges_rows() && layout.key.is_empty() && !is_by_message).then(|| {
+            format!(
+                "the table's engine merges the rows with the same {}, so a repair can replace a newer row, or \
+                 count a message twice",
+                self.sorting_key
+            )
+        });
+        let views = self
+            .views
+            .iter()
+            .map(|(database, name)| format!("{database}.{name}"));
+        let views = views.collect::<Vec<_>>().join(", ");
+        let doubling = (!views.is_empty()).then(|| {
+            format!(
+                "if a TTL or a person has removed these rows, the materialized views get them a second time: {views}"
+            )
+        });
+        merging.into_iter().chain(doubling).collect()
+    }
+
+    /// Whether the engine would merge the rows of one message into one.
+    fn merges_items(&self, layout: &TableLayout) -> bool {
         let mut sorted_by = key_columns(&self.sorting_key).into_iter();
         layout.has_items()
             && layout.key.is_empty()
-            && merges_rows
+            && self.merges_rows()
             && !sorted_by.any(|column| column == ITEM_INDEX)
     }
 

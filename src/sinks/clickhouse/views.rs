@@ -76,6 +76,23 @@ impl Views {
         Ok(views)
     }
 
+    /// A warning for each view that adds up the rows of a table with `key`.
+    pub(super) fn counting_versions(&self) -> impl Iterator<Item = Finding> {
+        let adds_up = |view: &&View| {
+            let query = view.before_table.to_lowercase();
+            let functions = ["sum(", "sumstate(", "count(", "countstate(", "avgstate("];
+            functions.iter().any(|function| query.contains(function))
+        };
+        self.views.iter().filter(adds_up).map(|view| {
+            let seen = format!(
+                "the materialized view {} adds up every version of a row, although key keeps only the newest",
+                view.name
+            );
+            let remedy = "unless it should count changes, query the table with FINAL, or make the view refreshable";
+            Finding::warning(Code::SinkTable, seen, remedy)
+        })
+    }
+
     /// Whether each view accepts these lines of `JSONEachRow`.
     pub(super) async fn accept(&self, server: &Server, lines: &[u8]) -> Result<(), Failure> {
         for view in &self.views {

@@ -2,6 +2,7 @@
 
 mod buckets;
 mod bulk;
+mod clickhouse;
 mod damage;
 mod discards;
 mod doubts;
