@@ -7,10 +7,12 @@ use jetsink::message::envelope::Envelope;
 use jetsink::testing::conformance::{destinations, large_message, message, messages, write_now};
 use rdkafka::Message as _;
 use rdkafka::message::Headers as _;
+use serde_json::json;
 
 use super::{Parts, check, open, sorted, to_topic};
 use crate::servers::{Isolation, KafkaClient};
-use crate::support::{ensure, eventually};
+use crate::support::shell::Shell;
+use crate::support::{ServerKind, ensure, eventually};
 
 pub(super) async fn run(client: KafkaClient, parts: &Parts) {
     parts
@@ -104,6 +106,35 @@ async fn a_compacted_topic_needs_a_key(client: KafkaClient) {
     assert!(has(Level::Refusal, "sink.kafka.key"), "{findings:?}");
     assert!(has(Level::Warning, "three replicas"), "{findings:?}");
     assert!(format!("{findings:?}").contains("at least once"));
+
+    let keyed = "key = '{subject}'";
+    let safe = format!("{keyed}\ntransactional = true\ntombstones = true");
+    for (lines, stream, expected) in [
+        (keyed, "ORDERS", [true, false]),
+        (keyed, "KV_stock", [true, true]),
+        (&safe, "KV_stock", [false, false]),
+    ] {
+        let shell = Shell::new(ServerKind::New).await;
+        let bucket = json!({ "name": "KV_stock", "subjects": ["$KV.stock.>"] });
+        shell.client.create_stream(&bucket).await;
+        let file = format!(
+            "nats.servers = [{:?}]\nconsumer = {{ stream = '{stream}', durable = 'c' }}\ndead_letter.subject = 'dlq.c'\n\
+             [sink]\ntype = 'kafka'\n[sink.kafka]\n{}",
+            shell.server.url(),
+            to_topic(client, "compacted", lines)
+        );
+        std::fs::write(shell.path("jetsink.toml"), file).unwrap();
+        let report = shell.run("jetsink check --connect").await.combined();
+        let warnings = [
+            "can replace the newest value",
+            "keeps the keys that the bucket deletes",
+        ];
+        assert_eq!(
+            warnings.map(|text| report.contains(text)),
+            expected,
+            "{report}"
+        );
+    }
 
     // The broker would create this topic for any client that allows it.
     let allowed = "properties.'allow.auto.create.topics' = true";
