@@ -220,7 +220,14 @@ pub(super) fn parse_message_id(id: &str, stream: &str) -> Option<Identity> {
 
 /// The `_id` that the setting `id` gives.
 pub(super) fn key_id(id: &Expression, record: &Record) -> Result<String, Refusal> {
-    short_text("id", id, record)
+    let text = short_text("id", id, record);
+    if text.is_err() && record.ends_key() {
+        return Err(Refusal::by_sink(
+            "the message deletes a key, and has no payload for the id, so the document stays; take the id from the key, \
+             as with id = \"kv_key\"",
+        ));
+    }
+    text
 }
 
 /// The value that chooses the shard, if the setting `routing` is set.

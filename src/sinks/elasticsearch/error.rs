@@ -29,7 +29,7 @@ const REASONS_OF_DOCUMENT: [(&str, &str); 9] = [
     ("The depth of the ", TOO_DEEP),
     (
         "mapping set to strict",
-        "the mapping is strict, and lacks one of its fields",
+        "the mapping is strict, and lacks one of its fields; the mark of a delete needs the boolean field deleted",
     ),
     ("documents must contain a single-valued timestamp", NO_TIME),
     (

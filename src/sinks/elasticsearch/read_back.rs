@@ -67,7 +67,7 @@ impl IndexReader {
     ) -> Result<Self, ReadBackError> {
         if settings.id.is_some() && settings.record == RecordContent::Payload {
             return Err(ReadBackError::Refused(
-                "with id and record = \"payload\", a document does not identify its message; an \
+                "with --key, or id and record = \"payload\", a document does not identify its message; an \
                  audit needs record = \"full\""
                     .into(),
             ));

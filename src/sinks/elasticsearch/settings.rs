@@ -225,9 +225,11 @@ impl ElasticsearchSettings {
             (RecordContent::Payload, Some(_)) if self.deletes == Deletes::Mark => {
                 Some(match self.delete_when {
                     None => {
-                        "If some messages are deletes, name them with a flag like the first. A delete leaves a document with \
+                        "The cluster maps a number by its first value, so after a price of 10, it searches and sums 4.99 as 4. For such \
+                    fields, create the index with your own mapping.\n\
+                    If some messages are deletes, name them with a flag like the first. A delete leaves a document with \
                     \"deleted\": true; the second flag (deletes = \"remove\") removes it instead. Both apply to new messages:\n  \
-                    --set 'sink.elasticsearch.delete_when=payload.op == \"delete\"' --set sink.elasticsearch.deletes=remove"
+                    --set 'sink.elasticsearch.delete_when=has(payload.op) && payload.op == \"delete\"' --set sink.elasticsearch.deletes=remove"
                     }
                     Some(_) => {
                         "A delete leaves a document with \"deleted\": true. To remove the documents of new deletes instead \
