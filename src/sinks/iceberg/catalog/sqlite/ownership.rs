@@ -26,7 +26,8 @@ pub(super) enum Mismatch {
     Outdated { current: String, confirmed: String },
     #[error(
         "the catalog names the file {current}, which does not exist; if the table's directory has \
-         moved, put it back; if the catalog is a copy or a backup, follow {RECOVERY}"
+         moved, put it back, since a table cannot move (for another place, fill a new table with a new durable); if \
+         nothing has moved and the catalog is a copy or a backup, follow {RECOVERY}"
     )]
     MissingFile { current: String },
     #[error(
