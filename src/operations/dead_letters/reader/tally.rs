@@ -59,6 +59,9 @@ impl ReadTally {
                 named.join(", ")
             ));
         }
+        if self.has_only_non_letters() {
+            remarks.push("here --stream names the dead-letter stream, not the source".to_owned());
+        }
         if self.unfinished > 0 {
             remarks.push(format!(
                 "parts of {} are missing",

@@ -194,6 +194,9 @@ impl CopyPublisher {
                      discard the dead letter, otherwise use --through-pipeline or redrive it after the window"
                 )
             }
+            Ok(found) if found.body == message.payload => {
+                "that is the original or a copy of it; redrive without --keep-message-id, or after the window".to_owned()
+            }
             Ok(_) => "that is a different message; redrive again after the window".to_owned(),
             Err(_) => {
                 "that message cannot be read, so jetsink cannot tell whether it was an earlier copy; if the destination has the message, \
