@@ -428,10 +428,18 @@ impl BindingLoop<'_> {
         } else {
             "tries again"
         };
-        error!(
-            error = text,
-            "jetsink cannot pull messages, and {next_action}"
-        );
+        if fatal.is_none() && matches!(error, NatsError::Connect(_)) {
+            // Readiness gives the warning, once.
+            info!(
+                error = text,
+                "jetsink cannot pull messages, and tries again"
+            );
+        } else {
+            error!(
+                error = text,
+                "jetsink cannot pull messages, and {next_action}"
+            );
+        }
         // Readiness would log the same text again, right before the exit.
         if fatal.is_some() && self.settings.logging.is_for_terminal() {
             return fatal;
