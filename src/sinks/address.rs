@@ -39,24 +39,31 @@ impl SinkTable {
     }
 
     /// The settings in use without which the sink would take the same messages, but store other
-    /// fields or keep deleted records.
-    pub(crate) fn decisive_settings(&self) -> Vec<&'static str> {
+    /// fields, use other keys or keep deleted records. A key comes with its value.
+    pub(crate) fn decisive_settings(&self) -> Vec<String> {
+        let named = |name: &str, is_set: bool| is_set.then(|| name.to_owned());
         let outline = self.chosen().table_outline().unwrap_or_default();
-        let settings = [
-            outline.has_delete_condition.then_some("delete_when"),
-            #[cfg(feature = "http")]
-            (self.kind == SinkType::http && self.http.delete_when.is_some())
-                .then_some("delete_when"),
-            #[cfg(feature = "http")]
-            (self.kind == SinkType::http && self.http.body.is_some()).then_some("body"),
-            #[cfg(feature = "elasticsearch")]
-            (self.kind == SinkType::elasticsearch && self.elasticsearch.delete_when.is_some())
-                .then_some("delete_when"),
-            #[cfg(feature = "elasticsearch")]
-            (self.kind == SinkType::elasticsearch && self.elasticsearch.id.is_some())
-                .then_some("id"),
-        ];
-        settings.into_iter().flatten().collect()
+        let mut settings = vec![named("delete_when", outline.has_delete_condition)];
+        #[cfg(feature = "http")]
+        if self.is(SinkType::http) {
+            settings.push(named("delete_when", self.http.delete_when.is_some()));
+            settings.push(named("body", self.http.body.is_some()));
+        }
+        #[cfg(feature = "elasticsearch")]
+        if self.is(SinkType::elasticsearch) {
+            let search = &self.elasticsearch;
+            settings.push(named("delete_when", search.delete_when.is_some()));
+            settings.push(search.id.as_ref().map(|id| format!("id = {id}")));
+        }
+        #[cfg(feature = "kafka")]
+        if self.is(SinkType::kafka) {
+            settings.push(self.kafka.key.as_ref().map(|key| format!("key = {key}")));
+            settings.push(named("tombstones", self.kafka.tombstones));
+            settings.push(named("transactional", self.kafka.transactional));
+        }
+        #[cfg(feature = "mqtt")]
+        settings.push(named("retain", self.is(SinkType::mqtt) && self.mqtt.retain));
+        settings.drain(..).flatten().collect()
     }
 
     /// The variables of a command, which must never be shown.

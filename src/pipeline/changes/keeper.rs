@@ -41,7 +41,7 @@ impl RecordKeeper {
             location: settings.location.clone(),
             may_update: settings.consumer.may_create(),
             is_for_terminal: settings.logging.is_for_terminal(),
-            current: Mutex::new(PipelineRecord::of(settings)),
+            current: Mutex::new(PipelineRecord::of_writer(settings)),
             update_due: Notify::new(),
             gate,
             health,

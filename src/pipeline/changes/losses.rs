@@ -43,11 +43,7 @@ impl Losses {
         current: &PipelineRecord,
         reach: &ReachableSubjects,
     ) -> Self {
-        let mut losses = Self {
-            exposed: recorded.protection.exposed_by(&current.protection, reach),
-            dropped_settings: Vec::from_iter(&recorded.sink_settings - &current.sink_settings),
-            ..Self::default()
-        };
+        let mut losses = Self::of_safeguards(recorded, current, reach);
         let mut remaining = recorded.columns.clone();
         for (name, source) in &current.columns {
             let earlier = remaining
@@ -77,19 +73,25 @@ impl Losses {
     /// What `wanted` hides, encrypts or checks, and `actual` does not.
     pub(crate) fn of_protection(wanted: &Settings, actual: &Settings) -> Option<Self> {
         let reach = crate::pipeline::reach(actual, None, None);
-        Self::of_rules(&Protection::of(&wanted.gate), actual, &reach)
-    }
-
-    pub(super) fn of_rules(
-        wanted: &Protection,
-        actual: &Settings,
-        reach: &ReachableSubjects,
-    ) -> Option<Self> {
-        let exposed = wanted.exposed_by(&Protection::of(&actual.gate), reach);
+        let exposed =
+            Protection::of(&wanted.gate).exposed_by(&Protection::of(&actual.gate), &reach);
         (!exposed.is_empty()).then(|| Self {
             exposed,
             ..Self::default()
         })
+    }
+
+    /// The safeguards of the `recorded` pipeline that `current` lacks.
+    pub(super) fn of_safeguards(
+        recorded: &PipelineRecord,
+        current: &PipelineRecord,
+        reach: &ReachableSubjects,
+    ) -> Self {
+        Self {
+            exposed: recorded.protection.exposed_by(&current.protection, reach),
+            dropped_settings: Vec::from_iter(&recorded.sink_settings - &current.sink_settings),
+            ..Self::default()
+        }
     }
 
     /// Whether values are no longer hidden or encrypted.
@@ -158,13 +160,22 @@ impl PipelineChange {
         stream: Option<&StreamInfo>,
         durable: &ConsumerInfo,
     ) -> Option<Self> {
+        Self::of_record(&PipelineRecord::of(settings), settings, stream, durable)
+    }
+
+    /// As [`of`](Self::of), with the `current` record of these settings.
+    pub(super) fn of_record(
+        current: &PipelineRecord,
+        settings: &Settings,
+        stream: Option<&StreamInfo>,
+        durable: &ConsumerInfo,
+    ) -> Option<Self> {
         let recorded = PipelineRecord::read(durable).filter(|_| !settings.consumer.watches())?;
         let reach = crate::pipeline::reach(settings, stream, Some(durable));
-        let current = PipelineRecord::of(settings);
         Self::between(
             &settings.consumer.durable,
             &recorded,
-            &current,
+            current,
             &settings.location,
             &reach,
         )

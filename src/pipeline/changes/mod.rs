@@ -72,12 +72,13 @@ pub(crate) async fn find_change(
         let ConsumerSettings {
             stream, durable, ..
         } = &pipeline.consumer;
+        let current = PipelineRecord::of_writer(&pipeline);
         // The stream can only rule a loss out, so most commands need not read it.
         if let FetchResult::Found(durable) = reader.consumer(stream, durable).await
-            && PipelineChange::of(&pipeline, None, &durable).is_some()
+            && PipelineChange::of_record(&current, &pipeline, None, &durable).is_some()
         {
             let stream = reader.stream(stream).await;
-            return PipelineChange::of(&pipeline, stream.found(), &durable);
+            return PipelineChange::of_record(&current, &pipeline, stream.found(), &durable);
         }
     }
     None

@@ -49,7 +49,32 @@ pub(crate) async fn review_new_durable(
         Some(_) | None => None,
     };
     let exposure = exposure(settings, stream, consumers);
+    let exposure = exposure.or_else(|| values_left_behind(settings, stream, consumers));
     exposure.into_iter().chain(repetition).collect()
+}
+
+/// A sink that recognizes a stored message does not rewrite it, so a replay applies no new mask.
+fn values_left_behind(
+    settings: &Settings,
+    stream: Option<&StreamInfo>,
+    consumers: &[ConsumerInfo],
+) -> Option<Finding> {
+    if settings.sink.has_lasting_effects() || settings.sink.chosen().writes_to_stdout() {
+        return None;
+    }
+    let reach = crate::pipeline::reach(settings, stream, None);
+    let own = PipelineRecord::of(settings);
+    let (other, _) = predecessors(settings, consumers).find(|(other, record)| {
+        other.delivered.consumer_seq > 0
+            && Losses::of_safeguards(&own, record, &reach).has_protection()
+    })?;
+    let seen = format!(
+        "the new durable {} hides or encrypts more than durable {}, but the records that are stored already \
+         can keep their plain values",
+        settings.consumer.durable, other.name
+    );
+    let remedy = "to be rid of those values, fill a new destination, and delete the old one";
+    Some(Finding::warning(Code::PipelineChanged, seen, remedy))
 }
 
 /// The durables that have recorded this pipeline's destination, and share a subject with it.
@@ -73,13 +98,17 @@ pub(super) fn exposure(
     consumers: &[ConsumerInfo],
 ) -> Option<Finding> {
     let reach = crate::pipeline::reach(settings, stream, None);
+    let own = PipelineRecord::of(settings);
     predecessors(settings, consumers).find_map(|(other, record)| {
-        let losses = Losses::of_rules(&record.protection, settings, &reach)?;
+        let losses = Losses::of_safeguards(&record, &own, &reach);
+        if !losses.has_safeguards() {
+            return None;
+        }
         let seen = format!(
             "the new durable {} has the destination of durable {}, but not its protection ({losses})",
             settings.consumer.durable, other.name
         );
-        let remedy = "if that is a mistake, repeat the rules of that pipeline";
+        let remedy = "if that is a mistake, repeat the rules and settings of that pipeline";
         Some(Finding::warning(Code::PipelineChanged, seen, remedy))
     })
 }

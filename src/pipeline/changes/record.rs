@@ -88,8 +88,6 @@ impl PipelineRecord {
         let is_shared = !settings.has_sink_per_instance || sink.as_mqtt_publisher().is_some();
         let address = is_shared.then(|| sink.secret_address()).flatten();
         let variables = sink.command_variables().filter(|_| is_shared);
-        let directory = sink.command_directory().filter(|_| is_shared);
-        let settings_in_use = sink.decisive_settings().into_iter();
         Self {
             protection: Protection::of(&settings.gate),
             columns: columns
@@ -98,13 +96,24 @@ impl PipelineRecord {
             follows_source: outline.follows_source,
             late_messages: outline.late_message_risk(),
             last_write_wins: sink.chosen().last_write_wins().is_some(),
-            sink_settings: settings_in_use.map(str::to_owned).collect(),
+            sink_settings: BTreeSet::from_iter(sink.decisive_settings()),
             destination: is_shared.then(|| sink.chosen().destination()),
             address: address.map(|address| short_digest(&address, ADDRESS_DIGEST_BYTES)),
             environment: variables.map(|text| short_digest(&text, ADDRESS_DIGEST_BYTES)),
-            directory: directory.map(|directory| directory.display().to_string()),
+            directory: None,
             flags: location.flags.is_some(),
             file: location.file().map(|file| file.display().to_string()),
+        }
+    }
+
+    /// The record of a process that writes. A check often runs in another directory than the daemon,
+    /// so only such a process has the working directory.
+    pub(super) fn of_writer(settings: &Settings) -> Self {
+        let directory = settings.sink.command_directory();
+        let directory = directory.filter(|_| !settings.has_sink_per_instance);
+        Self {
+            directory: directory.map(|directory| directory.display().to_string()),
+            ..Self::of(settings)
         }
     }
 
@@ -137,6 +146,9 @@ impl PipelineRecord {
         if let Some(recorded) = Self::read(durable) {
             if recorded.outlasts(&Losses::between(&recorded, &self, reach), authority) {
                 return None;
+            }
+            if self.directory.is_none() && self.address == recorded.address {
+                self.directory = recorded.directory;
             }
             if self.flags {
                 // The columns of a configuration remain its columns, whoever repeats them.

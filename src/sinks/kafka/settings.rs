@@ -45,12 +45,12 @@ pub struct KafkaSettings {
     pub(in crate::sinks) topic: Template,
     /// The key, as a template. Records with the same key share a partition, and keep their
     /// order when writes fail. Not set: records have no key, and spread over the partitions. Example: `"{subject}"`.
-    pub(super) key: Option<Template>,
+    pub(in crate::sinks) key: Option<Template>,
     /// Write a message that lacks a value of `key` without a key. Otherwise it gets a dead letter.
     pub(super) optional_key: bool,
     /// Write an empty payload as a null value, which deletes its key from a compacted topic. If `key`
     /// is `{subject}` or `{kv_key}`, the marker of an expired message also becomes a null value.
-    pub(super) tombstones: bool,
+    pub(in crate::sinks) tombstones: bool,
     /// The timestamp of a record: when jetsink sent it, or when the stream stored the message.
     /// Kafka's retention counts from this time.
     pub(super) timestamp: RecordTimestamp,
@@ -64,7 +64,7 @@ pub struct KafkaSettings {
     pub(super) keep_headers: Vec<String>,
     /// Write each batch in a transaction, so that `read_committed` readers get each message once.
     /// Otherwise a redelivered message is stored again.
-    pub(super) transactional: bool,
+    pub(in crate::sinks) transactional: bool,
     /// The prefix of the `transactional.id` and of the journal's topic. jetsink appends the names
     /// of the stream and the durable.
     pub(super) transactional_prefix: String,

@@ -49,4 +49,13 @@ pub(super) async fn gives_plain_documents_and_refuses_an_index_of_records(api: &
     }
     let documents = api.documents("plain-products").await;
     assert_eq!(json!(documents), json!({ "a": { "deleted": true } }));
+
+    for other_key in ["", "--key name"] {
+        let line = run(&format!("plain-products {other_key}"));
+        let check = line
+            .replace("run", "check --connect")
+            .replace("--until-end --dlq-init", "");
+        let report = shell.run(&check).await.combined();
+        assert!(report.contains("id = payload.sku"), "{report}");
+    }
 }

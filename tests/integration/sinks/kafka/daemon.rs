@@ -128,7 +128,11 @@ async fn one_line_names_the_topic(client: KafkaClient) {
     rig.client.publish("src.a", "{}").await;
     let to = format!("kafka://{}/line.{{tokens[1]}}", client.brokers());
     let flags = ["--server", &rig.server.url(), "--to", &to];
-    let command = Jetsink::line("run --stream SRC --until-end").args(flags);
-    command.run().await.assert_success();
+    let keyed = Jetsink::line("run --stream SRC --until-end --set sink.kafka.key={subject}");
+    keyed.args(flags).run().await.assert_success();
     assert_eq!(client.sequences("line.a", Isolation::Uncommitted), [1]);
+
+    let forgotten = Jetsink::line("run --stream SRC --until-end").args(flags);
+    let log = forgotten.run().await.assert_success().err;
+    assert!(log.contains("no longer set for the sink: key"), "{log}");
 }

@@ -1,6 +1,6 @@
 //! Changes of signatures, policies and keys.
 
-use super::{CHANGED, edit, order, shell_with_orders};
+use super::{CHANGED, MASK, edit, order, shell_with_orders};
 use crate::support::ServerKind;
 use crate::support::shell::assert_ended;
 
@@ -83,4 +83,25 @@ END"
     );
     let ran = shell.run(RUN).await.assert_success();
     assert!(!ran.err.contains("never applies"), "{}", ran.err);
+}
+
+#[tokio::test]
+async fn a_replay_with_a_new_mask_warns_only_if_the_destination_has_plain_values() {
+    let shell = shell_with_orders(ServerKind::New).await;
+    shell
+        .run(&format!("{RUN} {TO_TABLE}"))
+        .await
+        .assert_success();
+    let masked = format!("{RUN} {TO_TABLE} {MASK}");
+    let warning = "can keep their plain values";
+    let elsewhere = shell
+        .run(&masked.replace("a.db", "b.db"))
+        .await
+        .assert_success();
+    assert!(!elsewhere.err.contains(warning), "{}", elsewhere.err);
+    assert_ended(
+        &shell.run(&format!("{masked} --durable again")).await,
+        0,
+        warning,
+    );
 }

@@ -29,6 +29,14 @@ async fn another_working_directory_gets_a_warning_only_with_a_relative_file() {
     order(&shell, "orders.eu").await;
     assert_quiet(&shell.run(&relative).await);
     assert_quiet(&shell.run(&format!("cd other && {absolute}")).await);
+    let check = relative
+        .replace("run", "check --connect")
+        .replace("--until-end", "");
+    let report = shell.run(&format!("cd other && {check}")).await.combined();
+    assert!(
+        report.contains("refusal") && !report.contains("pipeline_changed"),
+        "{report}"
+    );
     let moved = shell.run(&format!("cd other && {relative}")).await;
     assert_ended(&moved, 0, "/other, and no longer in");
 }
