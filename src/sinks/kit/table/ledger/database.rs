@@ -120,6 +120,7 @@ impl Ledger {
         let (mut taken, pruned_until) = self.lock().await.map_err(TransactionFailure::Database)?;
         let session = &mut taken.session;
         let began = Instant::now();
+        let awaited = self.unmigrated.lock().clone();
         let result = self
             .apply_and_commit(session, rows, messages, pruned_until, call)
             .await;
@@ -145,7 +146,14 @@ impl Ledger {
             Err(TransactionFailure::Database(Fault::SinkDown { .. })) => false,
             Err(_) => session.connection.roll_back().await.is_ok(),
         };
+        let table = session.target().cloned();
         taken.put_back_if(is_reusable);
+        // A retry can meet the migrated table before a probe does.
+        if let Some(((old, _), new)) = awaited.zip(table).filter(|_| result.is_ok())
+            && old != new
+        {
+            Box::pin(self.end_migration(&old, &new)).await;
+        }
         result
     }
 
@@ -251,9 +259,14 @@ impl Ledger {
         if table == unmigrated {
             return Err(fault);
         }
-        self.check_added_columns(&unmigrated, &table).await;
-        *self.unmigrated.lock() = None;
+        self.end_migration(&unmigrated, &table).await;
         Ok(())
+    }
+
+    /// Ends the wait for a migration of `old`. A message may already wait for the next migration.
+    async fn end_migration(&self, old: &TargetTable, new: &TargetTable) {
+        self.check_added_columns(old, new).await;
+        self.unmigrated.lock().take_if(|(table, _)| **table == *old);
     }
 
     /// Warns if the migration from `old` to `new` has given existing rows values of the copy's own.
