@@ -9,7 +9,7 @@ pub(super) type Example = (&'static str, &'static str);
 #[rustfmt::skip]
 const EXAMPLES: &[(&str, &[Example])] = &[
     ("jetsink", &[
-        ("Store a stream in a table with typed columns", "jetsink run --stream ORDERS --to sqlite:orders.db --propose-columns"),
+        ("Store a stream in a table with typed columns", "jetsink run --stream ORDERS --to sqlite:shop.db --propose-columns -o db.toml"),
         ("Archive a stream into a directory, without a file", "jetsink run --stream ORDERS --to archive"),
         ("Write ./jetsink.toml for the same job", "jetsink init --stream ORDERS --to archive --admin 127.0.0.1:9464"),
         ("Create the dead-letter stream, once", "jetsink dlq init"),

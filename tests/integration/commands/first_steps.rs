@@ -31,14 +31,17 @@ async fn the_examples_of_the_help_work_in_their_order() {
     let command = |line: &str| at_server(rig.folder(), &rig.server, line);
     let help = succeeds(command("--help")).await;
     let help = help.replace(":9464", &format!(":{}", free_port()));
+    let help = help.replace("\\\n", "");
     let lines = help
         .lines()
         .filter_map(|line| line.strip_prefix("  jetsink "));
-    let [without_file, init, dlq_init, check, run, top] = lines.collect::<Vec<_>>()[..] else {
+    let [table, without_file, init, dlq_init, check, run, top] = lines.collect::<Vec<_>>()[..]
+    else {
         panic!("{help}");
     };
 
     for line in [
+        &format!("{table} --until-end"),
         &format!("{without_file} --until-end"),
         init,
         dlq_init,
