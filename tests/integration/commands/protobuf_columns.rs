@@ -63,9 +63,8 @@ async fn fields_that_the_sample_lacks_get_columns_unless_the_rule_removes_them()
         .await;
     let other_paths =
         "sed -i 's/payload.fault/payload.secret/; s/payload.tags/payload.tags.x/' jetsink.toml";
-    let ran = shell
-        .run(&format!("{other_paths} && jetsink run --until-end"))
-        .await;
+    let first_run = "JETSINK_CONSUMER__DURABLE=other jetsink run --until-end --dlq-init";
+    let ran = shell.run(&format!("{other_paths} && {first_run}")).await;
     assert_ended(&ran, 0, "payload.secret matched none");
     assert_ended(&ran, 0, "payload.tags.x matched none");
 }

@@ -75,6 +75,14 @@ fn misspellings(recipe: &str) -> Vec<(Range<usize>, String)> {
             Some(_) => continue,
             None => whole.as_str(),
         };
+        if recipe
+            .split_at(whole.start())
+            .0
+            .ends_with("known_fields = [\"")
+        {
+            // That setting reads no field.
+            continue;
+        }
         if path == "payload" {
             // A misspelt field of the message makes the configuration invalid, without a sample.
             continue;
