@@ -111,7 +111,7 @@ impl ConfigDirectory {
     /// Makes the warnings about variables those of the directory, so that each comes once.
     fn take_environment_warnings(&mut self, settings: &mut Settings) {
         for warning in std::mem::take(&mut settings.environment_warnings) {
-            settings.warnings.retain(|own| *own != warning);
+            settings.warnings.retain(|other| *other != warning);
             if !self.warnings.contains(&warning) {
                 self.warnings.push(warning);
             }

@@ -190,7 +190,7 @@ impl Backfill {
         Ok(range.last)
     }
 
-    /// Whether an earlier run has had messages of the durable.
+    /// Whether the durable had delivered messages before this backfill began.
     pub(super) fn is_continued(&self) -> bool {
         self.shared.lock().is_continued
     }

@@ -89,7 +89,7 @@ fn float_fields(message: &str) -> Option<Vec<String>> {
     let has = |field: &str, key, text| {
         json::field(field, key)
             .and_then(json::string)
-            .is_some_and(|own| own == text)
+            .is_some_and(|value| value == text)
     };
     let parts = fields_of(json::field(message, "schema")?)?;
     let row = parts.into_iter().find(|part| has(part, "field", "after"))?;
