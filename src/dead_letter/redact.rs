@@ -36,15 +36,14 @@ impl Redaction {
                 },
             );
         }
-        let occurs = |own: &&str| headers.all_ignoring_case(own).next().is_some();
-        (
-            redacted,
-            self.names
-                .iter()
-                .map(String::as_str)
-                .filter(occurs)
-                .collect(),
-        )
+        (redacted, self.names_in(headers))
+    }
+
+    /// The configured names that occur in well-formed headers.
+    pub(crate) fn names_in(&self, headers: &Headers) -> Vec<&str> {
+        let occurs = |name: &&str| headers.all_ignoring_case(name).next().is_some();
+        let names = self.names.iter().map(String::as_str);
+        names.filter(occurs).collect()
     }
 
     /// Redacts a malformed header block, and returns the names that were found.

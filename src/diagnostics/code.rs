@@ -300,7 +300,8 @@ codes! {
     /// delivers them back to jetsink.
     DeadLetterStreamRefused = "dead_letter_stream_refused", "refusal";
     /// The stream deletes settled messages, and dead letters omit the payload (a refusal), the
-    /// headers, or a signature that a redrive needs.
+    /// headers, or a signature that a redrive needs. A daemon also warns at the first letter with a
+    /// redacted header, if a limit or the settlement will remove the original.
     DeadLetterOnlyCopy = "dead_letter_only_copy", "refusal or warning";
     /// The transform skips messages with `keep` or `where`, and the stream deletes settled messages
     /// or cannot be read.

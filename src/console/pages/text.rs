@@ -31,13 +31,14 @@ pub(in crate::console) fn long(text: &str) -> String {
 }
 
 /// The flags that the form of a redrive has a control for, with its label.
-const CONTROLS: [(&str, &str); 10] = [
+const CONTROLS: [(&str, &str); 11] = [
     ("subject with --to", "subject with “Another subject”"),
     ("--overwrite", "jetsink dlq redrive --overwrite"),
     (
         "--include-uncertain",
         "jetsink dlq redrive --include-uncertain",
     ),
+    ("--without-headers", "jetsink dlq redrive --without-headers"),
     ("--no-pacing", "jetsink dlq redrive --no-pacing"),
     (
         "pass --force-payload",

@@ -39,7 +39,7 @@ pub use facts::{
     percent,
 };
 pub use only_copy::assess as judge_left_out;
-pub(crate) use only_copy::assess_skips;
+pub(crate) use only_copy::{assess_redacted, assess_skips};
 pub(crate) use partitions::{Outside, describe as describe_partitions, wrong_transform};
 pub(crate) use permissions::needed_for_audit;
 pub use permissions::{Direction, For, Need, Permission, block, needed};

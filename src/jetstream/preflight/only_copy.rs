@@ -3,6 +3,7 @@
 use super::facts::{Facts, FetchResult};
 use super::plan::LeftOut;
 use crate::diagnostics::{Code, Finding};
+use crate::jetstream::api::StreamConfig;
 
 /// Whether the stream keeps settled messages. `Some(None)` if the stream cannot be read, and `None`
 /// if there is no stream.
@@ -50,6 +51,30 @@ pub fn assess(stream: &str, keeps: Option<bool>, left_out: LeftOut) -> Vec<Findi
         findings.push(Finding::warning(Code::DeadLetterOnlyCopy, seen, remedy));
     }
     findings
+}
+
+/// The warning for a dead letter that redacts these headers, if their only copy is in a stream that
+/// will remove the message.
+pub(crate) fn assess_redacted(source: &StreamConfig, headers: &[&str]) -> Option<Finding> {
+    if headers.is_empty() {
+        return None;
+    }
+    let stream = &source.name;
+    let loss = if !source.keeps_what_is_settled() {
+        format!("stream {stream} deletes settled messages, so a redrive cannot send those values")
+    } else if source.removes_unsettled() {
+        format!(
+            "a redrive can send those values only until a limit of stream {stream} removes the message"
+        )
+    } else {
+        return None;
+    };
+    let headers = headers.join(", ");
+    Some(Finding::warning(
+        Code::DeadLetterOnlyCopy,
+        format!("a dead letter leaves out the values of {headers}, and {loss}"),
+        "if a redrive needs them, set dead_letter.redact_headers to a list without these headers",
+    ))
 }
 
 /// The refusal of a transform that skips, if a skipped message could be gone.

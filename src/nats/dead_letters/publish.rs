@@ -18,6 +18,7 @@ use crate::dead_letter::{
 };
 use crate::delivery::{BoxFuture, DeadLetterError, DeadLetterPublisher, PublishReceipt, Rejection};
 use crate::jetstream::api::PubAck;
+use crate::jetstream::preflight::assess_redacted;
 use crate::message::envelope::Envelope;
 use crate::nats::dead_letters::encryption::LetterEncryption;
 use crate::nats::dead_letters::loop_rate_limiter::LoopRateLimiter;
@@ -48,6 +49,7 @@ pub struct NatsPublisher {
     /// Slows down dead letters that circulate between pipelines.
     loop_limiter: LoopRateLimiter,
     encryption: Option<Arc<LetterEncryption>>,
+    has_warned_of_redaction: AtomicBool,
 }
 
 impl NatsPublisher {
@@ -76,6 +78,7 @@ impl NatsPublisher {
             sink,
             loop_limiter: LoopRateLimiter::default(),
             encryption: None,
+            has_warned_of_redaction: AtomicBool::new(false),
         }
     }
 
@@ -200,6 +203,7 @@ impl NatsPublisher {
             self.verified_connection.store(0, Ordering::Release);
             return Err(error);
         }
+        self.warn_of_redaction(envelope);
         let subject = self.subject.of(rejection);
         let mut receipt = Err(DeadLetterError::Unconfirmed);
         for (number, part) in parts.iter().enumerate() {
@@ -232,6 +236,21 @@ impl NatsPublisher {
             encryption.confirm(envelope.identity());
         }
         receipt
+    }
+
+    /// Warns once if a dead letter redacts values that the source stream will not keep either.
+    fn warn_of_redaction(&self, envelope: &Envelope) {
+        let record = &self.settings.record;
+        if record.include_headers
+            && let Some(source) = &self.bound.stream
+            && let Some(finding) = assess_redacted(
+                &source.config,
+                &record.redact_headers.names_in(&envelope.headers),
+            )
+            && !self.has_warned_of_redaction.swap(true, Ordering::Relaxed)
+        {
+            warn!(code = finding.code.as_str(), "{}", finding.text());
+        }
     }
 
     pub(super) async fn publish_part(

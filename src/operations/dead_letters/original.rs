@@ -102,11 +102,7 @@ impl OriginalFinder {
         match self.stored(letter).await {
             Ok(message) => Ok(message),
             Err(MissingOriginal::Gone(why) | MissingOriginal::Unproven(why)) => {
-                let advice = if letter.redacted.is_empty() {
-                    ""
-                } else {
-                    REDACTED_ADVICE
-                };
+                let advice = advice_for_redacted(&letter.redacted);
                 Err(KeepReason(format!("{lack}, and {why}{advice}")))
             }
         }
@@ -201,9 +197,22 @@ impl OriginalFinder {
 }
 
 /// Advice for a dead letter with redacted headers whose original the source stream does not give.
-const REDACTED_ADVICE: &str = " (to keep these values in future dead letters, remove the headers from \
-    dead_letter.redact_headers; to publish this message again, get its payload with \
-    `jetsink dlq show SEQ --raw` and sign it with `jetsink sign`)";
+fn advice_for_redacted(headers: &[String]) -> String {
+    if headers.is_empty() {
+        return String::new();
+    }
+    let is_signature = |name: &String| name.to_ascii_lowercase().contains("signature");
+    let next_step = if headers.iter().any(is_signature) {
+        "sign it with `jetsink sign`"
+    } else {
+        "send it with new values for those headers"
+    };
+    format!(
+        " (to keep these values in future dead letters, remove the headers from \
+         dead_letter.redact_headers; to publish this message again, get its payload with \
+         `jetsink dlq show SEQ --raw` and {next_step})"
+    )
+}
 
 /// Why a dead letter with an encrypted body gives no original.
 pub(crate) const NEEDS_KEY: &str =
