@@ -369,6 +369,10 @@ impl BindingLoop<'_> {
             {
                 info!(%error, "jetsink checks the watched durable again");
             }
+            // The application may edit its durable, and a watcher has no pulls to stop.
+            SourceError::Changed { .. } if self.settings.consumer.watches() => {
+                info!(%error, "jetsink checks the watched durable again");
+            }
             SourceError::Gone { .. } => {
                 let next_action = match self.settings.consumer.on_gone {
                     OnGone::Wait => "waits until stream and durable exist again",

@@ -296,6 +296,12 @@ impl Connection {
         (info.server_id, info.cluster.is_some())
     }
 
+    /// Identifies the current connection: the server's id, and its number for this client.
+    pub(in crate::nats) fn identity(&self) -> (String, u64) {
+        let info = self.client.server_info();
+        (info.server_id, info.client_id)
+    }
+
     /// Remembers the durable for the last request of [`close`](Self::close). The user may have the
     /// permission for this request only.
     pub(in crate::nats) fn remember_durable(&self, stream: &str, durable: &str) {

@@ -55,6 +55,8 @@ pub struct Quarantine {
 struct State {
     /// The identity of the durable that this state describes.
     incarnation: Option<Incarnation>,
+    /// The identity of the last connection that was examined.
+    connection: Option<(String, u64)>,
     /// How often the connection was lost while messages were unsettled. A malformed message among
     /// them may be the cause. It returns to 0 when everything that was delivered before is settled.
     disconnects: u64,
@@ -106,6 +108,13 @@ impl Quarantine {
         // The runner that had these messages is gone. The next search finds them again.
         state.waiting.clear();
         bound_before
+    }
+
+    /// Returns whether this connection differs from the last one. After an edit of a durable, the
+    /// next binding uses the same connection.
+    pub(super) fn note_connection(&self, identity: (String, u64)) -> bool {
+        let previous = self.lock().connection.replace(identity.clone());
+        previous != Some(identity)
     }
 
     pub(super) fn note_received(&self, received: &[Received]) {

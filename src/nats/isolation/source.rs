@@ -242,11 +242,13 @@ impl IsolatingSource {
         let verdict = self
             .quarantine()
             .assess_reconnect(&durable, has_other_cause);
+        let connection = &self.bound.connection;
+        let is_lost = self.quarantine().note_connection(connection.identity()) && client_died;
+        if verdict != Verdict::Unsuspicious && is_lost {
+            let observer = &connection.observer;
+            observer.count(&|metrics| metrics.client_deaths.increment());
+        }
         if verdict != Verdict::Unsuspicious && client_died {
-            self.bound
-                .connection
-                .observer
-                .count(&|metrics| metrics.client_deaths.increment());
             self.left_behind = Some(LeftBehind {
                 delivered,
                 death: Death::OfClient {
@@ -259,7 +261,7 @@ impl IsolatingSource {
             Verdict::Unsuspicious => self.end_alarm(),
             Verdict::Wait => {}
             Verdict::Search { culprit } => {
-                if client_died {
+                if is_lost {
                     warn!(
                         ack_floor = floor,
                         delivered,

@@ -1,5 +1,6 @@
 //! `consumer.mode = "watch"`: dead letters for the durable of an application.
 
+use async_nats::HeaderMap;
 use futures_util::StreamExt as _;
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -273,4 +274,73 @@ async fn a_dead_letter_stays_until_its_durable_can_receive_the_copy() {
     );
     let copy = rig.client.message("SRC", 3).await.unwrap();
     assert_eq!(copy.header("Jetsink-Original-Subject"), Some("src.a"));
+}
+
+#[tokio::test]
+async fn a_redacted_header_gets_one_warning_if_the_stream_will_remove_its_message() {
+    const HOUR: u64 = 3_600_000_000_000;
+    let expiring = application("limits").source("max_age", HOUR);
+    for (plan, header, warning) in [
+        (application("workqueue"), "Authorization", Some("cannot")),
+        (expiring, "Authorization", Some("only until a limit")),
+        (application("limits"), "Authorization", None),
+        (application("workqueue"), "Trace-Id", None),
+    ] {
+        let rig = plan.start().await;
+        let settings = initialized(&rig).await;
+        let mut daemon = Daemon::start(&settings, &[]);
+        daemon.ready().await;
+        for _ in 0..2 {
+            let mut headers = HeaderMap::new();
+            headers.insert(header, "Bearer hush");
+            rig.client.publish_with("src.a", headers, "{}").await;
+            exhaust(&rig, 2).await;
+            rig.client.publish("src.a", "{}").await;
+            answer(&rig, &take(&rig).await, "+ACK").await;
+        }
+        letters(&rig, 2).await;
+        if warning == Some("cannot") {
+            holds(&rig, 0).await;
+            let ran = jetsink(&settings, &["dlq", "redrive", "--all", "--yes"]).await;
+            assert!(ran.err.contains("with new values"), "{}", ran.err);
+        }
+        let log = daemon.log_after_stop().await;
+        let is_warning = |line: &&str| line.contains("leaves out the values of Authorization");
+        let lines: Vec<_> = log.lines().filter(is_warning).collect();
+        assert_eq!(lines.len(), usize::from(warning.is_some()), "{log}");
+        assert!(warning.is_none_or(|text| lines[0].contains(text)), "{log}");
+        assert!(!log.contains("hush"), "{log}");
+    }
+}
+
+#[tokio::test]
+async fn an_edit_of_the_watched_durable_is_no_outage() {
+    let mut plan = application("limits");
+    let rig = plan.clone().start().await;
+    let mut settings = initialized(&rig).await;
+    settings.set("delivery.watch_interval", "1s");
+    // The full dead-letter stream keeps an advisory unsettled during the edit.
+    let mut config = rig.client.stream_info("DLQ").await["config"].clone();
+    config["max_msgs"] = 1.into();
+    rig.client.update_stream(&config).await;
+    rig.client.publish("dlq.w", "{}").await;
+    let mut daemon = Daemon::start(&settings, &[]);
+    fail_one(&rig).await;
+    daemon.not_ready_because("dead_letter_unavailable").await;
+
+    plan = plan.durable("ack_wait", 300_000_000_000_u64);
+    rig.client.create_consumer("SRC", &plan.durable).await;
+    eventually("the watcher has bound the durable again", async || {
+        let log = daemon.log();
+        ensure(log.matches("jetsink reads the advisories").count() > 1, log)
+    })
+    .await;
+    config["max_msgs"] = (-1).into();
+    rig.client.update_stream(&config).await;
+    letters(&rig, 2).await;
+    let log = daemon.log_after_stop().await;
+    assert!(
+        !log.contains("stops pulling and checks") && !log.contains("connection was lost"),
+        "{log}"
+    );
 }
