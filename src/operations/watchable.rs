@@ -27,6 +27,8 @@ pub(crate) struct WatchCandidate {
     pub(crate) stream: String,
     pub(crate) durable: String,
     pub(crate) suitability: Suitability,
+    /// Some configuration of jetsink has a reader for the advisories of this consumer.
+    pub(crate) has_reader: bool,
 }
 
 pub(crate) enum Suitability {
@@ -79,6 +81,7 @@ pub(crate) async fn list(
                 stream: stream.clone(),
                 durable: info.name,
                 suitability,
+                has_reader: advisories.found().is_some(),
             });
         }
     }

@@ -60,7 +60,10 @@ pub(super) fn run(flags: &PipelineFlags, path: &Path) -> Done {
     let shared = draft.for_shared_file(&dead_letter_stream);
     let mut written = 0_usize;
     for WatchCandidate {
-        stream, durable, ..
+        stream,
+        durable,
+        has_reader,
+        ..
     } in &watchable
     {
         let name = watcher_name(stream, durable);
@@ -73,6 +76,11 @@ pub(super) fn run(flags: &PipelineFlags, path: &Path) -> Done {
                 .any(|pipeline| pipeline.has_durable(stream, durable))
         {
             continue;
+        }
+        if *has_reader {
+            directory::report(&format!(
+                "Warning: {stream} > {durable} has had a watcher before. Stop that watcher. Its dead letters stay in their stream, so keep its file for jetsink dlq."
+            ));
         }
         directory.add(&name, &file_text(stream, durable), &shared)?;
         written += 1;
@@ -111,6 +119,7 @@ fn report(candidate: &WatchCandidate) -> bool {
         stream,
         durable,
         suitability,
+        ..
     } = candidate;
     let line = match suitability {
         Suitability::Watchable(None) => return true,

@@ -246,3 +246,18 @@ async fn pipelines_beside_a_watcher_keep_their_advisory_streams_or_share_one() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_directory_names_a_durable_that_has_had_a_single_watcher() {
+    let shell = Shell::new(ServerKind::New).await;
+    for name in ["billing", "mail"] {
+        create_durable(&shell, "ORDERS", name, 3).await;
+    }
+    let single = "jetsink init --stream ORDERS --watch billing && jetsink dlq init";
+    shell.run(single).await.assert_success();
+    let first = shell.run("jetsink init --watch '*'").await;
+    assert_ended(&first, 0, "ORDERS > billing has had a watcher");
+    assert!(!first.err.contains("mail has had"), "{}", first.err);
+    let second = shell.run(SET_UP).await.assert_success();
+    assert!(!second.err.contains("has had"), "{}", second.err);
+}
