@@ -25,6 +25,12 @@ pub(super) fn of_stream(plan: &StreamPlan, target: &str) -> Vec<String> {
             plan.present()
         ));
     }
+    if plan.summary().encrypted > 0 {
+        lines.push(
+            "encrypted records have no signatures, so a pipeline that requires signatures needs --through-pipeline instead"
+                .to_owned(),
+        );
+    }
     lines.push(match plan.consumers.as_deref() {
         None => format!("warning: the consumers of stream {target} cannot be listed"),
         Some([]) => format!("stream {target} has no consumer for these messages"),

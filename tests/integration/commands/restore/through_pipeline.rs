@@ -232,10 +232,8 @@ async fn encrypted_bodies_are_opened_and_need_no_signature() {
     assert_ended(&shell.run(&restore).await, 65, "add --key-file");
     let wrong = shell.run(&format!("{restore} --key-file wrong.key")).await;
     assert_ended(&wrong, 65, "no given key opens");
-    shell
-        .run(&format!("{restore} --key-file a.key"))
-        .await
-        .assert_success();
+    let opened = shell.run(&format!("{restore} --key-file a.key")).await;
+    assert_ended(&opened, 0, "encrypted records have no signatures");
     assert_eq!(
         shell.client.messages("COPY").await[0].payload,
         body.as_bytes()
