@@ -1,6 +1,7 @@
 //! Compares a running pipeline with its record, at the start and at each reload, and then replaces
 //! the record. The update runs beside the pipeline, which never waits for it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -28,6 +29,8 @@ pub(in crate::pipeline) struct RecordKeeper {
     is_for_terminal: bool,
     /// The record of the settings in effect.
     current: Mutex<PipelineRecord>,
+    /// For each warning of a loss, by its key, the record from before that loss.
+    before_losses: Mutex<BTreeMap<String, PipelineRecord>>,
     update_due: Notify,
     gate: Arc<Gate>,
     health: Health,
@@ -42,6 +45,7 @@ impl RecordKeeper {
             may_update: settings.consumer.may_create(),
             is_for_terminal: settings.logging.is_for_terminal(),
             current: Mutex::new(PipelineRecord::of_writer(settings)),
+            before_losses: Mutex::default(),
             update_due: Notify::new(),
             gate,
             health,
@@ -59,7 +63,10 @@ impl RecordKeeper {
         if self.replacement_for(durable).is_some() {
             self.update_due.notify_one();
         }
-        let finding = self.compare(&PipelineRecord::read(durable)?, &self.current.lock())?;
+        let recorded = PipelineRecord::read(durable)?;
+        let finding = self.compare(&recorded, &self.current.lock())?;
+        let key = finding.seen.clone();
+        self.before_losses.lock().insert(key, recorded);
         if !self.location.reviewed.contains(&finding.code) {
             return Some(finding);
         }
@@ -77,13 +84,28 @@ impl RecordKeeper {
         let mut current = self.current.lock();
         let earlier = current.clone();
         current.protection = Protection::of(rules);
-        if let Some(finding) = self.compare(&earlier, &current) {
-            self.health
-                .raise_finding(Warning::PipelineChanged, &finding.seen, &finding);
-        }
+        self.end_undone_losses(&current);
         if *current != earlier {
             self.update_due.notify_one();
         }
+        if let Some(finding) = self.compare(&earlier, &current) {
+            self.health
+                .raise_finding(Warning::PipelineChanged, &finding.seen, &finding);
+            self.before_losses.lock().insert(finding.seen, earlier);
+        }
+    }
+
+    /// Ends each warning about a loss that the `current` pipeline no longer has.
+    fn end_undone_losses(&self, current: &PipelineRecord) {
+        self.before_losses.lock().retain(|key, before| {
+            let lasts = self.compare(before, current).is_some();
+            if !lasts {
+                self.health
+                    .retain_causes(Warning::PipelineChanged, |cause| cause != key);
+                info!("the reload has restored a lost rule; check what was stored without it");
+            }
+            lasts
+        });
     }
 
     /// Updates the record whenever that is due, until it is dropped.

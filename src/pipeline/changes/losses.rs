@@ -233,10 +233,10 @@ impl PipelineChange {
             let command = location.command_with_file("consumer apply --yes");
             remedy.push_str(&format!(". To accept the change, {command}"));
         } else if location.flags.is_some() {
-            remedy.push_str(". A run records the change, which ends this warning");
+            remedy.push_str(". A run records the change, so the next run is quiet");
         } else {
             remedy.push_str(
-                ". A run or jetsink consumer apply records the change, which ends this warning",
+                ". A run or jetsink consumer apply records the change, so the next run is quiet",
             );
         }
         Finding::warning(Code::PipelineChanged, self.to_string(), remedy)

@@ -9,7 +9,7 @@ use super::{
     CHANGED, MASK, assert_quiet, edit, order, printed, record, records, shell_with_orders,
 };
 use crate::support::shell::{Shell, assert_ended};
-use crate::support::{Daemon, Endpoint, Rig, ServerKind};
+use crate::support::{Daemon, Endpoint, Rig, ServerKind, ensure, eventually};
 
 const TO_TABLE: &str = "--stream ORDERS --durable d --to sqlite:a.db";
 
@@ -131,6 +131,36 @@ async fn a_reload_warns_in_the_log_and_the_status_also_without_a_record() {
         1,
         "{log}"
     );
+}
+
+#[tokio::test]
+async fn only_a_reload_that_restores_the_lost_mask_ends_its_warning() {
+    let rig = Rig::start().await;
+    let mut settings = rig.settings();
+    let masks = |paths: &str| {
+        let rules = format!("[{{ mask = [{paths}] }}]");
+        rules.parse::<toml::Value>().unwrap()
+    };
+    settings.set("transform.rules", masks("'payload.a', 'payload.b'"));
+    let mut daemon = Daemon::start(&settings, &[]);
+    daemon.ready().await;
+    let reloads = [
+        ("'payload.a'", true),
+        ("'payload.a', 'payload.c'", true),
+        ("'payload.a', 'payload.b', 'payload.c'", false),
+    ];
+    for (done, (paths, warns)) in reloads.into_iter().enumerate() {
+        daemon.configure(settings.set("transform.rules", masks(paths)));
+        daemon.signal(Signal::HUP);
+        eventually("the status follows the reload", async || {
+            let is_done = daemon.log().matches("was reloaded").count() > done;
+            let status = daemon.readiness().await?.body;
+            let fits = status.contains("pipeline_changed") == warns;
+            ensure(is_done && fits, status)
+        })
+        .await;
+    }
+    daemon.logs("check what was stored without it").await;
 }
 
 #[tokio::test]

@@ -272,3 +272,19 @@ async fn a_bucket_meets_each_change() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_forgotten_retain_gets_a_warning_and_an_added_one_gets_none() {
+    let shell = super::shell_with_orders(ServerKind::New).await;
+    let broker = Mosquitto::start("allow_anonymous true").await;
+    let run = format!(
+        "jetsink run --stream ORDERS --to mqtt://127.0.0.1:{} --until-end",
+        broker.port()
+    );
+    for added in ["", "--set sink.mqtt.retain=true"] {
+        let ran = shell.run(&format!("{run} {added}")).await.assert_success();
+        assert!(!ran.err.contains("no longer set"), "{}", ran.err);
+    }
+    let forgotten = shell.run(&run).await;
+    assert_ended(&forgotten, 0, "no longer set for the sink: retain");
+}
