@@ -1,11 +1,12 @@
 //! `jetsink columns`: samples the stream without consuming it, and proposes `columns` with types.
 //!
-//! With `--add`, it changes the table and the file instead. `add` has that command, `addition` its
-//! steps, and `by_hand` the advice where it cannot work. `overview` shows columns to a person.
+//! With `--add`, it changes the table and the file instead. `add_command` has that command,
+//! `extend_table` its steps, and `by_hand` the advice where it cannot work. `overview` shows columns
+//! to a person.
 
-mod add;
-pub(super) mod addition;
+mod add_command;
 mod by_hand;
+pub(super) mod extend_table;
 pub(super) mod overview;
 
 use std::os::fd::AsFd as _;
@@ -59,7 +60,7 @@ pub(super) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments) -> Done {
     if let Some(fields) = &arguments.add {
-        return add::run(arguments, fields);
+        return add_command::run(arguments, fields);
     }
     let placeholder = arguments.flags.with_placeholder_destination();
     let Some(mut draft) = placeholder.as_ref().unwrap_or(&arguments.flags).draft()? else {

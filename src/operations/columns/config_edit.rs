@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use tempfile::NamedTempFile;
 
-use super::insertion::with_columns;
+use super::insert_toml_lines::with_columns;
 use crate::base::input::{Input, SMALL_FILE, expand_home};
 use crate::message::proposal::column::ProposedColumn;
 

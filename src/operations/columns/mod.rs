@@ -13,12 +13,9 @@
 //! `strays` keeps a few odd messages from spoiling the columns.
 //! `column_lines` and `text` hold and format the result, and `types` infers the types for `--column` flags.
 //!
-//! For `jetsink columns --add`, `addition` plans further columns, and `config_edit` and `insertion`
-//! write their lines into a file.
+//! For `jetsink columns --add`, `plan_columns` plans further columns, and `config_edit` and
+//! `insert_toml_lines` write their lines into a file.
 
-mod addition;
-#[cfg(test)]
-mod addition_tests;
 mod column_lines;
 mod config_edit;
 mod erasures;
@@ -27,11 +24,14 @@ mod existing_row;
 #[cfg(test)]
 mod existing_tests;
 mod export;
-mod insertion;
+mod insert_toml_lines;
 mod lines;
 mod misfit;
 mod nested_row;
 mod payload_column;
+mod plan_columns;
+#[cfg(test)]
+mod plan_columns_tests;
 mod presence;
 mod proposal;
 mod replica;
@@ -48,13 +48,13 @@ mod types;
 
 use std::sync::Arc;
 
-pub(crate) use self::addition::{AdditionError, AdditionPlan};
 pub(crate) use self::column_lines::ColumnLines;
 pub(crate) use self::config_edit::ConfigEdit;
 use self::existing::{TableFit, ledger_name, statement_ledger_name};
 pub(crate) use self::existing_row::{ChoiceObstacle, ExistingRow, ExplicitNull, PartialWrite};
 pub(crate) use self::export::ExportProposal;
 pub(crate) use self::misfit::TableMisfit;
+pub(crate) use self::plan_columns::{AdditionError, AdditionPlan};
 use self::proposal::{MAX_DEPTH, MessageSample, SampledField};
 pub(crate) use self::statements::ProposedStatements;
 use self::statements::StatementTarget;

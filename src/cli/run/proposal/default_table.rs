@@ -9,7 +9,7 @@ use super::question::{self, FileDraft};
 use super::{ProposalFlags, new_file};
 use crate::base::input::Input;
 use crate::base::text::shell_word;
-use crate::cli::columns::{self, addition};
+use crate::cli::columns::{self, extend_table};
 use crate::cli::flags::{Draft, SavedFile, Survey};
 use crate::cli::{EXIT_CONFIG, fail, output, with_connection};
 use crate::config::Settings;
@@ -93,16 +93,16 @@ fn confirm(request: &ProposalFlags, settings: &Settings) -> Result<(), ExitCode>
 }
 
 fn show_plan(request: &ProposalFlags, settings: &Settings) -> Result<AdditionPlan, ExitCode> {
-    let plan = addition::plan(settings, &[], DEFAULT_SAMPLE_SIZE)?;
+    let plan = extend_table::plan(settings, &[], DEFAULT_SAMPLE_SIZE)?;
     if plan.columns.is_empty() {
         return Err(fail(EXIT_CONFIG, NO_FIELDS));
     }
-    addition::require_no_daemon(settings)?;
+    extend_table::require_no_daemon(settings)?;
     refuse_exposure(settings)?;
     output::to_stderr(
         "The table has each payload as JSON, so jetsink extends it with the steps of jetsink columns --add.\n",
     );
-    addition::show(&plan, settings, request.will_ask())?;
+    extend_table::show(&plan, settings, request.will_ask())?;
     Ok(plan)
 }
 
@@ -136,8 +136,8 @@ fn add_columns(
     let mut text = draft.for_run();
     text.set_columns(sink, &plan.new_lines);
     let extended = text.load()?.settings;
-    addition::alter_table(plan, &extended)?;
+    extend_table::alter_table(plan, &extended)?;
     // A value that its column refuses has been reported, and stays in the payload.
-    addition::fill_rows(plan, &extended)?;
+    extend_table::fill_rows(plan, &extended)?;
     edit.save().map_err(cannot_edit)
 }

@@ -1,5 +1,5 @@
-use super::addition::{AdditionError, AdditionPlan, AdditionPlanner};
 use super::existing_tests::table;
+use super::plan_columns::{AdditionError, AdditionPlan, AdditionPlanner};
 use super::proposal::{MessageSample, SampledField};
 use crate::base::clock::Timestamp;
 use crate::message::expression::RowExpression;

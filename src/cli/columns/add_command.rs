@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-use super::{Arguments, addition, by_hand, note};
+use super::{Arguments, by_hand, extend_table, note};
 use crate::base::input::Input;
 use crate::base::text::shell_word;
 use crate::cli::flags::{CommandLine, EXIT_USAGE};
@@ -31,8 +31,8 @@ pub(super) fn run(arguments: &Arguments, fields: &[ColumnFlag]) -> Done {
     let assignments = arguments.flags.assignments_without_consuming()?;
     let settings = arguments.file.load_with(assignments.clone())?.settings;
     settings.require_sink("--add").map_err(refuse)?;
-    let plan = addition::plan(&settings, fields, arguments.messages)?;
-    if let Some(steps) = by_hand::steps(&settings, &addition::outline(&settings), &plan) {
+    let plan = extend_table::plan(&settings, fields, arguments.messages)?;
+    if let Some(steps) = by_hand::steps(&settings, &extend_table::outline(&settings), &plan) {
         return Err(fail(EXIT_CONFIG, &steps));
     }
     if plan.columns.is_empty() {
@@ -41,13 +41,13 @@ pub(super) fn run(arguments: &Arguments, fields: &[ColumnFlag]) -> Done {
         return Ok(ExitCode::SUCCESS);
     }
     // Once the file has the lines, they have the types, which the user may change there.
-    let command = command_for(path, &addition::field_words(&plan, &[]));
-    let agreement = command_for(path, &addition::field_words(&plan, fields));
+    let command = command_for(path, &extend_table::field_words(&plan, &[]));
+    let agreement = command_for(path, &extend_table::field_words(&plan, fields));
     if plan.new_lines.is_empty() {
-        addition::warn_of_change(&settings)?;
+        extend_table::warn_of_change(&settings)?;
         confirm(arguments, fields, &plan, &settings, &agreement)?;
-        addition::alter_table(&plan, &settings)?;
-        if addition::durable_in_use(&settings)?.is_some() {
+        extend_table::alter_table(&plan, &settings)?;
+        if extend_table::durable_in_use(&settings)?.is_some() {
             note(
                 "if the running daemon is older than these lines, restart it, and repeat the command",
             );
@@ -58,14 +58,14 @@ pub(super) fn run(arguments: &Arguments, fields: &[ColumnFlag]) -> Done {
     let environment = arguments.file.environment(assignments);
     let (edit, mut extended) = prepare_edit(path, &environment, &settings, &plan, &command)?;
     extended.location = settings.location.clone();
-    addition::require_no_daemon(&settings)?;
-    addition::warn_of_change(&extended)?;
+    extend_table::require_no_daemon(&settings)?;
+    extend_table::warn_of_change(&extended)?;
     confirm(arguments, fields, &plan, &settings, &agreement)?;
     // The answer can take long, and a supervisor can have started the daemon again.
     if !arguments.yes {
-        addition::require_no_daemon(&settings)?;
+        extend_table::require_no_daemon(&settings)?;
     }
-    addition::alter_table(&plan, &extended)?;
+    extend_table::alter_table(&plan, &extended)?;
     let file = path.display();
     edit.save().map_err(|error| {
         output::to_stdout(&new_lines(&plan));
@@ -76,7 +76,7 @@ pub(super) fn run(arguments: &Arguments, fields: &[ColumnFlag]) -> Done {
         );
         fail(1, &text)
     })?;
-    addition::record_columns(&extended)?;
+    extend_table::record_columns(&extended)?;
     output::to_stderr(&format!(
         "Added the lines to {file}. The daemon can start again now.\n"
     ));
@@ -131,7 +131,7 @@ fn prepare_edit(
             "That is the file with the new columns, so jetsink has changed nothing.",
         )
     })?;
-    let columns = |settings: &Settings| addition::outline(settings).values.len();
+    let columns = |settings: &Settings| extend_table::outline(settings).values.len();
     if columns(&extended.settings) != columns(settings) + plan.new_lines.len() {
         return Err(print_lines("a variable or a flag overrides its columns"));
     }
@@ -147,7 +147,7 @@ fn confirm(
     command: &str,
 ) -> Result<(), ExitCode> {
     let will_ask = !arguments.yes && output::can_ask();
-    addition::show(plan, settings, will_ask)?;
+    extend_table::show(plan, settings, will_ask)?;
     if arguments.yes && fields.is_empty() {
         let text = format!(
             "--yes needs the fields, because some may have been left out on purpose. For all of these, run:\n  {command}"
@@ -169,11 +169,11 @@ fn confirm(
 }
 
 fn will_fill(plan: &AdditionPlan, settings: &Settings) -> bool {
-    plan.table.is_some() && addition::outline(settings).supports_fill
+    plan.table.is_some() && extend_table::outline(settings).supports_fill
 }
 
 fn fill(plan: &AdditionPlan, extended: &Settings, command: &str) -> Done {
-    if addition::fill_rows(plan, extended)? {
+    if extend_table::fill_rows(plan, extended)? {
         return Ok(ExitCode::SUCCESS);
     }
     let text = format!(
