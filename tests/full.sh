@@ -188,6 +188,15 @@ test_servers() {
     return "$status"
 }
 
+# Repeats the tests of two sinks with the databases that the other stages do not use.
+test_databases() {
+    local status=0 skips=(--skip timing:: --skip jvm:: --skip nightly::)
+    tests/tools.sh "${install[@]}" postgresql-18 mysqld || return
+    JETSINK_POSTGRES=18 run_programs integration "${skips[@]}" postgres pooler || status=1
+    JETSINK_MYSQL=mysql run_programs integration "${skips[@]}" mysql || status=1
+    return "$status"
+}
+
 # Checks that each optional part compiles without the others, as in a small build.
 check_features() {
     local features feature status=0
@@ -214,8 +223,8 @@ for word in "$@"; do
         --built) is_built=yes ;;
         full) stages+=(tools manifests release build doctests timing jvm ordinary) ;;
         tests) stages+=(build doctests timing jvm ordinary) ;;
-        tools | manifests | release | build | doctests | timing | jvm | ordinary | servers | features) stages+=("$word") ;;
-        nightly) stages+=(nightly servers features) ;;
+        tools | manifests | release | build | doctests | timing | jvm | ordinary | servers | databases | features) stages+=("$word") ;;
+        nightly) stages+=(nightly servers databases features) ;;
         *)
             choose_sink "$word" || { printf 'no such stage or sink: %s\n' "$word" >&2; exit 2; }
             stages+=("$word")
@@ -236,6 +245,7 @@ for name in "${stages[@]}"; do
         ordinary) ensure_built && stage ordinary test_ordinary ;;
         features) stage features check_features ;;
         servers) ensure_built && stage servers test_servers ;;
+        databases) ensure_built && stage databases test_databases ;;
         nightly) ensure_built && stage nightly test_nightly ;;
         *) choose_sink "$name" && stage "$name" test_sink ;;
     esac

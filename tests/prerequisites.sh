@@ -78,6 +78,9 @@ check() {
         helm | kubectl | mysqld | mysql | mysqldump | cargo-deny | actionlint | weed)
             [ -e "$tools/$1" ] || have "$1" || need "micromamba, or $1 on PATH" "" have micromamba
             ;;
+        postgresql-18)
+            [ -e "$tools/$1" ] || have postgres || need "micromamba, or PostgreSQL 18 on PATH" "" have micromamba
+            ;;
         mosquitto | nginx | postgresql | pgbouncer | mariadb | faketime | promtool | prometheus | alertmanager)
             [ -e "$tools/$1" ] || have "$1" || need "Debian or Ubuntu, for apt-get" "" have apt-get
             ;;

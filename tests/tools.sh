@@ -8,7 +8,7 @@
 #                                  cargo-deny systemd-nspawn nfpm cargo-cyclonedx rpm runc kubectl helm kubernetes-validate
 #                                  shellcheck ruff mypy actionlint buildah docker-registry gh
 #                                  mariadb mysqld mysql mysqldump kafka kafka-build iceberg-catalog iceberg-readers spark
-#                                  debezium-server elasticsearch weed prometheus alertmanager
+#                                  debezium-server elasticsearch weed prometheus alertmanager postgresql-18
 #
 # A program on PATH is used if its version suits the tests (see `from_path`). Any other comes from
 # its makers, Debian or conda-forge. conda-forge needs micromamba, which this script does not install.
@@ -19,6 +19,7 @@
 # kafka             the broker 4.4.0, from Maven Central; target/tools/kafka runs one of its classes
 # nginx             Debian's web server, unpacked and not installed
 # postgresql        Debian's database server, the same way; target/tools/postgresql runs its programs
+# postgresql-18     version 18.6, from conda-forge; the tests use it with JETSINK_POSTGRES=18
 # pgbouncer         a pooler for PostgreSQL, the same way
 # mariadb           Debian's database server, the same way
 # mysqld            MySQL 9.6.0, from conda-forge; the tests use it instead of MariaDB with JETSINK_MYSQL=mysql
@@ -271,6 +272,11 @@ done
 exec "$@"
 RUN
     say "postgresql: $("$tools/postgresql" postgres --version)"
+}
+
+bring_postgresql_18() {
+    bring_from_conda postgresql-18 postgresql 18.6 postgres
+    wrap_unprivileged postgresql-18 "$tools/postgresql-18"
 }
 
 # A pooler in front of PostgreSQL. It does not run as root either.
@@ -697,6 +703,7 @@ from_path() {
         mosquitto) link "$1" "$1" 2.0.11 2 -h ;;
         nginx) link "$1" "$1" 1.22 1 -v ;;
         postgresql) path=$(suitable postgres 15 any) && wrap_unprivileged "$1" "$path" ;;
+        postgresql-18) path=$(suitable postgres 18 18) && wrap_unprivileged "$1" "$path" ;;
         pgbouncer) path=$(suitable "$1" 1.18 1) && wrap_unprivileged "$1" "$path" "$1" ;;
         weed) path=$(type -P weed) && [[ $("$path" version 2>&1) == *" 4.18 "* ]] && ln -sfn "$path" "$tools/$1" ;;
         java-21) link "$1" java 21 any ;;
@@ -742,6 +749,7 @@ bring() {
         spark) [ -x "$tools/$1" ] || bring_spark ;;
         pgbouncer) [ -x "$tools/$1" ] || bring_pgbouncer ;;
         postgresql) [ -x "$tools/$1" ] || bring_postgresql ;;
+        postgresql-18) [ -x "$tools/$1" ] || bring_postgresql_18 ;;
         mariadb) [ -x "$tools/$1" ] || bring_mariadb ;;
         mysqld) [ -x "$tools/$1" ] || bring_from_conda mysqld mysql-server 9.6.0 ;;
         mysql | mysqldump) [ -x "$tools/$1" ] || bring_from_conda "$1" mysql-client 9.6.0 ;;

@@ -1,4 +1,4 @@
-//! Real PostgreSQL servers.
+//! Real PostgreSQL servers: the version of the system, or with `JETSINK_POSTGRES=18` that version.
 
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt as _;
@@ -236,7 +236,10 @@ pub(crate) async fn connect(port: u16) -> Result<Client, tokio_postgres::Error> 
 
 /// One of PostgreSQL's programs.
 fn program(name: &str) -> Command {
-    let runner = tool("postgresql");
+    let runner = match std::env::var("JETSINK_POSTGRES") {
+        Ok(version) => tool(&format!("postgresql-{version}")),
+        Err(_) => tool("postgresql"),
+    };
     let mut command = clean_command(runner);
     command.arg(name);
     command

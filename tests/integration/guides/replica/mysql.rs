@@ -1,4 +1,6 @@
 //! What `init`, the check before a reload and the comparison find in MySQL or MariaDB.
+//!
+//! MySQL's default `sql_mode` refuses to create a column with a zero date, so the tests clear that mode.
 
 use serde_json::json;
 
@@ -14,7 +16,8 @@ async fn init_names_only_the_columns_that_a_snapshot_changes() {
     let replica = Replica::new(Database::Mysql(Mysql::start().await)).await;
     replica
         .sql(
-            "CREATE TABLE visits (id int PRIMARY KEY, revenue float, exact double, hidden int INVISIBLE,
+            "SET sql_mode = '';
+             CREATE TABLE visits (id int PRIMARY KEY, revenue float, exact double, hidden int INVISIBLE,
              seen date NOT NULL DEFAULT '0000-00-00', born date DEFAULT '2000-01-01')",
         )
         .await;
@@ -63,7 +66,9 @@ async fn the_check_before_a_reload_names_each_obstacle() {
         ),
     ] {
         replica
-            .sql(&format!("CREATE TABLE {table} ({columns})"))
+            .sql(&format!(
+                "SET sql_mode = ''; CREATE TABLE {table} ({columns})"
+            ))
             .await;
         let name = format!("shop.{table}");
         let mut problems = replica.reload_steps(&name).check(&replica.database).await;
