@@ -11,6 +11,7 @@ mod filtered_deletes;
 mod generated_files;
 mod getting_started;
 mod iceberg;
+mod life_cycle;
 mod misspelt;
 pub(crate) mod nats_command;
 mod pipelines;
