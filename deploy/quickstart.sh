@@ -62,7 +62,7 @@ ended() { ! kill -0 "$1" 2>/dev/null; }
 
 server=$(python3 "$top/tests/nats_server.py")
 
-say "1. Build jetsink (about eight minutes on two cores, the first time)"
+say "1. Build jetsink (this takes a while the first time)"
 # With a test among the targets, Cargo chooses the features of `cargo test`, which can then reuse this build.
 # The incremental cache would only slow this one build.
 CARGO_INCREMENTAL=0 cargo build --locked --bin jetsink --test tidy --manifest-path "$top/Cargo.toml" --message-format json-render-diagnostics >"$folder/build.json"
