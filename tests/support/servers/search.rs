@@ -29,6 +29,9 @@ pub(crate) struct SearchServer {
 }
 
 impl SearchServer {
+    /// The password of every user of Elasticsearch.
+    pub(crate) const PASSWORD: &str = elasticsearch::PASSWORD;
+
     pub(crate) async fn opensearch() -> Self {
         Self::start(SearchEngine::OpenSearch, tempfile::tempdir().unwrap()).await
     }

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use self::Expected::{EachOnce, Refusal, Warning};
 use super::{CHANGED, edit, order, record};
-use crate::servers::{Bucket, Clickhouse, Mosquitto, Mysql, Postgres};
+use crate::servers::{Bucket, Clickhouse, Mosquitto, Mysql, Postgres, SearchServer};
 use crate::support::shell::{Shell, assert_ended};
 use crate::support::{CommandOutput, Endpoint, ServerKind};
 
@@ -93,6 +93,7 @@ async fn try_cell(sink: &str, change: Change, expected: Expected, [first, other]
         ("JETSINK_DEAD_LETTER__INCLUDE_PAYLOAD", "false"),
         ("PGPASSWORD", Postgres::PASSWORD),
         ("MYSQL_PWD", Mysql::PASSWORD),
+        ("ELASTICSEARCH_PASSWORD", SearchServer::PASSWORD),
     ];
     let copies = json!({ "name": "COPIES", "subjects": ["copies.>"] });
     shell.client.create_stream(&copies).await;
