@@ -7,7 +7,15 @@ mod configuration;
 #[cfg(test)]
 mod dead_letters;
 #[cfg(test)]
+mod discards;
+#[cfg(test)]
+mod durables;
+#[cfg(test)]
 mod frozen_paths;
+#[cfg(test)]
+mod iceberg;
+#[cfg(test)]
+mod jvm;
 #[cfg(test)]
 mod keys;
 #[cfg(test)]

@@ -48,7 +48,8 @@ impl Program {
         fs::write(self.path(name), content).unwrap();
     }
 
-    fn command(&self, line: &str) -> Jetsink {
+    /// A command line whose words are separated by spaces.
+    pub(crate) fn command(&self, line: &str) -> Jetsink {
         Jetsink::program(&self.binary)
             .args(line.split_whitespace())
             .dir(&self.folder)
@@ -71,8 +72,8 @@ impl Program {
         Running { child, log }
     }
 
-    /// Runs the daemon until it has settled every message of a new durable.
-    pub(crate) async fn drain(&self, rig: &Rig, stream: &str, settings: &mut Settings) {
+    /// Runs the daemon until it has settled every message of the new durable `archive`.
+    pub(crate) async fn settle(&self, rig: &Rig, stream: &str, settings: &mut Settings) {
         let durable = serde_json::json!({ "durable_name": "archive", "ack_policy": "explicit" });
         rig.client.create_consumer(stream, &durable).await;
         settings
@@ -83,6 +84,11 @@ impl Program {
         let daemon = self.start(settings);
         rig.settled(stream, "archive").await;
         assert_eq!(daemon.stop().await, Some(0));
+    }
+
+    /// As [`settle`](Self::settle), and then deletes the durable.
+    pub(crate) async fn drain(&self, rig: &Rig, stream: &str, settings: &mut Settings) {
+        self.settle(rig, stream, settings).await;
         rig.client
             .api(
                 &format!("CONSUMER.DELETE.{stream}.archive"),

@@ -5,7 +5,17 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::program::Program;
-use crate::{command_line, configuration, dead_letters, library, outputs, stored};
+use crate::{
+    command_line, configuration, dead_letters, discards, durables, iceberg, jvm, library, outputs,
+    stored,
+};
+
+/// These releases were recorded without durables, discards, Iceberg, Kafka and Elasticsearch. Every
+/// other release must have all fixtures.
+const BEFORE_0_10: [&str; 11] = [
+    "29e62e4", "2c40d53", "391b39a", "42ee9b5", "5407b93", "7055e53", "959c61c", "c631c79",
+    "d1fd5cf", "e3bc5cb", "f9cc5e0",
+];
 
 /// Statements about a program, one for each line of a fixture.
 pub(crate) type Facts = BTreeSet<String>;
@@ -29,6 +39,18 @@ impl Release {
             .collect();
         assert!(all.len() >= 2, "releases are never removed: {all:?}");
         all
+    }
+
+    /// The releases that have every fixture.
+    pub(crate) fn since_0_10() -> Vec<Self> {
+        let mut releases = Self::all();
+        releases.retain(|release| !release.is_before_0_10());
+        assert!(!releases.is_empty(), "0.10.0 is not recorded");
+        releases
+    }
+
+    pub(crate) fn is_before_0_10(&self) -> bool {
+        BEFORE_0_10.contains(&self.name.as_str())
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
@@ -102,5 +124,13 @@ async fn record() {
     outputs::record(&release, &program()).await;
     stored::record(&release, &program()).await;
     dead_letters::record(&release, &program()).await;
-    library::record(&release, &source, Path::new(&variable("RELEASE_RUSTDOC")));
+    durables::record(&release, &program()).await;
+    discards::record(&release, &program()).await;
+    // These read the stream that `stored::record` has saved.
+    iceberg::record(&release, &program()).await;
+    Box::pin(jvm::kafka::record(&release, &program())).await;
+    jvm::elasticsearch::record(&release, &program()).await;
+    if let Some(rustdoc) = std::env::var_os("RELEASE_RUSTDOC") {
+        library::record(&release, &source, Path::new(&rustdoc));
+    }
 }

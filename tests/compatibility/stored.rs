@@ -13,9 +13,9 @@ use crate::support::{Rig, Settings, copy_folder, sequences, whole_records};
 
 const SERVER: &str = "stored/server";
 /// The messages that a release stores.
-const RECORDED: u64 = 3;
+pub(crate) const RECORDED: u64 = 3;
 /// The sequences when the new message is stored too.
-const ALL: [u64; 4] = [1, 2, 3, 4];
+pub(crate) const ALL: [u64; 4] = [1, 2, 3, 4];
 const OBJECT_FORMATS: [&str; 3] = ["ndjson", "ndjson.zst", "parquet"];
 
 /// The sinks that write into the working directory, by the name of their output. These are the spellings of the first release.
@@ -181,11 +181,12 @@ pub(crate) async fn record(release: &Release, program: &Program) {
     save_server(rig, &release.path(SERVER)).await;
 }
 
-/// The releases that had the sink with this output.
+/// The releases that had the sink with this output. Only early ones lacked a sink.
 fn releases_with(output: &str) -> Vec<Release> {
     let mut releases = Release::all();
-    releases.retain(|release| release.path("stored").join(output).exists());
-    assert!(!releases.is_empty(), "no release has {output}");
+    releases.retain(|release| {
+        !release.is_before_0_10() || release.path("stored").join(output).exists()
+    });
     releases
 }
 
@@ -195,7 +196,14 @@ async fn publish(rig: &Rig, order: u64) {
         .await;
 }
 
-async fn deliver_again(release: &Release, program: &Program, mut settings: Settings) {
+/// Lets the release's own program store the recorded messages.
+pub(crate) async fn deliver(release: &Release, program: &Program, mut settings: Settings) {
+    let rig = restored_server(&release.path(SERVER)).await;
+    program.drain(&rig, "ORDERS", &mut settings).await;
+}
+
+/// Delivers the recorded messages, and a new one, through a new durable.
+pub(crate) async fn deliver_again(release: &Release, program: &Program, mut settings: Settings) {
     let rig = restored_server(&release.path(SERVER)).await;
     publish(&rig, RECORDED + 1).await;
     program.drain(&rig, "ORDERS", &mut settings).await;
