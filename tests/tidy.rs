@@ -1,6 +1,11 @@
 //! The rules of the repository as tests: which module may import which, that links have a target,
 //! and the promises that no compiler checks.
 
+// This test needs git.
+#[cfg(test)]
+#[cfg(feature = "_full-tests")]
+#[path = "tidy/build_commit.rs"]
+mod build_commit;
 #[cfg(test)]
 #[path = "tidy/circles.rs"]
 mod circles;

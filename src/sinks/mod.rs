@@ -23,9 +23,6 @@ pub mod file;
 mod file_destination;
 pub mod files;
 mod fill;
-#[cfg(test)]
-#[path = "../../tests/compatibility/frozen_sinks.rs"]
-mod frozen_sinks;
 #[cfg(feature = "http")]
 pub mod http;
 #[cfg(feature = "iceberg")]

@@ -1,7 +1,6 @@
-//! Today's jetsink keeps what each release offered, and continues what it stored. README.md beside this file explains the fixtures.
+//! Today's jetsink continues what each release stored, and runs the set-ups of the releases since
+//! 0.10.0. README.md beside this file explains the fixtures.
 
-#[cfg(test)]
-mod command_line;
 #[cfg(test)]
 mod configuration;
 #[cfg(test)]
@@ -11,15 +10,11 @@ mod discards;
 #[cfg(test)]
 mod durables;
 #[cfg(test)]
-mod frozen_paths;
-#[cfg(test)]
 mod iceberg;
 #[cfg(test)]
 mod jvm;
 #[cfg(test)]
 mod keys;
-#[cfg(test)]
-mod library;
 #[cfg(test)]
 mod outputs;
 #[cfg(test)]

@@ -2,13 +2,18 @@
 //!
 //! Add to the scenario, but do not change its steps: the facts of each release name them.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
 use crate::program::{Program, empty_server};
-use crate::release::{Facts, Release, assert_facts_hold};
+use crate::release::Release;
 use crate::support::{
     DEADLINE, Rig, Settings, ensure, eventually, free_port, request, whole_records,
 };
+
+/// Statements about a program, one for each line of the fixture.
+type Facts = BTreeSet<String>;
 
 const FIXTURE: &str = "outputs.txt";
 
@@ -103,7 +108,20 @@ async fn every_exit_code_json_field_route_and_metric_is_there() {
             "usage error: {line}"
         );
     }
-    assert_facts_hold(FIXTURE, |fact| today.contains(fact));
+    for release in Release::since_0_10() {
+        let facts = release.read(FIXTURE);
+        assert!(!facts.is_empty(), "{}/{FIXTURE} is empty", release.name);
+        let broken: Vec<_> = facts
+            .lines()
+            .filter(|fact| !today.contains(*fact))
+            .collect();
+        assert!(
+            broken.is_empty(),
+            "no longer true, of {}/{FIXTURE}:\n{}",
+            release.name,
+            broken.join("\n")
+        );
+    }
 }
 
 pub(crate) async fn record(release: &Release, program: &Program) {
@@ -114,7 +132,8 @@ pub(crate) async fn record(release: &Release, program: &Program) {
         .filter_map(|fact| Some(fact.rsplit_once(": ")?.0.to_owned()))
         .collect();
     facts.retain(|fact| !implied.contains(fact));
-    release.write_facts(FIXTURE, &facts);
+    let lines: String = facts.iter().map(|fact| format!("{fact}\n")).collect();
+    release.write(FIXTURE, lines);
 }
 
 async fn observe(program: &Program) -> Facts {

@@ -1,24 +1,17 @@
 //! The fixtures of one release: a folder of `releases/`.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::program::Program;
-use crate::{
-    command_line, configuration, dead_letters, discards, durables, iceberg, jvm, library, outputs,
-    stored,
-};
+use crate::{configuration, dead_letters, discards, durables, iceberg, jvm, outputs, stored};
 
-/// These releases were recorded without durables, discards, Iceberg, Kafka and Elasticsearch. Every
-/// other release must have all fixtures.
+/// These releases have no examples and outputs, and were recorded without durables, discards,
+/// Iceberg, Kafka and Elasticsearch. Every other release must have all fixtures.
 const BEFORE_0_10: [&str; 11] = [
     "29e62e4", "2c40d53", "391b39a", "42ee9b5", "5407b93", "7055e53", "959c61c", "c631c79",
     "d1fd5cf", "e3bc5cb", "f9cc5e0",
 ];
-
-/// Statements about a program, one for each line of a fixture.
-pub(crate) type Facts = BTreeSet<String>;
 
 #[derive(Debug)]
 pub(crate) struct Release {
@@ -67,38 +60,6 @@ impl Release {
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, content).unwrap();
     }
-
-    pub(crate) fn write_facts(&self, name: &str, facts: &Facts) {
-        self.write(
-            name,
-            facts
-                .iter()
-                .map(|fact| format!("{fact}\n"))
-                .collect::<String>(),
-        );
-    }
-}
-
-/// Fails the test unless each line of this fixture, in each release, is still true.
-pub(crate) fn assert_facts_hold(fixture: &str, holds: impl Fn(&str) -> bool) {
-    let mut broken = Vec::new();
-    // The releases share most of their facts.
-    let mut checked = Facts::new();
-    for release in Release::all() {
-        let facts = release.read(fixture);
-        assert!(!facts.is_empty(), "{}/{fixture} is empty", release.name);
-        broken.extend(
-            facts
-                .lines()
-                .filter(|fact| checked.insert((*fact).to_owned()) && !holds(fact))
-                .map(|fact| format!("{}: {fact}", release.name)),
-        );
-    }
-    assert!(
-        broken.is_empty(),
-        "no longer true, of {fixture}:\n{}",
-        broken.join("\n")
-    );
 }
 
 #[tokio::test]
@@ -113,14 +74,11 @@ async fn record() {
         "{} is recorded already",
         release.name
     );
-    let (source, binary) = (
-        PathBuf::from(variable("RELEASE_SOURCE")),
-        PathBuf::from(variable("RELEASE_BINARY")),
-    );
+    let source = PathBuf::from(variable("RELEASE_SOURCE"));
+    let binary = PathBuf::from(variable("RELEASE_BINARY"));
     let program = || Program::of(&binary);
 
-    command_line::record(&release, &program()).await;
-    configuration::record(&release, &program(), &source).await;
+    configuration::record(&release, &source);
     outputs::record(&release, &program()).await;
     stored::record(&release, &program()).await;
     dead_letters::record(&release, &program()).await;
@@ -130,7 +88,4 @@ async fn record() {
     iceberg::record(&release, &program()).await;
     Box::pin(jvm::kafka::record(&release, &program())).await;
     jvm::elasticsearch::record(&release, &program()).await;
-    if let Some(rustdoc) = std::env::var_os("RELEASE_RUSTDOC") {
-        library::record(&release, &source, Path::new(&rustdoc));
-    }
 }

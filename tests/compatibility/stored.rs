@@ -18,7 +18,7 @@ pub(crate) const RECORDED: u64 = 3;
 pub(crate) const ALL: [u64; 4] = [1, 2, 3, 4];
 const OBJECT_FORMATS: [&str; 3] = ["ndjson", "ndjson.zst", "parquet"];
 
-/// The sinks that write into the working directory, by the name of their output. These are the spellings of the first release.
+/// The sinks that write into the working directory, by the name of their output.
 const LOCAL_SINKS: [(&str, &str); 4] = [
     (
         "records",
@@ -130,45 +130,25 @@ pub(crate) async fn record(release: &Release, program: &Program) {
     for order in 1..=RECORDED {
         publish(&rig, order).await;
     }
-    let keys = release.read("keys.txt");
-    let has_sink = |name: &str| keys.contains(&format!("sink.type = \"{name}\"\n"));
-
-    for (name, sink) in LOCAL_SINKS
-        .into_iter()
-        .filter(|(name, _)| *name != "sqlite" || has_sink("sqlite"))
-    {
+    for (name, sink) in LOCAL_SINKS {
         fs::create_dir(program.path(name)).unwrap();
         program
             .drain(&rig, "ORDERS", &mut Settings::parse(sink))
             .await;
         copy_folder(&program.path(name), &release.path("stored").join(name));
     }
-    if has_sink("postgres") {
-        let database = Postgres::start().await;
-        program
-            .drain(
-                &rig,
-                "ORDERS",
-                &mut table_settings("postgres", &database.url()),
-            )
-            .await;
-        release.write("stored/postgres.sql", dump_postgres(&database));
-    }
-    if has_sink("clickhouse") {
-        let database = Clickhouse::start().await;
-        program
-            .drain(
-                &rig,
-                "ORDERS",
-                &mut table_settings("clickhouse", &database.url()),
-            )
-            .await;
-        release.write("stored/clickhouse.sql", dump_clickhouse(&database).await);
-    }
-    for format in OBJECT_FORMATS
-        .into_iter()
-        .filter(|_| has_sink("object_store"))
-    {
+
+    let postgres = Postgres::start().await;
+    let mut settings = table_settings("postgres", &postgres.url());
+    program.drain(&rig, "ORDERS", &mut settings).await;
+    release.write("stored/postgres.sql", dump_postgres(&postgres));
+
+    let clickhouse = Clickhouse::start().await;
+    let mut settings = table_settings("clickhouse", &clickhouse.url());
+    program.drain(&rig, "ORDERS", &mut settings).await;
+    release.write("stored/clickhouse.sql", dump_clickhouse(&clickhouse).await);
+
+    for format in OBJECT_FORMATS {
         let bucket = Bucket::start().await;
         program
             .drain(&rig, "ORDERS", &mut bucket_settings(&bucket, format))

@@ -10,9 +10,12 @@ const COMMANDS: [&str; 4] = ["check", "explain", "test", "consumer plan"];
 
 pub(crate) fn render() -> String {
     let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compatibility/releases");
+    // The releases before 0.10.0 have no such file.
     let facts: String = fs::read_dir(releases)
         .unwrap()
-        .map(|release| fs::read_to_string(release.unwrap().path().join("outputs.txt")).unwrap())
+        .map(|release| release.unwrap().path().join("outputs.txt"))
+        .filter(|outputs| outputs.exists())
+        .map(|outputs| fs::read_to_string(outputs).unwrap())
         .collect();
     COMMANDS.map(|command| section(command, &facts)).concat()
 }

@@ -134,7 +134,6 @@ fn names_use_the_words_of_the_field() {
 #[test]
 fn the_name_of_a_test_begins_with_its_subject() {
     let files = rust_files("src").into_iter().chain(rust_files("tests"));
-    let files = files.filter(|path| !path.starts_with("tests/compatibility/releases"));
     let files =
         files.filter(|path| without_comments(&text(path)).contains(concat!("fn wh", "at_")));
     let broken: Vec<_> = files.map(|path| path.display().to_string()).collect();
