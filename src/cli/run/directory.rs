@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use super::backfill::{LossFlag, describe_losses, has_succeeded, state, why_incomplete};
 use super::display::{RunDisplay, list_command};
-use super::{Arguments, dlq_init, review};
+use super::{Arguments, dlq_init};
 use crate::base::text::{counted, on_one_line};
 use crate::cli::flags::EXIT_USAGE;
 use crate::cli::{Done, EXIT_CONFIG, directory, fail, output};
@@ -25,13 +25,9 @@ struct PipelineSummary {
 pub(super) fn run(arguments: &Arguments, until: Option<Until>) -> Done {
     check_flags(arguments, until)?;
     let path = &arguments.file.config;
-    let mut directory = directory::load_usable(path)?;
+    let directory = directory::load_usable(path)?;
     if until.is_some() {
         directory::require_sink(&directory, "a backfill")?;
-    }
-    if output::can_ask() {
-        let files = directory.pipelines.values_mut().flatten();
-        review::before_start(files.map(|file| &mut file.loaded.settings).collect())?;
     }
     let preparation = if arguments.dlq_init {
         dlq_init::for_directory(path)?

@@ -148,7 +148,7 @@ async fn create_until_unchanged(requests: &[(Settings, ProvisionRequest)]) -> Pr
     report
 }
 
-pub(super) fn connects_alike(ours: &Settings, theirs: &Settings) -> bool {
+fn connects_alike(ours: &Settings, theirs: &Settings) -> bool {
     uses_same_account(ours, theirs)
         && ours.connection.servers == theirs.connection.servers
         && ours.connection.tls == theirs.connection.tls

@@ -4,7 +4,6 @@
 //! |---|---|
 //! | `without_file`, `directory` | prepare the pipeline of `--to`, and run those of a directory |
 //! | `proposal/` | `--propose-columns`: saves a file with proposed columns, and runs it |
-//! | `review` | warns of a changed set-up before anything is written, and lets a terminal wait |
 //! | `dlq_init` | creates the missing streams for dead letters |
 //! | `backfill` | the flags, the summary and the exit code of a backfill |
 //! | `display` | chooses between the log and the view for a terminal, and keeps the progress current |
@@ -14,7 +13,6 @@ mod directory;
 mod display;
 mod dlq_init;
 mod proposal;
-mod review;
 mod without_file;
 
 use clap::{ArgGroup, Args};
@@ -113,9 +111,6 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         loaded.settings.require_sink("a backfill").map_err(refuse)?;
         let chosen = arguments.partition.choose(loaded.settings, "a backfill");
         loaded.settings = chosen.map_err(|error| error.report())?;
-    }
-    if file.is_some() && output::can_ask() {
-        review::before_start(vec![&mut loaded.settings])?;
     }
     let display = RunDisplay::new(&[&loaded], list_command);
     let mut preparation = Preparation::default();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::{display, dlq_init, review};
+use super::{display, dlq_init};
 use crate::cli::flags::{Draft, Survey, shell_word};
 use crate::cli::standard_output::stop_with_reader;
 use crate::cli::{EXIT_CONFIG, block_on, fail, output};
@@ -45,7 +45,6 @@ pub(super) fn prepare(
     let mut survey = draft.survey()?.map_err(|error| error.report())?;
     draft.refuse_index_of_records()?;
     let mut loaded = draft.load()?;
-    review::before_start(vec![&mut loaded.settings])?;
     draft.record_filter(&mut loaded.settings);
     if creates_streams {
         dlq_init::for_flags(&loaded.settings)?;
