@@ -184,14 +184,27 @@ fn filters(configured: &[String], config: &ConsumerConfig) -> Compared {
         [filter] => Map::from_iter([("filter_subject".into(), json!(filter))]),
         several => Map::from_iter([("filter_subjects".into(), json!(several))]),
     };
+    let file = if configured.is_empty() {
+        has_leftover_filter(configured, config).then(|| "no filter".to_owned())
+    } else {
+        Some(in_words(configured))
+    };
     Compared {
         field: Field::FilterSubjects,
         name: "filter_subjects".into(),
         keys: vec!["filter_subject", "filter_subjects"],
         server: in_words(&config.filters()),
-        file: (!configured.is_empty()).then(|| in_words(configured)),
+        file,
         json_fields,
     }
+}
+
+/// Whether jetsink's own durable has a filter although the file has none, which means all subjects.
+/// Another tool's durable keeps the filter that its tool has chosen.
+pub(super) fn has_leftover_filter(configured: &[String], config: &ConsumerConfig) -> bool {
+    configured.is_empty()
+        && config.description == PIPELINE_DESCRIPTION
+        && !config.filters().is_empty()
 }
 
 /// Where the durable starts.

@@ -5,6 +5,7 @@ use crate::base::subject::SubjectPattern;
 use crate::jetstream::api::ConsumerInfo;
 use crate::nats::client::connect::Connection;
 use crate::nats::durable::bind::is_before_2_10;
+use crate::nats::durable::fields::has_leftover_filter;
 use crate::nats::durable::plan::Verdict;
 use crate::nats::error::ApiError;
 use crate::nats::settings::ConsumerSettings;
@@ -33,7 +34,7 @@ pub(super) struct FilterChange<'a> {
 }
 
 impl<'a> FilterChange<'a> {
-    /// `None` if the file names no filters, or those that the durable has.
+    /// `None` if the durable keeps its filters.
     pub(super) fn of(
         connection: &'a Connection,
         settings: &'a ConsumerSettings,
@@ -44,7 +45,9 @@ impl<'a> FilterChange<'a> {
             && new_filters
                 .iter()
                 .all(|filter| old_filters.contains(filter));
-        (!new_filters.is_empty() && !is_same).then_some(Self {
+        let is_replaced = !new_filters.is_empty() && !is_same;
+        let is_removed = has_leftover_filter(new_filters, &durable.config);
+        (is_replaced || is_removed).then_some(Self {
             connection,
             settings,
             old_filters,
