@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::Args;
+use clap::{ArgAction, Args};
 
 use super::display::RunDisplay;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
@@ -49,8 +49,11 @@ impl EndFlags {
 
 #[derive(Clone, Copy, Debug, Args)]
 pub(super) struct LossFlag {
-    /// Exit with 1 if the stream has certainly removed messages before jetsink read them
-    #[arg(long, requires = "EndFlags", help_heading = heading::BACKFILL)]
+    /// Exit with 1 if the stream has certainly removed messages before jetsink read them;
+    /// --fail-on-loss=false exits with 0 then
+    #[arg(long, requires = "EndFlags", help_heading = heading::BACKFILL, value_name = "BOOL")]
+    #[arg(action = ArgAction::Set, default_value_t = true, hide_possible_values = true)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(super) fail_on_loss: bool,
 }
 
@@ -87,7 +90,7 @@ pub(super) fn run(
         report.totals,
         display.elapsed()
     )];
-    lines.extend(describe_losses(&report, on_loss));
+    lines.extend(describe_losses(&report));
     lines.extend(report.totals.remark());
     match (why_incomplete(&backfill, has_file), report.last) {
         (Some(sentences), _) => lines.extend(sentences),
@@ -136,7 +139,7 @@ pub(super) const fn state(is_complete: bool, lost: u64) -> &'static str {
 }
 
 /// Says what the stream has removed, if that is or may be a loss, and which losses will stay unseen.
-pub(super) fn describe_losses(report: &Report, on_loss: LossFlag) -> Vec<String> {
+pub(super) fn describe_losses(report: &Report) -> Vec<String> {
     let mut sentences = Vec::new();
     if report.lost > 0 {
         sentences.push(format!(
@@ -160,11 +163,6 @@ pub(super) fn describe_losses(report: &Report, on_loss: LossFlag) -> Vec<String>
              because no later run can notice that loss.",
             counted(report.at_risk, "message")
         ));
-    }
-    if on_loss.fail_on_loss && report.cannot_prove_loss {
-        let text = "Warning: --fail-on-loss has no effect here, because jetsink cannot prove a loss with a subject \
-                    filter that leaves subjects out, or in a stream that mirrors another or keeps only last values.";
-        sentences.push(text.to_owned());
     }
     sentences
 }

@@ -101,10 +101,7 @@ fn run_backfills(
     }
     for (name, backfill) in &backfills {
         display.print_warnings(Some(name), backfill);
-        summaries.insert(
-            name.clone(),
-            summarize(backfill, failures.get(name), on_loss),
-        );
+        summaries.insert(name.clone(), summarize(backfill, failures.get(name)));
     }
     for (name, summary) in &summaries {
         let lines: Vec<_> = summary.text.lines().map(str::trim).collect();
@@ -167,11 +164,7 @@ fn remove_unfit(directory: &mut ConfigDirectory) -> BTreeMap<String, PipelineSum
     summaries
 }
 
-fn summarize(
-    backfill: &Backfill,
-    failure: Option<&PipelineFailure>,
-    on_loss: LossFlag,
-) -> PipelineSummary {
+fn summarize(backfill: &Backfill, failure: Option<&PipelineFailure>) -> PipelineSummary {
     let report = backfill.report().unwrap_or_default();
     let totals = report.totals;
     let has_file = true;
@@ -181,7 +174,7 @@ fn summarize(
         (None, None) if report.has_given_up => format!("gave up on its sink: {totals}"),
         (None, None) => format!("{}: {totals}", state(true, report.lost)),
     };
-    for loss in describe_losses(&report, on_loss) {
+    for loss in describe_losses(&report) {
         text = format!("{}. {loss}", text.trim_end_matches('.'));
     }
     let code = failure.map_or_else(|| u8::from(!has_succeeded(&report)), |failure| failure.code);

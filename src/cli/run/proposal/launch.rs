@@ -29,7 +29,7 @@ pub(super) fn run_file(
             command
                 .args(until.map(end_flag))
                 .args(arguments.partition.word());
-            command.args(arguments.on_loss.fail_on_loss.then_some("--fail-on-loss"));
+            command.args((!arguments.on_loss.fail_on_loss).then_some("--fail-on-loss=false"));
             for (name, secret) in draft.variables_for_file() {
                 match secret {
                     Some(secret) => command.env(name, secret.expose()),
