@@ -156,6 +156,8 @@ pub(crate) const ADVISORIES_DESCRIPTION: &str =
     "Messages that the server gave up on, read by jetsink";
 /// The entry of a durable's metadata that has the record of its pipeline.
 pub(crate) const RECORD_KEY: &str = "jetsink.pipeline";
+/// The entry that has the stream sequence up to which a backfill has reported lost messages.
+pub(crate) const REPORTED_LOSS_KEY: &str = "jetsink.reported_loss";
 /// The name of the consumer with which a redrive locks a dead-letter stream. It reads nothing.
 pub(crate) const REDRIVE_LOCK: &str = "jetsink_redrive_lock";
 /// The ack wait of the advisory durable. jetsink sends in-progress every third of it.

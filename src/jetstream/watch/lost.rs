@@ -10,7 +10,7 @@
 use super::interest::covers_stream;
 use super::{Notice, Report, StreamSnapshot};
 use crate::diagnostics::Warning;
-use crate::jetstream::api::{StreamInfo, limit, nanoseconds};
+use crate::jetstream::api::{ConsumerInfo, REPORTED_LOSS_KEY, StreamInfo, limit, nanoseconds};
 use crate::jetstream::preflight::percent;
 
 /// How many sequences one log line names at most.
@@ -429,7 +429,7 @@ pub(super) fn removed_while_away(latest: &StreamSnapshot, in_sink: u64, report: 
     }
     let is_unfiltered = wants_every_message(latest);
     if delivers_all(latest) || (is_unfiltered && latest.stream.config.removes_unsettled()) {
-        let removed = first.saturating_sub(1).saturating_sub(delivered.stream_seq);
+        let removed = removed_unreported(latest);
         report_removed(removed.saturating_sub(in_sink), latest, latest, report);
     }
     let is_uncounted = report.removed_unread == 0 && !delivers_all(latest);
@@ -466,7 +466,19 @@ pub(crate) fn removed_before_first_delivery(latest: &StreamSnapshot) -> u64 {
     if durable.delivered.consumer_seq > 0 || !wants_each {
         return 0;
     }
-    position(latest) - durable.delivered.stream_seq
+    removed_unreported(latest)
+}
+
+/// Counts the sequences between the durable and the front that no backfill has reported as lost.
+fn removed_unreported(latest: &StreamSnapshot) -> u64 {
+    position(latest).saturating_sub(delivered_or_reported(&latest.durable))
+}
+
+/// The sequence up to which each message was delivered, or was reported as lost by a backfill.
+pub(crate) fn delivered_or_reported(durable: &ConsumerInfo) -> u64 {
+    let entry = durable.config.metadata.get(REPORTED_LOSS_KEY);
+    let reported = entry.and_then(|sequence| sequence.parse().ok());
+    durable.delivered.stream_seq.max(reported.unwrap_or(0))
 }
 
 /// Whether a message can have come and expired since the durable's last delivery.

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 
 use crate::base::closed_set::closed_set;
 use crate::diagnostics::Finding;
-use crate::jetstream::api::{RECORD_KEY, WholeConsumer};
+use crate::jetstream::api::{RECORD_KEY, REPORTED_LOSS_KEY, WholeConsumer};
 use crate::nats::durable::bind::is_before_2_10;
 use crate::nats::durable::drift::unusable;
 use crate::nats::durable::fields::{Compared, Field, compare, in_words, new_configuration};
@@ -246,8 +246,8 @@ pub(super) fn plan_change(
     }
 }
 
-/// Adds the durable's fields that the file cannot name, except for the server's own metadata and
-/// the record of the pipeline.
+/// Adds the durable's fields that the file cannot name, except for the metadata that the
+/// server and jetsink keep for themselves.
 fn add_remaining_fields(
     fields: &mut Vec<FieldPlan>,
     durable: &WholeConsumer,
@@ -265,7 +265,9 @@ fn add_remaining_fields(
         .and_then(Value::as_object)
         .into_iter()
         .flatten();
-    let metadata = metadata.filter(|(key, _)| !key.starts_with("_nats") && *key != RECORD_KEY);
+    let is_internal =
+        |key: &str| key.starts_with("_nats") || [RECORD_KEY, REPORTED_LOSS_KEY].contains(&key);
+    let metadata = metadata.filter(|(key, _)| !is_internal(key));
     let metadata = metadata.map(|(key, value)| (format!("metadata.{key}"), value));
     let others = durable.config.iter().filter(|(key, _)| !is_named(key));
     for (field, value) in others
