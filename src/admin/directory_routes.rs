@@ -10,6 +10,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use axum::routing::get;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::description::PipelineDescription;
@@ -34,7 +35,7 @@ impl Pipelines {
         name: &str,
         metrics: Arc<Metrics>,
         health: Health,
-        pipeline: PipelineDescription,
+        pipeline: watch::Receiver<PipelineDescription>,
     ) {
         let view = PipelineView::new(metrics, health, pipeline);
         self.0.lock().insert(name.to_owned(), view);
@@ -50,6 +51,14 @@ impl Pipelines {
         let still = pipelines.iter();
         let still = still.filter(|(_, view)| !view.health.is_alive());
         still.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// The name of each pipeline that is not ready, with the reasons on one line.
+    pub(crate) fn not_ready(&self) -> Vec<(String, String)> {
+        let pipelines = self.0.lock();
+        let all = pipelines.iter();
+        all.filter_map(|(name, view)| Some((name.clone(), view.health.why_not_ready()?)))
+            .collect()
     }
 
     /// Whether the sink of one of the daemon's home partitions is down.

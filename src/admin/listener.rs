@@ -20,7 +20,7 @@ use axum::serve::Listener;
 use serde::Serialize;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Sleep;
 use tokio_util::sync::CancellationToken;
@@ -86,7 +86,8 @@ pub(super) struct PipelineView {
     pub(super) metrics: Arc<Metrics>,
     pub(super) health: Health,
     history: Arc<History>,
-    pipeline: Arc<PipelineDescription>,
+    /// A reload can change it.
+    pipeline: watch::Receiver<PipelineDescription>,
     _sampler: Arc<AbortOnDropHandle<()>>,
 }
 
@@ -109,7 +110,7 @@ pub async fn serve(
     pipeline: Pipeline,
     shutdown: CancellationToken,
 ) -> Result<Admin, AdminError> {
-    let pipeline = PipelineDescription::of(pipeline);
+    let pipeline = watch::Sender::new(PipelineDescription::of(pipeline)).subscribe();
     serve_pipeline(listen, &[], metrics, health, pipeline, shutdown).await
 }
 
@@ -119,7 +120,7 @@ pub(crate) async fn serve_pipeline(
     allowed_hosts: &[String],
     metrics: Arc<Metrics>,
     health: Health,
-    pipeline: PipelineDescription,
+    pipeline: watch::Receiver<PipelineDescription>,
     shutdown: CancellationToken,
 ) -> Result<Admin, AdminError> {
     let view = PipelineView::new(metrics, health, pipeline);
@@ -181,7 +182,7 @@ impl PipelineView {
     pub(super) fn new(
         metrics: Arc<Metrics>,
         health: Health,
-        pipeline: PipelineDescription,
+        pipeline: watch::Receiver<PipelineDescription>,
     ) -> Self {
         let history = Arc::new(History::default());
         let sampling =
@@ -194,7 +195,7 @@ impl PipelineView {
             metrics,
             health,
             history,
-            pipeline: Arc::new(pipeline),
+            pipeline,
             _sampler: Arc::new(AbortOnDropHandle::new(sampler)),
         }
     }
@@ -205,13 +206,14 @@ impl PipelineView {
             &self.metrics,
             &self.health,
             &self.history,
-            &self.pipeline.names,
+            &self.pipeline.borrow().names,
         )
     }
 
     /// `name` is that of the pipeline in a directory.
     pub(super) fn page(&self, name: Option<&str>) -> Response {
-        html(page::pipeline(&self.status(), name, &self.pipeline))
+        let status = self.status();
+        html(page::pipeline(&status, name, &self.pipeline.borrow()))
     }
 
     /// Every response shows the warnings of this moment, so that all responses agree.
@@ -456,7 +458,7 @@ mod tests {
         let _shown = PipelineView::new(
             Arc::clone(&metrics),
             health.clone(),
-            PipelineDescription::default(),
+            watch::Sender::new(PipelineDescription::default()).subscribe(),
         );
         metrics.exhausted_messages.set(1_u64);
         for seconds in [15, 120] {

@@ -8,6 +8,7 @@ use axum::Router;
 use axum::extract::{RawQuery, State};
 use axum::response::Response;
 use axum::routing::get;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::directory_routes::{Pipelines, joint_readiness, no_pipeline, routes_of_each};
@@ -16,7 +17,7 @@ use super::page;
 use super::partition_status::{Fleet, PartitionedStatus};
 use crate::telemetry::Metrics;
 
-type Shared = (Pipelines, Arc<Fleet>);
+type Shared = (Pipelines, watch::Receiver<Fleet>);
 
 /// Starts the listener; it ends when `shutdown` is cancelled. `process` has the metrics that belong
 /// to no partition.
@@ -27,10 +28,10 @@ pub(crate) async fn serve_partitions(
     listen: SocketAddr,
     allowed_hosts: &[String],
     (process, partitions): (Arc<Metrics>, Pipelines),
-    fleet: Fleet,
+    fleet: watch::Receiver<Fleet>,
     shutdown: CancellationToken,
 ) -> Result<Admin, AdminError> {
-    let shared = (partitions.clone(), Arc::new(fleet));
+    let shared = (partitions.clone(), fleet);
     let Routes { pages, probes } = routes_of_each(process, partitions);
     let overview = Router::new()
         .route("/", get(show_overview))
@@ -47,7 +48,8 @@ pub(crate) async fn serve_partitions(
 }
 
 fn status((partitions, fleet): &Shared) -> PartitionedStatus {
-    PartitionedStatus::new(Fleet::clone(fleet), partitions.statuses())
+    let fleet = fleet.borrow().clone();
+    PartitionedStatus::new(fleet, partitions.statuses())
 }
 
 async fn show_overview(State(shared): State<Shared>) -> Response {
@@ -66,6 +68,7 @@ async fn show_readiness(
     if all.is_empty() {
         return no_pipeline();
     }
+    let fleet = fleet.borrow().clone();
     let counting = all.into_iter().filter(|(_, view)| {
         fleet.affects_readiness(view.health.assignment().map(|assignment| assignment.role))
     });

@@ -7,29 +7,40 @@
 //! |---|---|
 //! | `mod.rs`, `process.rs`, `traces.rs` | start threads, logs, the admin listener and the export of traces |
 //! | `preparation.rs` | runs the work that precedes the pipelines |
-//! | `supervisor.rs` | starts the pipeline, and connects it to `signals.rs`, `reload.rs` and `systemd.rs` |
-//! | `directory/` | the same for a directory: which pipelines run (adr/0029) |
-//! | `partitions/` | the same for partitions: when this daemon runs each, as its home or as a guest |
+//! | `supervisor.rs`, `in_effect.rs` | supervise a workload and apply its reloads; the settings that it has, and can go back to |
+//! | `workload.rs`, `launcher.rs` | what is supervised: one pipeline or all partitions; start a pipeline |
+//! | `config_source.rs`, `reload.rs` | read the file again at SIGHUP; report the result of a reload |
+//! | `signals.rs`, `systemd.rs` | the signals, and the notifications for systemd |
+//! | `directory/` | which pipelines of a directory run (adr/0029) |
+//! | `partitions/` | when this daemon runs each partition, as its home or as a guest |
 //! | `member/` | one pipeline of a directory or a partition, on its threads |
+//! | `reported_loss.rs` | notes in the durable that a backfill has reported a loss |
 //! | `memory_limit.rs` | warns of a cgroup with too little memory |
 //! | `exit.rs` | turns the end of the pipeline into an exit code |
 //!
 //! The main thread serves signals and the admin listener, so both respond when a runner hangs.
 
+mod config_source;
 pub(crate) mod directory;
 mod exit;
+mod in_effect;
+mod launcher;
 mod member;
 mod memory_limit;
 mod partitions;
 mod preparation;
 mod process;
 mod reload;
+mod reported_loss;
 mod signals;
 mod supervisor;
 mod systemd;
 #[cfg(feature = "otlp")]
 mod traces;
+mod workload;
 
+use std::convert::Infallible;
+use std::future::pending;
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -37,21 +48,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
+pub(crate) use self::config_source::ConfigSource;
 use self::exit::Exit;
+use self::in_effect::InEffect;
+use self::launcher::{Launcher, Pings, Telemetry};
 pub(crate) use self::preparation::Preparation;
 use self::process::Runtimes;
-use self::reload::ConfigSource;
+use self::reload::Reloads;
 use self::signals::{Listener, StopSignals};
-use self::supervisor::supervise;
+use self::supervisor::Supervisor;
+use self::workload::Launch;
 use crate::admin::PipelineDescription;
 use crate::admin::{self, Admin, AdminError};
 use crate::base::error::chain;
 use crate::config::{Loaded, Settings};
-use crate::pipeline::{Backfill, Pipeline, longest_stop};
+use crate::nats::OwnPulls;
+use crate::pipeline::Backfill;
 use crate::telemetry::{Health, LoggingSettings, Metrics, Spans, TerminalView, VERSION, logs};
 
 /// How long the daemon waits for the last spans to be sent.
@@ -60,26 +77,25 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 /// Runs the daemon until it is told to stop.
 #[must_use]
 pub fn run(file: PathBuf, loaded: Loaded) -> ExitCode {
-    run_pipeline(Some(file), loaded, Preparation::default(), None, None)
+    let source = ConfigSource {
+        file: Some(file),
+        applies: false,
+    };
+    run_pipeline(&source, loaded, Preparation::default(), None, None)
 }
 
 /// Runs the daemon until it is told to stop or its pipeline ends. Without a file SIGHUP changes
 /// nothing. A `view` takes the place of the log.
 pub(crate) fn run_pipeline(
-    file: Option<PathBuf>,
+    source: &ConfigSource,
     loaded: Loaded,
     preparation: Preparation,
     backfill: Option<Backfill>,
     view: Option<&TerminalView>,
 ) -> ExitCode {
-    let Loaded {
-        settings,
-        effective,
-    } = loaded;
-    let effective = Arc::new(effective);
-    let source = ConfigSource { file, effective };
-    if settings.partitioned.is_some() {
-        return partitions::run(source, settings, preparation, view);
+    let loaded = Arc::new(loaded);
+    if loaded.settings.partitioned.is_some() {
+        return partitions::run(source, &loaded, preparation, view);
     }
     process::disable_huge_pages();
     process::raise_limit_on_open_files();
@@ -89,11 +105,10 @@ pub(crate) fn run_pipeline(
     };
     let exit = runtimes.control.block_on(async {
         let stop = CancellationToken::new();
-        let longest_stop = longest_stop(&settings).saturating_add(FLUSH_TIMEOUT);
         tokio::select! {
             biased;
-            () = second_signal(&stop, Some(longest_stop)) => Exit::Unfinished,
-            exit = serve(settings, source, preparation, backfill, view, &stop, runtimes.workers.handle()) => exit,
+            () = second_signal(&stop) => Exit::Unfinished,
+            exit = serve(&loaded, source, preparation, backfill, view, &stop, runtimes.workers.handle()) => exit,
         }
     });
     runtimes.shut_down();
@@ -102,10 +117,7 @@ pub(crate) fn run_pipeline(
 
 /// Runs a daemon whose pipelines have threads of their own. `serve` gets the token of the graceful
 /// stop.
-fn run_on_control_thread(
-    longest_stop: Option<Duration>,
-    serve: impl AsyncFnOnce(&CancellationToken) -> Exit,
-) -> ExitCode {
+fn run_on_control_thread(serve: impl AsyncFnOnce(&CancellationToken) -> Exit) -> ExitCode {
     process::disable_huge_pages();
     process::raise_limit_on_open_files();
     let control = match process::control_runtime() {
@@ -116,7 +128,7 @@ fn run_on_control_thread(
         let stop = CancellationToken::new();
         tokio::select! {
             biased;
-            () = second_signal(&stop, longest_stop) => Exit::Unfinished,
+            () = second_signal(&stop) => Exit::Unfinished,
             exit = serve(&stop) => exit,
         }
     });
@@ -124,16 +136,12 @@ fn run_on_control_thread(
     exit.into()
 }
 
-/// Begins the graceful stop at the first SIGTERM or SIGINT, and returns at the second. Tells systemd
-/// how long the stop can take, if that is known in advance.
-async fn second_signal(stop: &CancellationToken, longest_stop: Option<Duration>) {
+/// Begins the graceful stop at the first SIGTERM or SIGINT, and returns at the second.
+async fn second_signal(stop: &CancellationToken) {
     let _file_size_limit = Listener::file_size_limit();
     let mut signals = StopSignals::listen();
     signals.received().await;
     info!("jetsink received a signal to stop");
-    if let Some(longest_stop) = longest_stop {
-        systemd::notify_stopping(longest_stop);
-    }
     stop.cancel();
     signals.received_again().await;
     warn!(
@@ -143,8 +151,8 @@ async fn second_signal(stop: &CancellationToken, longest_stop: Option<Duration>)
 
 /// Starts logs, the admin listener and traces, and runs the pipeline to its end.
 async fn serve(
-    settings: Settings,
-    source: ConfigSource,
+    loaded: &Arc<Loaded>,
+    source: &ConfigSource,
     preparation: Preparation,
     backfill: Option<Backfill>,
     view: Option<&TerminalView>,
@@ -153,17 +161,23 @@ async fn serve(
 ) -> Exit {
     // Without a handler SIGHUP ends the process, so the handler comes first.
     let hangup = Listener::hangup();
+    let settings = &loaded.settings;
     let metrics = match start_logs(&settings.logging, view) {
         Ok(metrics) => metrics,
         Err(exit) => return exit,
     };
-    memory_limit::warn_if_too_low([&settings]);
+    memory_limit::warn_if_too_low([settings]);
     let health = Health::new();
     for warning in &settings.warnings {
         warn!("{warning}");
     }
     let admin_stop = CancellationToken::new();
-    let admin = match start_admin(&settings, &metrics, &health, &admin_stop).await {
+    let telemetry = Telemetry {
+        metrics: Arc::clone(&metrics),
+        health: health.clone(),
+        description: watch::Sender::new(describe_pipeline(settings)),
+    };
+    let admin = match start_admin(settings, &telemetry, &admin_stop).await {
         Ok(admin) => admin,
         Err(error) => return cannot_start(&error),
     };
@@ -176,16 +190,60 @@ async fn serve(
     }
     let (spans, export) = start_traces(&metrics);
 
-    let exit = match Pipeline::new(settings, Arc::clone(&metrics), health.clone(), spans) {
-        Ok(pipeline) => {
-            let pipeline = pipeline.with_backfill(backfill);
-            Exit::from(supervise(pipeline, source, hangup, &metrics, &health, stop, workers).await)
-        }
-        Err(error) => cannot_start(&error),
+    let pings = Pings::default();
+    let launcher = Launcher {
+        telemetry,
+        workers: workers.clone(),
+        spans,
+        pings: pings.clone(),
+        neighbourhood: None,
+        own_pulls: OwnPulls::default(),
+        backfill: backfill.clone(),
     };
+    let is_alive = || async {
+        pings.ping_all().await;
+        health.is_alive()
+    };
+    let exit = tokio::select! {
+        exit = supervise_file(launcher, loaded, source, hangup, stop) => exit,
+        never = systemd::feed_watchdog(is_alive) => match never {},
+        never = systemd::show_status(|| health.why_not_ready().unwrap_or_default()) => match never {},
+    };
+    if let Some(backfill) = &backfill {
+        reported_loss::note(backfill, settings).await;
+    }
 
     finish(export, admin, &admin_stop).await;
     exit
+}
+
+/// Runs the workload of a single file to its end, and reloads it at each SIGHUP.
+async fn supervise_file(
+    launcher: impl Launch,
+    loaded: &Arc<Loaded>,
+    source: &ConfigSource,
+    hangup: Listener,
+    stop: &CancellationToken,
+) -> Exit {
+    let in_effect = InEffect::new(Arc::clone(loaded));
+    let supervisor = match Supervisor::start(launcher, in_effect.clone(), stop.clone()) {
+        Ok(supervisor) => supervisor,
+        Err(error) => return cannot_start(&error),
+    };
+    let reloads = Reloads::default();
+    tokio::select! {
+        biased;
+        never = announce_stop(stop, &in_effect) => match never {},
+        exit = Box::pin(supervisor.run(reloads.subscribe())) => exit,
+        never = source.follow(loaded, hangup, &reloads) => match never {},
+    }
+}
+
+/// Tells systemd how long the stop can take, when it begins.
+async fn announce_stop(stop: &CancellationToken, in_effect: &InEffect) -> Infallible {
+    stop.cancelled().await;
+    systemd::notify_stopping(in_effect.longest_stop().saturating_add(FLUSH_TIMEOUT));
+    pending().await
 }
 
 /// Starts the log. Returns the metrics in which it counts dropped lines.
@@ -234,21 +292,18 @@ async fn finish(
 /// Starts the admin listener, if the settings ask for one.
 async fn start_admin(
     settings: &Settings,
-    metrics: &Arc<Metrics>,
-    health: &Health,
+    telemetry: &Telemetry,
     stop: &CancellationToken,
 ) -> Result<Option<Admin>, AdminError> {
     let Some(address) = settings.admin.listen else {
         return Ok(None);
     };
-    let pipeline = describe_pipeline(settings);
-    let (hosts, metrics) = (&settings.admin.allowed_hosts, Arc::clone(metrics));
     let admin = admin::serve_pipeline(
         address,
-        hosts,
-        metrics,
-        health.clone(),
-        pipeline,
+        &settings.admin.allowed_hosts,
+        Arc::clone(&telemetry.metrics),
+        telemetry.health.clone(),
+        telemetry.description.subscribe(),
         stop.clone(),
     )
     .await?;

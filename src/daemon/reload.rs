@@ -1,112 +1,149 @@
-//! Reads the configuration again, and applies what a running pipeline can change.
+//! How a reload is asked for, why it can fail, and how its result reaches the log, the status and
+//! the metrics. `supervisor` carries it out.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
-use tokio::task::{JoinError, spawn_blocking};
+use tokio::sync::watch;
+use tokio::task::JoinError;
 use tracing::{error, info};
 
+use super::launcher::Telemetry;
+use super::partitions::NoNumber;
 use crate::base::error::chain;
-use crate::config::{self, ConfigError, Effective, Environment, Loaded};
-use crate::diagnostics::Warning;
-use crate::pipeline::{Pipeline, is_reloadable};
+use crate::config::{ConfigError, Loaded};
+use crate::diagnostics::{Lifetime, Warning};
+use crate::pipeline::{SetupError, SuccessorError, is_of_process};
 use crate::stages::GateError;
-use crate::telemetry::{Health, Metrics, Reload};
+use crate::telemetry::{Health, MetricsError, Reload};
 
-/// The configuration with which a pipeline was started.
-#[derive(Debug)]
-pub(super) struct ConfigSource {
-    /// `None`: the configuration was made from the command line.
-    pub(super) file: Option<PathBuf>,
-    pub(super) effective: Arc<Effective>,
-}
-
-/// Why a reload has changed nothing.
+/// Why a configuration cannot be put into effect.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ReloadError {
     #[error(transparent)]
     Config(#[from] ConfigError),
     #[error("{}", .0.brief())]
     InDirectory(Arc<ConfigError>),
+    #[error("--apply needs consumer.mode = \"reconcile\"")]
+    ApplyWithoutReconcile,
+    #[error("a reload cannot add or remove consumer.partitions; restart jetsink")]
+    Partitioning,
+    #[error(transparent)]
+    NoNumber(#[from] NoNumber),
+    #[error("a backfill cannot change {} while it runs; stop it, and run it again", .0.join(", "))]
+    Backfill(Vec<String>),
+    #[error(transparent)]
+    Refused(#[from] SuccessorError),
+    #[error(transparent)]
+    Setup(#[from] SetupError),
     #[error(transparent)]
     Checks(#[from] GateError),
+    #[error("the pipeline cannot start with the new settings: {0}")]
+    FailedStart(String),
+    #[error(transparent)]
+    Metrics(#[from] MetricsError),
     #[error(transparent)]
     Panicked(#[from] JoinError),
 }
 
-impl ConfigSource {
-    /// Reloads the pipeline from its file.
-    pub(super) async fn reload(
-        &self,
-        pipeline: &Arc<Pipeline>,
-        metrics: &Metrics,
-        health: &Health,
-    ) {
-        let Some(file) = self.file.clone() else {
-            info!("SIGHUP: there is no configuration file to reload");
-            return;
-        };
-        let load = move |first: &Effective| {
-            config::reload(&file, first, &Environment::of_process()).map_err(ReloadError::from)
-        };
-        let _is_reported = reload(pipeline, &self.effective, load, metrics, health).await;
+/// A configuration that was read again, or what is wrong with it.
+pub(super) type Request = Result<Loaded, Arc<ReloadError>>;
+
+/// Passes reloads to a supervisor. One that is busy gets only the last.
+#[derive(Debug, Default)]
+pub(super) struct Reloads(watch::Sender<Option<Request>>);
+
+impl Reloads {
+    pub(super) fn send(&self, file: Result<Loaded, ReloadError>) {
+        self.0.send_replace(Some(file.map_err(Arc::new)));
+    }
+
+    pub(super) fn subscribe(&self) -> watch::Receiver<Option<Request>> {
+        self.0.subscribe()
     }
 }
 
-/// Reloads a pipeline that was started with `first`, and reports the result in the log, the status
-/// and the metrics.
-///
-/// # Errors
-/// Why nothing has changed.
-pub(super) async fn reload(
-    pipeline: &Arc<Pipeline>,
-    first: &Arc<Effective>,
-    load: impl FnOnce(&Effective) -> Result<Loaded, ReloadError> + Send + 'static,
-    metrics: &Metrics,
-    health: &Health,
-) -> Result<(), String> {
-    let has_keys = !pipeline.key_ids().is_empty();
-    // Reading files can be slow, and this thread has other work.
-    let applied = spawn_blocking({
-        let pipeline = Arc::clone(pipeline);
-        let first = Arc::clone(first);
-        move || apply(&pipeline, &first, load(&first)?)
-    });
-    let (outcome, result) = match applied.await.unwrap_or_else(|error| Err(error.into())) {
-        Ok(need_restart) => {
-            let summary = summary(&pipeline.key_ids(), &need_restart);
-            info!("{summary}");
-            health.changed(summary);
-            note_restart(&need_restart, health);
-            (Reload::Succeeded, Ok(()))
-        }
-        Err(error) => {
-            let error = chain(&error);
-            error!(
-                error,
-                "SIGHUP: the new configuration cannot be used; everything stays as it was. Correct it and send SIGHUP again"
-            );
-            health.changed(format!("SIGHUP: everything stays as it was: {error}"));
-            (Reload::Failed, Err(error))
-        }
-    };
-    // After any failure the old keys stay in use. Without keys, none can be out of date.
-    let key_outcome = if has_keys { outcome } else { Reload::Succeeded };
-    metrics.key_reloads.increment(key_outcome);
-    metrics.reloads.increment(outcome);
-    result
+/// Reports the reloads of one pipeline, or of all partitions.
+pub(super) struct Reporter {
+    /// The configuration with which the process has set up its log and its admin listener.
+    first: Arc<Loaded>,
+    /// The warnings of the configuration in effect, which the log has had.
+    known_warnings: Vec<String>,
 }
 
-/// Returns the keys that have changed and need a restart.
-fn apply(
-    pipeline: &Pipeline,
-    first: &Effective,
-    loaded: Loaded,
-) -> Result<Vec<String>, ReloadError> {
-    pipeline.reload(loaded.settings)?;
-    let mut changed = first.changed_with_secrets(&loaded.effective);
-    changed.retain(|key| !is_reloadable(key));
-    Ok(changed)
+impl Reporter {
+    pub(super) fn new(first: Arc<Loaded>) -> Self {
+        Self {
+            known_warnings: first.settings.warnings.clone(),
+            first,
+        }
+    }
+
+    /// The reload is under way, and the result follows when the pipeline has started.
+    pub(super) fn restarts(shown: &[Telemetry], keys: &[String]) {
+        let text = format!("SIGHUP: the pipeline restarts to apply {}", keys.join(", "));
+        info!("{text}");
+        for Telemetry { health, .. } in shown {
+            health.changed(text.clone());
+            health.end_warning(Warning::ReloadFailed);
+        }
+    }
+
+    /// `new` is in effect. `key_ids` are the keys of its authenticity rules.
+    pub(super) fn succeeded(&mut self, shown: &[Telemetry], new: &Loaded, key_ids: &[String]) {
+        let mut waiting = self.first.effective.changed_with_secrets(&new.effective);
+        waiting.retain(|key| is_of_process(key));
+        let summary = summary(key_ids, &waiting);
+        for telemetry in shown {
+            let health = &telemetry.health;
+            self.raise_new_warnings(health, &new.settings.warnings);
+            health.changed(summary.clone());
+            health.end_warning(Warning::ReloadFailed);
+            note_restart(&waiting, health);
+            telemetry.metrics.key_reloads.increment(Reload::Succeeded);
+            telemetry.metrics.reloads.increment(Reload::Succeeded);
+        }
+        info!("{summary}");
+        self.known_warnings.clone_from(&new.settings.warnings);
+    }
+
+    /// The old settings stay in effect, with the keys `key_ids`.
+    pub(super) fn failed(shown: &[Telemetry], error: &ReloadError, key_ids: &[String]) {
+        let error = chain(error);
+        error!(
+            error,
+            "SIGHUP: the new configuration cannot be used; everything stays as it was. Correct it and send SIGHUP again"
+        );
+        // Without keys, none can be out of date.
+        let key_outcome = if key_ids.is_empty() {
+            Reload::Succeeded
+        } else {
+            Reload::Failed
+        };
+        for telemetry in shown {
+            let health = &telemetry.health;
+            health.changed(format!("SIGHUP: everything stays as it was: {error}"));
+            let lasts = Lifetime::UntilEnded.duration();
+            health.warn(Warning::ReloadFailed, error.clone(), lasts);
+            telemetry.metrics.key_reloads.increment(key_outcome);
+            telemetry.metrics.reloads.increment(Reload::Failed);
+        }
+    }
+
+    /// Gives the warnings that a start would give, except those that were given before.
+    fn raise_new_warnings(&self, health: &Health, warnings: &[String]) {
+        health.retain_causes(Warning::ReloadWarned, |text| {
+            warnings.iter().any(|warning| warning == text)
+        });
+        for warning in warnings {
+            if !self.known_warnings.contains(warning) {
+                health.raise(Warning::ReloadWarned, warning, warning);
+            }
+        }
+    }
+}
+
+pub(super) fn log_absence_of_file() {
+    info!("SIGHUP: there is no configuration file to reload");
 }
 
 fn note_restart(keys: &[String], health: &Health) {

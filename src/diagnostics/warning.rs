@@ -209,9 +209,9 @@ conditions! {
             remedy: "Correct the file and send SIGHUP. Until then the pipeline runs as before, \
                 but would not start again.",
         },
-        /// At the last SIGHUP the file had changes that [a reload cannot
-        /// apply](docs/guides/production-host.md#a-changed-configuration). The warning names their
-        /// keys.
+        /// At the last SIGHUP the file had changes of `[admin]` or `[logging]`, which [a reload
+        /// cannot apply](docs/guides/production-host.md#a-changed-configuration). The warning names
+        /// their keys.
         RestartNeeded = "restart_needed" {
             title: "The changed file needs a restart",
             part: Pipeline,

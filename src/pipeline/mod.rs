@@ -49,7 +49,6 @@ mod watcher;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
@@ -68,12 +67,10 @@ pub(crate) use self::rule_watch::{filters_in_effect, newly_unprotected, reach, r
 pub use self::state::{PipelineError, State};
 pub(crate) use self::table_advice::proposal_advice;
 use self::task::Task;
-use crate::config::Settings;
-use crate::diagnostics::Warning;
+use crate::config::{Loaded, Settings};
 use crate::nats::{NatsError, OnGone, OwnPulls, PollGroups, SharedPolls, apply_context};
 use crate::runner::Turns;
-use crate::stages::encryption::{EncryptionError, EncryptionSettings};
-use crate::stages::transform::ReplicaEvents;
+use crate::stages::encryption::EncryptionSettings;
 use crate::stages::{Gate, GateError};
 use crate::telemetry::{Health, Metrics, Spans};
 
@@ -106,6 +103,13 @@ pub enum SetupError {
     Partitioned,
 }
 
+/// Why new settings must not take the place of those of a pipeline.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SuccessorError {
+    #[error(transparent)]
+    Unusable(#[from] SetupError),
+}
+
 /// Moves the messages of one durable into one sink.
 ///
 /// A pipeline runs once; to try again after it has stopped, make a new one. Dropping it begins a
@@ -114,16 +118,6 @@ pub enum SetupError {
 pub struct Pipeline {
     gate: Arc<Gate>,
     record: Arc<RecordKeeper>,
-    health: Health,
-    /// The warnings of the configuration in effect, which the log has had.
-    warnings: Mutex<Vec<String>>,
-    /// The filters of the durable. No reload changes them.
-    filter_subjects: Vec<String>,
-    /// The configuration keys that make the sink read payloads. No reload changes them.
-    keys_reading_body: Vec<String>,
-    deletes: Deletes,
-    /// The events that the open sink can apply, whatever a reloaded file says about the sink.
-    replica_events: ReplicaEvents,
     dead_letter_sequences: watch::Sender<Vec<u64>>,
     reloads: watch::Sender<()>,
     state: watch::Sender<State>,
@@ -166,10 +160,6 @@ impl Pipeline {
         rule_watch::log_flaws(&settings);
         log_checks(&gate);
         log_encryption(&settings.gate.encryption);
-        let filter_subjects = settings.consumer.published_filters();
-        let keys_reading_body = settings.sink.keys_reading_body();
-        let deletes = Deletes::of(&settings);
-        let replica_events = settings.gate.transform.replica_events;
         let dead_letter_sequences =
             watch::Sender::new(settings.delivery.dead_letter_sequences.clone());
         let reloads = watch::Sender::new(());
@@ -181,13 +171,12 @@ impl Pipeline {
             Arc::clone(&gate),
             health.clone(),
         ));
-        let warnings = Mutex::new(settings.warnings.clone());
         let task = Task {
             settings,
             gate: Arc::clone(&gate),
             record: Arc::clone(&record),
             metrics,
-            health: health.clone(),
+            health,
             spans,
             turns: None,
             own_pulls: OwnPulls::default(),
@@ -203,12 +192,6 @@ impl Pipeline {
         Ok(Self {
             gate,
             record,
-            health,
-            warnings,
-            filter_subjects,
-            keys_reading_body,
-            deletes,
-            replica_events,
             dead_letter_sequences,
             reloads,
             state,
@@ -323,37 +306,31 @@ impl Pipeline {
         self.pings.send(ping).await.is_ok() && response.await.is_ok()
     }
 
-    /// Replaces the stages, with their keys and JSON Schemas, and
-    /// `delivery.dead_letter_sequences`. It reads files, so it blocks.
+    /// Whether a reload may put `new` in the place of this pipeline's settings, by a swap or by a
+    /// restart. It changes nothing. It reads files, so it blocks.
     ///
     /// # Errors
-    /// The new checks cannot be used. Nothing has changed.
-    pub(crate) fn reload(&self, mut settings: Settings) -> Result<(), GateError> {
-        settings.gate.transform.replica_events = self.replica_events;
-        let encryption = settings.gate.encryption.clone();
-        check_encryption(&encryption, &self.keys_reading_body, &self.filter_subjects)?;
-        self.deletes.check_reload(&settings.gate.transform)?;
-        self.gate.replace(settings.gate.clone())?;
-        self.record.note_reload(&settings.gate);
-        self.report_new_warnings(&settings.warnings);
-        rule_watch::log_flaws(&settings);
-        log_encryption(&encryption);
-        self.dead_letter_sequences
-            .send_replace(settings.delivery.dead_letter_sequences);
-        self.reloads.send_replace(());
+    /// See [`SuccessorError`].
+    pub(crate) fn check_successor(&self, new: &Settings) -> Result<(), SuccessorError> {
+        check_offline(new)?;
         Ok(())
     }
 
-    /// Gives the warnings that a start would give, except those that the pipeline has given before.
-    fn report_new_warnings(&self, reloaded: &[String]) {
-        let mut known = self.warnings.lock();
-        self.health.retain_causes(Warning::ReloadWarned, |text| {
-            reloaded.iter().any(|warning| warning == text)
-        });
-        for warning in reloaded.iter().filter(|warning| !known.contains(warning)) {
-            self.health.raise(Warning::ReloadWarned, warning, warning);
-        }
-        reloaded.clone_into(&mut known);
+    /// Replaces the stages, with their keys and JSON Schemas, and
+    /// `delivery.dead_letter_sequences`. That applies all of `settings` if there are no
+    /// [`keys_needing_restart`]. It reads files, so it blocks.
+    ///
+    /// # Errors
+    /// The new checks cannot be used. Nothing has changed.
+    pub(crate) fn reload(&self, settings: &Settings) -> Result<(), GateError> {
+        self.gate.replace(settings.gate.clone())?;
+        self.record.note_reload(&settings.gate);
+        rule_watch::log_flaws(settings);
+        log_encryption(&settings.gate.encryption);
+        self.dead_letter_sequences
+            .send_replace(settings.delivery.dead_letter_sequences.clone());
+        self.reloads.send_replace(());
+        Ok(())
     }
 
     /// The ids of the keys that the authenticity rules use now.
@@ -368,41 +345,33 @@ impl Drop for Pipeline {
     }
 }
 
-/// Whether [`Pipeline::reload`] applies a change of this key.
-pub(crate) fn is_reloadable(key: &str) -> bool {
-    RELOADABLE.iter().any(|section| key.starts_with(section))
-}
-
-/// Whether a pipeline that was started with `in_use` would accept a reload. It reads files, so it
-/// blocks.
-pub(crate) fn check_reload(in_use: &Settings, new: &Settings) -> Result<(), GateError> {
-    let (keys, filters) = (
-        in_use.sink.keys_reading_body(),
-        in_use.consumer.published_filters(),
-    );
-    check_encryption(&new.gate.encryption, &keys, &filters)?;
-    Deletes::of(in_use).check_reload(&new.gate.transform)?;
-    Gate::open(new.gate.clone()).map(drop)
-}
-
-/// Changes in `in_use` what [`Pipeline::reload`] changes in a running pipeline.
-pub(crate) fn take_reloadable(in_use: &mut Settings, new: &Settings) {
-    in_use.gate = new.gate.clone();
-    in_use.delivery.dead_letter_sequences = new.delivery.dead_letter_sequences.clone();
-}
-
-/// Refuses rules that would encrypt payloads which the open sink reads.
-fn check_encryption(
-    encryption: &EncryptionSettings,
-    keys_reading_body: &[String],
-    filter_subjects: &[String],
-) -> Result<(), GateError> {
-    match keys_reading_body.first() {
-        Some(key) if encryption.rule_within(filter_subjects).is_some() => {
-            Err(EncryptionError::SinkReadsBody(key.clone()).into())
-        }
-        Some(_) | None => Ok(()),
+/// The changed keys that [`Pipeline::reload`] cannot apply.
+pub(crate) fn keys_needing_restart(old: &Loaded, new: &Loaded) -> Vec<String> {
+    let mut keys = old.effective.changed_with_secrets(&new.effective);
+    keys.retain(|key| !is_in(&RELOADABLE, key) && !is_of_process(key));
+    // A sink learns whether it gets deletes when it is opened.
+    if keys.is_empty() && Deletes::of(&old.settings) != Deletes::of(&new.settings) {
+        keys.push("transform.rules".to_owned());
     }
+    keys
+}
+
+/// Whether this key belongs to the process, and not to a pipeline.
+pub(crate) fn is_of_process(key: &str) -> bool {
+    is_in(&["admin", "logging"], key)
+}
+
+fn is_in(sections: &[&str], key: &str) -> bool {
+    sections.iter().any(|section| key.starts_with(section))
+}
+
+/// Reads the files that [`Pipeline::new`] would read, so it blocks.
+pub(crate) fn check_offline(settings: &Settings) -> Result<(), SetupError> {
+    if let Some(context) = &settings.context {
+        apply_context(context, &mut settings.connection.clone())?;
+    }
+    Gate::open(settings.gate.clone())?;
+    Ok(())
 }
 
 /// The longest time that a stop takes: for the messages, then the connection, then the sink.

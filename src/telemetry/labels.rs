@@ -175,35 +175,8 @@ labels! {
     StreamLimit = "limit",
     Pause = "cause",
     BatchEnd = "closed_by",
-}
-
-/// Only the pipelines of a directory can be stopped, so only they have that series.
-impl Label for NotReady {
-    const NAMES: &'static [&'static str] = &["reason"];
-
-    fn all() -> Vec<Self> {
-        let all = Self::ALL.iter().copied();
-        all.filter(|reason| *reason != Self::Stopped).collect()
-    }
-
-    fn values(self) -> Vec<&'static str> {
-        vec![self.as_str()]
-    }
-}
-
-/// Only the pipelines of a directory warn of a failed reload, so only they have that series.
-impl Label for Warning {
-    const NAMES: &'static [&'static str] = &["warning"];
-
-    fn all() -> Vec<Self> {
-        let all = Self::ALL.iter().copied();
-        all.filter(|warning| *warning != Self::ReloadFailed)
-            .collect()
-    }
-
-    fn values(self) -> Vec<&'static str> {
-        vec![self.as_str()]
-    }
+    NotReady = "reason",
+    Warning = "warning",
 }
 
 /// What a policy that only warns would reject. The series of the usual reasons exist from the start.

@@ -333,7 +333,7 @@ impl Metrics {
 
     /// The metrics of a pipeline of a directory, or of a partition.
     fn gather(&self, health: &Health) -> Vec<MetricFamily> {
-        self.show_health(health, NotReady::ALL.to_vec(), Warning::ALL.to_vec());
+        self.show_health(health);
         let role = health.assignment().map(|assignment| assignment.role);
         if let Some(gauges) = &self.role {
             for one in Role::ALL {
@@ -358,7 +358,7 @@ impl Metrics {
     /// # Errors
     /// The registry cannot be encoded, which is a mistake in this file.
     pub fn encode(&self, health: &Health) -> Result<String, MetricsError> {
-        self.show_health(health, NotReady::all(), Warning::all());
+        self.show_health(health);
         Ok(TextEncoder::new().encode_to_string(&self.registry.gather())?)
     }
 
@@ -388,16 +388,16 @@ impl Metrics {
         Ok(TextEncoder::new().encode_to_string(&families)?)
     }
 
-    /// Sets the gauges of readiness, and those of these reasons and warnings.
-    fn show_health(&self, health: &Health, reasons: Vec<NotReady>, warnings: Vec<Warning>) {
+    /// Sets the gauges of readiness, and those of all reasons and warnings.
+    fn show_health(&self, health: &Health) {
         let standing = health.active_reasons();
         self.ready.set(i32::from(standing.is_empty()));
-        for reason in reasons {
+        for reason in NotReady::all() {
             self.not_ready
                 .set(reason, i32::from(standing.contains_key(&reason)));
         }
         let standing = health.warnings();
-        for warning in warnings {
+        for warning in Warning::all() {
             self.warning
                 .set(warning, i32::from(standing.contains_key(&warning)));
         }

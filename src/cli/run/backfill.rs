@@ -1,6 +1,5 @@
 //! `jetsink run --until-…`: the flags, the summary and the exit code of a backfill.
 
-use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{ArgAction, Args};
@@ -11,7 +10,7 @@ use crate::base::text::{counted, on_one_line};
 use crate::cli::flags::{EXIT_USAGE, parse_time};
 use crate::cli::{fail, heading, output};
 use crate::config::Loaded;
-use crate::daemon::{Preparation, run_pipeline};
+use crate::daemon::{ConfigSource, Preparation, run_pipeline};
 use crate::pipeline::{Backfill, Outcome, Report, StreamEnds, Until};
 
 #[derive(Debug, Args)]
@@ -65,7 +64,7 @@ impl LossFlag {
 
 /// Runs the daemon as a backfill.
 pub(super) fn run(
-    file: Option<PathBuf>,
+    source: &ConfigSource,
     loaded: Loaded,
     preparation: Preparation,
     until: Until,
@@ -74,9 +73,9 @@ pub(super) fn run(
 ) -> ExitCode {
     let backfill = Backfill::new(until, StreamEnds::default(), display.is_attended());
     let durable = loaded.settings.consumer.durable.clone();
-    let has_file = file.is_some();
+    let has_file = source.file.is_some();
     let code = display.follow(&[&backfill], |view| {
-        run_pipeline(file, loaded, preparation, Some(backfill.clone()), view)
+        run_pipeline(source, loaded, preparation, Some(backfill.clone()), view)
     });
     let report = match backfill.report() {
         Some(report) => report,

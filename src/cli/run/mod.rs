@@ -23,7 +23,7 @@ use self::proposal::ProposalFlags;
 use super::flags::{EXIT_USAGE, FormatFlag, PipelineFlags};
 use super::partition::PartitionFlag;
 use super::{ConfigFile, Done, EXIT_CONFIG, fail, heading, output, refuse};
-use crate::daemon::{Preparation, run_pipeline};
+use crate::daemon::{ConfigSource, Preparation, run_pipeline};
 use crate::nats::BindMode;
 
 #[derive(Debug, Args)]
@@ -120,15 +120,21 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         }
         display.introduce(&display::describe_job(&loaded.settings), until.is_some());
     }
+    let source = ConfigSource {
+        file,
+        applies: arguments.apply,
+    };
     Ok(match until {
         Some(until) => backfill::run(
-            file,
+            &source,
             loaded,
             preparation,
             until,
             arguments.on_loss,
             &display,
         ),
-        None => display.follow_daemon(|view| run_pipeline(file, loaded, preparation, None, view)),
+        None => {
+            display.follow_daemon(|view| run_pipeline(&source, loaded, preparation, None, view))
+        }
     })
 }

@@ -1,8 +1,9 @@
 //! The daemon for a directory of pipelines (docs/guides/pipelines.md).
 //!
-//! `supervisor` decides which pipelines run. They share the signals, the log, the admin listener
-//! and the export of traces.
+//! `supervisor` decides which pipelines run, each as a `member`. They share the signals, the log,
+//! the admin listener and the export of traces.
 
+mod member;
 mod supervisor;
 
 use std::collections::BTreeMap;
@@ -40,7 +41,7 @@ pub(crate) fn run(
     view: Option<&TerminalView>,
 ) -> (ExitCode, BTreeMap<String, PipelineFailure>) {
     let mut failures = BTreeMap::new();
-    let code = run_on_control_thread(None, async |stop| {
+    let code = run_on_control_thread(async |stop| {
         serve(
             path,
             directory,
@@ -89,11 +90,11 @@ async fn serve(
     let (spans, export) = start_traces(&metrics);
 
     let shared = Shared::new(pipelines, spans, view.cloned());
-    let watchdog = shared.feed_watchdog();
+    let systemd = shared.inform_systemd("pipeline");
     let mut supervisor = Supervisor::new(path, directory, backfills, shared);
     let exit = tokio::select! {
         exit = supervisor.run(hangup, stop) => exit,
-        never = watchdog => match never {},
+        never = systemd => match never {},
     };
     *failures = supervisor.into_failures();
     finish(export, admin, &admin_stop).await;

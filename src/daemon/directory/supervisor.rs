@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::future::pending;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
@@ -15,27 +14,27 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
 use super::PipelineFailure;
+use super::member::Member;
 use crate::admin::PipelineDescription;
 use crate::base::pipeline_name;
 use crate::config::directory::{
-    Checked, ConfigDirectory, PipelineFile, ProcessSettings, conflict, refusal, wrong_file,
+    Checked, ConfigDirectory, PipelineFile, ProcessSettings, refusal, wrong_file,
 };
 use crate::config::{ConfigError, Environment};
 use crate::daemon::exit::Exit;
-use crate::daemon::member::{Member, STOP_MARGIN, Shared, Telemetry, Threads};
+use crate::daemon::launcher::{Launcher, Telemetry};
+use crate::daemon::member::{Shared, Threads};
 use crate::daemon::signals::Listener;
+use crate::daemon::supervisor::{RETRY_INTERVAL, STOP_MARGIN};
 use crate::daemon::{FLUSH_TIMEOUT, describe_pipeline, process, systemd};
-use crate::nats::{OnGone, OwnPulls};
-use crate::pipeline::{Backfill, longest_stop};
+use crate::nats::OnGone;
+use crate::pipeline::Backfill;
 use crate::telemetry::{Health, Metrics, Reload};
-
-/// How often a pipeline is started again while its stream or its durable does not exist.
-const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A pipeline that the admin listener reports, whether it runs or has stopped.
 #[derive(Debug)]
 struct Slot {
-    /// The file with which the pipeline was started. `None` if the file was refused.
+    /// The file with which the pipeline was started, or has stopped. `None` if the file was refused.
     file: Option<PipelineFile>,
     telemetry: Telemetry,
     phase: Phase,
@@ -223,7 +222,10 @@ impl Supervisor {
             return;
         }
         match (self.pending_starts.remove(name), now_shared) {
-            (Some(file), _) => member.reload(file.map(|file| file.loaded)),
+            (Some(file), _) => {
+                let file = self.refuse_conflict(name, file);
+                member.reload(file.map(|file| file.loaded));
+            }
             // It can be damaged or half written. Only removing a file stops its pipeline.
             (None, Some(path)) => {
                 let what = "has no valid [consumer] or [sink] any more";
@@ -255,13 +257,7 @@ impl Supervisor {
                 self.pending_starts.insert(name, file);
                 continue;
             }
-            // A running pipeline keeps its settings, whatever its file says now.
-            let file = file.and_then(|file| {
-                let problem = self
-                    .members()
-                    .find_map(|(other, member)| conflict(&file, other, &member.settings));
-                problem.map_or(Ok(file), refusal)
-            });
+            let file = self.refuse_conflict(&name, file);
             pipeline_name::scope(&name, || match file {
                 Ok(file) => self.start(&name, file),
                 Err(error) => self.refuse(&name, error.brief()),
@@ -269,11 +265,19 @@ impl Supervisor {
         }
     }
 
+    /// Refuses a file that needs what another pipeline has now, whatever that one's file says.
+    fn refuse_conflict(&self, name: &str, file: Checked) -> Checked {
+        let file = file?;
+        let mut others = self.members().filter(|(other, _)| *other != name);
+        let problem = others.find_map(|(other, member)| member.conflict(other, &file));
+        problem.map_or(Ok(file), refusal)
+    }
+
     /// Whether a pipeline that is stopping still has the name or a resource of this file.
     fn must_wait(&self, name: &str, file: &Checked) -> bool {
         let mut stopping = self.members().filter(|(_, member)| member.is_stopping());
         stopping.any(|(other, member)| {
-            let is_in_conflict = |file| conflict(file, other, &member.settings).is_some();
+            let is_in_conflict = |file| member.conflict(other, file).is_some();
             other == name || file.as_ref().is_ok_and(is_in_conflict)
         })
     }
@@ -290,14 +294,11 @@ impl Supervisor {
             return;
         };
         info!("the pipeline starts");
-        let (member, end) = Member::start(
-            file.loaded.clone(),
-            threads,
-            &telemetry,
-            &self.shared,
-            OwnPulls::default(),
-            self.backfills.get(name).cloned(),
-        );
+        let launcher = Launcher {
+            backfill: self.backfills.get(name).cloned(),
+            ..self.shared.launcher(&telemetry, &threads)
+        };
+        let (member, end) = Member::start(file.loaded.clone(), launcher, threads);
         let phase = Phase::Active(member);
         let name = name.to_owned();
         self.slots.insert(
@@ -382,6 +383,10 @@ impl Supervisor {
 
     fn mark_stopped(&mut self, name: &str, exit: Exit) {
         if let Some(slot) = self.slots.get_mut(name) {
+            // A retry must not undo the reloads.
+            if let (Phase::Active(member), Some(file)) = (&slot.phase, &mut slot.file) {
+                file.loaded.clone_from(&member.in_effect.current());
+            }
             slot.phase = Phase::Stopped(exit);
             let health = &slot.telemetry.health;
             health.stopped(health.fatal().unwrap_or_else(|| exit.meaning().into()));
@@ -405,7 +410,7 @@ impl Supervisor {
     async fn stop_all(&mut self) -> Exit {
         let stops = self
             .members()
-            .map(|(_, member)| longest_stop(&member.settings));
+            .map(|(_, member)| member.in_effect.longest_stop());
         let deadline = stops.max().unwrap_or_default().saturating_add(STOP_MARGIN);
         systemd::notify_stopping(deadline.saturating_add(FLUSH_TIMEOUT));
         self.members().for_each(|(_, member)| member.stop());

@@ -8,10 +8,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::spawn_blocking;
 
 use crate::base::pipeline_name;
+use crate::daemon::exit::Exit;
 
 /// How long a pipeline's end waits for its threads. A write can hang in the kernel.
 const JOIN_TIMEOUT: Duration = Duration::from_millis(500);
@@ -47,8 +49,21 @@ impl Threads {
         &self.handle
     }
 
+    /// Starts `task` on the threads. The future ends when the task and the threads have.
+    pub(in crate::daemon) fn run(
+        self,
+        task: impl Future<Output = Exit> + Send + 'static,
+    ) -> BoxFuture<'static, Exit> {
+        let running = self.handle.spawn(task);
+        Box::pin(async move {
+            let exit = running.await.unwrap_or(Exit::Software);
+            self.shut_down().await;
+            exit
+        })
+    }
+
     /// Drops the tasks that are left, and ends the threads.
-    pub(super) async fn shut_down(mut self) {
+    async fn shut_down(mut self) {
         let shut_down = move || {
             if let Some(runtime) = self.runtime.take() {
                 runtime.shutdown_timeout(JOIN_TIMEOUT);

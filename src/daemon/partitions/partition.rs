@@ -1,8 +1,6 @@
 //! One partition in this daemon: its telemetry, which lasts, and its pipeline, which comes and goes.
 
-use std::convert::Infallible;
-use std::future::pending;
-use std::pin::pin;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,27 +9,30 @@ use tokio_util::sync::CancellationToken;
 use tracing::error;
 
 use super::placement::Placement;
-use super::reloads::Reloader;
+use super::roster::Roster;
 use crate::base::error::chain;
 use crate::config::Settings;
-use crate::daemon::describe_pipeline;
 use crate::daemon::exit::Exit;
-use crate::daemon::member::{Member, STOP_MARGIN, Shared, Telemetry, Threads};
+use crate::daemon::launcher::{Launcher, Telemetry};
+use crate::daemon::member::{Shared, Threads};
+use crate::daemon::supervisor::STOP_MARGIN;
+use crate::daemon::systemd;
+use crate::daemon::workload::Workload as _;
 use crate::diagnostics::NotReady;
 use crate::nats::{ConsumerSettings, NatsError, Occupancy, OccupancyReader, OwnPulls};
-use crate::pipeline::longest_stop;
-use crate::telemetry::{Assignment, Health, Holder, Metrics, MetricsError, Role};
+use crate::telemetry::{Assignment, Holder, Role};
 
 /// Between two reads of a durable while nothing is about to change.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What all partitions of the daemon use.
 pub(super) struct Common {
-    pub(super) shared: Shared,
+    pub(super) shared: Rc<Shared>,
     pub(super) reader: OccupancyReader,
-    pub(super) reloader: Reloader,
+    pub(super) roster: Arc<Roster>,
     /// The worker threads of each running pipeline.
     pub(super) workers: usize,
+    pub(super) longest_stop: Duration,
     /// Stops all partitions.
     pub(super) stop: CancellationToken,
 }
@@ -67,24 +68,21 @@ impl<'a> Partition<'a> {
         placement: Placement,
         number: u32,
         settings: &'a Settings,
-    ) -> Result<Self, MetricsError> {
-        let metrics = Metrics::of_partition(number)?;
-        let status = describe_pipeline(settings);
+        telemetry: Telemetry,
+    ) -> Self {
         let partition = Self {
             common,
             consumer: &settings.consumer,
-            name: format!("partition-{number}"),
+            name: name_of(number),
             rank: placement.rank(number),
-            telemetry: common
-                .shared
-                .show(&number.to_string(), metrics, Health::new(), status),
+            telemetry,
             own_pulls: OwnPulls::default(),
             number,
             home: placement.home_of(number),
         };
         let role = partition.rank.map_or(Role::Home, |_| Role::Standby);
         partition.report_role(role, Holder::Unknown);
-        Ok(partition)
+        partition
     }
 
     pub(super) fn report_role(&self, role: Role, holder: Holder) {
@@ -127,15 +125,15 @@ impl<'a> Partition<'a> {
     pub(super) async fn run_until(&self, leave: impl Future<Output = ()>) -> End {
         let Common {
             shared,
-            reloader,
+            roster,
             workers,
+            longest_stop,
             stop,
             ..
         } = self.common;
-        let loaded = reloader.current(self.number);
-        let Some(loaded) = loaded.filter(|_| !stop.is_cancelled()) else {
+        if stop.is_cancelled() {
             return End::Final(Exit::Success);
-        };
+        }
         let threads = match Threads::start(&self.name, *workers) {
             Ok(threads) => threads,
             Err(error) => {
@@ -143,20 +141,22 @@ impl<'a> Partition<'a> {
                 return End::Failed(Exit::Configuration);
             }
         };
-        let deadline = longest_stop(&loaded.settings).saturating_add(STOP_MARGIN);
+        let deadline = longest_stop.saturating_add(STOP_MARGIN);
         self.telemetry.health.reset(Some(NotReady::Starting));
-        let own_pulls = self.own_pulls.clone();
-        let (member, end) =
-            Member::start(loaded, threads, &self.telemetry, shared, own_pulls, None);
-        let mut end = pin!(end);
+        let launcher = Launcher {
+            own_pulls: self.own_pulls.clone(),
+            ..shared.launcher(&self.telemetry, &threads)
+        };
+        let own_stop = CancellationToken::new();
+        let running = run_pipeline(Arc::clone(roster), self.number, launcher, own_stop.clone());
+        let mut end = threads.run(running);
         let failure = tokio::select! {
             biased;
             exit = &mut end => Some(exit),
             () = stop.cancelled() => None,
             () = Box::pin(leave) => None,
-            never = self.forward_reloads(&member) => match never {},
         };
-        member.stop();
+        own_stop.cancel();
         let exit = match failure {
             Some(exit) => exit,
             None => timeout(deadline, end).await.unwrap_or_else(|_| {
@@ -173,15 +173,40 @@ impl<'a> Partition<'a> {
             failure.map_or(End::Left, End::Failed)
         }
     }
+}
 
-    async fn forward_reloads(&self, member: &Member) -> Infallible {
-        let mut reloads = self.common.reloader.subscribe();
-        while reloads.changed().await.is_ok() {
-            let loaded = Arc::clone(&reloads.borrow_and_update());
-            member.reload(Ok((*loaded).clone()));
+/// Runs the pipeline of a partition once, on the threads of that partition.
+async fn run_pipeline(
+    roster: Arc<Roster>,
+    number: u32,
+    launcher: Launcher,
+    stop: CancellationToken,
+) -> Exit {
+    let health = launcher.telemetry.health.clone();
+    let pipeline = match roster.launch(number, launcher) {
+        Ok(pipeline) => pipeline,
+        Err(error) => {
+            let error = chain(&error);
+            error!(error, "the pipeline cannot start");
+            health.note_fatal(error);
+            return Exit::Configuration;
         }
-        pending().await
-    }
+    };
+    let running = async {
+        if pipeline.has_started().await {
+            roster.note_start(number);
+            systemd::notify_ready();
+        }
+        pipeline.exit().await
+    };
+    stop.run_until_cancelled(running).await;
+    pipeline.stop();
+    pipeline.exit().await
+}
+
+/// The name of a partition in the log.
+pub(super) fn name_of(number: u32) -> String {
+    format!("partition-{number}")
 }
 
 /// Who uses a durable from which this daemon does not pull.

@@ -11,7 +11,7 @@ const SPARE_RANKS: u32 = 3;
 #[error(
     "consumer.partitions needs the number of this daemon, and its name does not end with one; set JETSINK_INSTANCE to a name such as jetsink-0"
 )]
-pub(super) struct NoNumber;
+pub(in crate::daemon) struct NoNumber;
 
 /// This daemon among those that share the partitions.
 #[derive(Clone, Copy, Debug)]

@@ -16,7 +16,7 @@ use self::causes::Cause;
 use super::partition::Assignment;
 use crate::base::activity::Activity;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::diagnostics::{NotReady, RemedyContext, Warning};
+use crate::diagnostics::{Lifetime, NotReady, RemedyContext, Warning};
 
 /// The most changes that `/status` shows.
 const MAX_CHANGES: usize = 30;
@@ -82,7 +82,7 @@ struct Shared {
     /// The same for the fields that are stored only within the whole payload.
     fields_in_payload: Mutex<Vec<String>>,
     /// Why the last try of this pipeline has stopped, if this is the health of another try.
-    earlier_stop: Option<ActiveCondition>,
+    earlier_stop: Mutex<Option<ActiveCondition>>,
 }
 
 impl Health {
@@ -119,7 +119,7 @@ impl Health {
                 assignment: Mutex::default(),
                 missing_columns: Mutex::default(),
                 fields_in_payload: Mutex::default(),
-                earlier_stop,
+                earlier_stop: Mutex::new(earlier_stop),
             }),
         }
     }
@@ -243,6 +243,39 @@ impl Health {
         *self.shared.fatal.lock() = None;
         self.end_warning(Warning::StreamUnseen);
         self.progress();
+    }
+
+    /// Prepares for the pipeline that a reload starts in place of an ended one. The history stays,
+    /// and so do the warnings about events and about the reload.
+    pub(crate) fn restart(&self) {
+        self.reset(Some(NotReady::Starting));
+        *self.shared.earlier_stop.lock() = None;
+        self.shared.has_ended.store(false, Ordering::Relaxed);
+        self.activity().wake();
+        self.note_past_limit(false);
+        self.note_resize_command(None);
+        self.replace_missing_columns(Vec::new());
+        self.replace_fields_in_payload(Vec::new());
+        self.shared.warnings.lock().retain(|warning, _| {
+            warning.row().lifetime == Lifetime::Event
+                || matches!(warning, Warning::ReloadFailed | Warning::RestartNeeded)
+        });
+    }
+
+    /// Why the pipeline is not ready, on one line. `None` if it is ready.
+    pub(crate) fn why_not_ready(&self) -> Option<String> {
+        let mut reasons = self.reasons();
+        if reasons.len() > 1 {
+            reasons.retain(|(reason, _)| *reason != NotReady::Starting);
+        }
+        let texts = reasons
+            .iter()
+            .map(|(reason, detail)| match detail.as_str() {
+                "" => reason.to_string(),
+                detail => format!("{reason}: {}", detail.replace(char::is_control, " ")),
+            });
+        let texts: Vec<_> = texts.collect();
+        (!texts.is_empty()).then(|| texts.join("; "))
     }
 
     /// Whether the pipeline is quiet. Each reason for not being ready wakes it.

@@ -48,9 +48,8 @@ impl Health {
         &self,
         reasons: &BTreeMap<NotReady, ActiveCondition>,
     ) -> Option<ActiveCondition> {
-        let stop = self.shared.earlier_stop.as_ref();
+        let stop = self.shared.earlier_stop.lock().clone();
         stop.filter(|_| reasons.contains_key(&NotReady::Starting))
-            .cloned()
     }
 }
 
