@@ -334,6 +334,44 @@ async fn sighup_follows_each_file_and_keeps_a_pipeline_whose_file_turns_wrong() 
 }
 
 #[tokio::test]
+async fn a_changed_file_restarts_only_its_pipeline_and_cannot_take_from_another() {
+    let rig = Rig::start().await;
+    let folder = Folder::new(&rig, "");
+    folder.add("a");
+    folder.add("b");
+    let mut daemon = Daemon::start_folder(&folder.path, &[]);
+    daemon.ready().await;
+
+    folder.write("a", &folder.text("b", "SRC"));
+    folder.write("b", "no TOML");
+    daemon.signal(Signal::HUP);
+    daemon.logs("the pipeline b uses the durable").await;
+
+    folder.write("a", &folder.text("a", "MISSING"));
+    folder.add("b");
+    daemon.signal(Signal::HUP);
+    daemon.logs("cannot start with the new settings").await;
+    let mut published = rig.client.publish_many("src.a", small(2)).await;
+    folder.has_stored("a", &published).await;
+
+    folder.write("a", &folder.text("c", "SRC"));
+    daemon.signal(Signal::HUP);
+    folder.has_stored("c", &published).await;
+    shows(&mut daemon, &["a: ready", "b: ready"]).await;
+    published.extend(rig.client.publish_many("src.a", small(1)).await);
+    folder.has_stored("b", &published).await;
+    folder.has_stored("c", &published).await;
+    assert_eq!(stored(&folder.sink("a")), [1, 2]);
+    let log = daemon.log();
+    assert_eq!(
+        log.matches("pipeline=b jetsink has bound").count(),
+        1,
+        "{log}"
+    );
+    daemon.stop().await;
+}
+
+#[tokio::test]
 async fn the_daemon_ends_with_its_last_pipeline_or_after_a_panic() {
     let rig = RigPlan::redelivering().start().await;
     let folder = Folder::new(&rig, "");

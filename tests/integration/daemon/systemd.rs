@@ -58,6 +58,35 @@ async fn systemd_learns_that_it_is_ready_alive_and_how_long_a_stop_may_take() {
     assert_eq!(daemon.exit_code().await, Some(0));
 }
 
+#[tokio::test]
+async fn systemd_shows_why_a_start_waits_until_the_pipeline_is_ready() {
+    let rig = Rig::start().await;
+    let mut owner = rig.daemon();
+    owner.ready().await;
+    let path = rig.folder().join("notify");
+    let socket = UnixDatagram::bind(&path).unwrap();
+    socket.set_nonblocking(true).unwrap();
+    let environment = [
+        ("NOTIFY_SOCKET", path.to_str().unwrap()),
+        ("WATCHDOG_USEC", "600000"),
+    ];
+    let _waiting = Daemon::start(&rig.settings(), &environment);
+    let mut told = Vec::new();
+    let mut is_told = async |beginning: &str| {
+        eventually_promptly(beginning, async || {
+            take(&socket, &mut told);
+            let has_arrived = told.iter().any(|text| text.starts_with(beginning));
+            ensure(has_arrived, format!("{told:?}"))
+        })
+        .await;
+    };
+    is_told("STATUS=sink_locked: ").await;
+    is_told("WATCHDOG=1").await;
+    owner.stop().await;
+    is_told("READY=1").await;
+    is_told("STATUS=\n").await;
+}
+
 #[test]
 fn the_unit_of_a_folder_has_the_limits_and_the_sandbox_of_the_template() {
     let settings = |unit: &'static str| -> Vec<_> {

@@ -98,17 +98,17 @@ async fn a_new_rule_covers_waiting_messages_and_keys_rotate() {
 }
 
 #[tokio::test]
-async fn a_rule_is_refused_while_the_running_sink_reads_bodies() {
+async fn a_rule_comes_together_with_a_sink_that_no_longer_reads_bodies() {
     let (rig, keys) = (Rig::start().await, Keys::new().await);
     let endpoint = Endpoint::start();
     let by_body = to_endpoint(&rig, &format!("{}/{{payload.n}}", endpoint.url()));
     let mut daemon = Daemon::start(&by_body, &[]);
     daemon.ready().await;
+    let contradicting = keys.encrypting(&by_body, &["a"]);
+    reload(&daemon, &contradicting, "everything stays as it was").await;
     let fixed = keys.encrypting(&to_endpoint(&rig, &endpoint.url()), &["a"]);
-    reload(
-        &daemon,
-        &fixed,
-        "the running sink reads payloads for sink.http.url",
-    )
-    .await;
+    reload(&daemon, &fixed, "the configuration was reloaded").await;
+    rig.client.publish("src.a", body(1)).await;
+    rig.drained().await;
+    assert_hidden("the request", &endpoint.accepted().remove(0).body);
 }

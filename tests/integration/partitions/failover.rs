@@ -78,7 +78,6 @@ async fn guests_run_the_partitions_of_a_missing_home_and_give_them_back() {
     settings.set("size_policy.max_payload_bytes", "4 B");
     second.configure(&settings);
     second.signal(Signal::HUP);
-    second.logs("the new configuration is valid").await;
     second.logs("the configuration was reloaded").await;
     first.kill();
     expected.extend(publish(&rig, "{}").await);

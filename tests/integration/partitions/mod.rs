@@ -4,6 +4,7 @@ mod commands;
 mod count;
 mod failover;
 mod malformed;
+mod reload;
 
 use serde_json::{Value, json};
 

@@ -122,12 +122,12 @@ async fn warnings_about_rules_and_restarts_last_until_their_cause_is_gone() {
         settings,
         "{ keep = 'payload.total > 0', mask = ['payload.pin'] }",
     );
-    daemon.configure(right.set("delivery.batch_size", 400));
+    daemon.configure(right.set("logging.filter", "debug"));
     daemon.signal(Signal::HUP);
-    warning(&daemon, "restart_needed", Some("delivery.batch_size")).await;
+    warning(&daemon, "restart_needed", Some("logging.filter")).await;
     warning(&daemon, "rule_unmatched", None).await;
     warning(&daemon, "everything_skipped", None).await;
-    daemon.configure(right.set("delivery.batch_size", 500));
+    daemon.configure(right.unset("logging.filter"));
     daemon.signal(Signal::HUP);
     warning(&daemon, "restart_needed", None).await;
 

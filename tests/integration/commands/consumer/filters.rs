@@ -63,6 +63,55 @@ async fn the_daemon_adds_a_subject_and_gets_the_messages_of_both() {
 }
 
 #[tokio::test]
+async fn a_deleted_filter_is_drift_of_an_own_durable_until_it_is_applied() {
+    on_both(async |kind| {
+        let (sandbox, mut settings) = prepared(kind).await;
+        settings.set("consumer.filter_subjects", vec!["a.a"]);
+        let (code, _) = answered(&sandbox, &settings, &["apply", "--yes"]).await;
+        assert_eq!(code, Some(0));
+        sandbox.client.publish("a.a", "{}").await;
+
+        settings.unset("consumer.filter_subjects");
+        let log = Daemon::start(&settings, &[]).refuses().await;
+        assert!(log.contains("no filter"), "{log}");
+        let report = sandbox.check(&settings).await;
+        report.says("durable_differs", "refusal", &["filter_subjects"]);
+        let (code, plan) = answered(&sandbox, &settings, &["apply", "--yes"]).await;
+        assert_eq!(code, Some(0), "{plan:#}");
+
+        let mut daemon = Daemon::start(&settings, &[]);
+        daemon.ready().await;
+        sandbox.client.publish("a.b", "{}").await;
+        sink_holds(&sandbox, &[1, 2]).await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_deleted_filter_is_not_applied_if_the_durable_has_passed_other_subjects() {
+    let (sandbox, mut settings) = prepared(ServerKind::New).await;
+    settings.set("consumer.filter_subjects", vec!["a.a"]);
+    answered(&sandbox, &settings, &["apply", "--yes"]).await;
+    sandbox.client.publish("a.b", "{}").await;
+    settings.unset("consumer.filter_subjects");
+    is_refused(&sandbox, &settings, "loses_position").await;
+}
+
+#[tokio::test]
+async fn another_tools_durable_keeps_a_filter_that_the_file_does_not_name() {
+    let (sandbox, settings) = prepared(ServerKind::New).await;
+    sandbox
+        .durable("A", "w", json!({ "filter_subject": "a.a" }))
+        .await;
+    let mut daemon = Daemon::start(&settings, &[]);
+    daemon.ready().await;
+    for subject in ["a.b", "a.a"] {
+        sandbox.client.publish(subject, "{}").await;
+    }
+    sink_holds(&sandbox, &[2]).await;
+}
+
+#[tokio::test]
 async fn a_subject_is_added_only_if_the_durable_has_passed_none_of_its_messages() {
     on_both(async |kind| {
         let (sandbox, mut settings) = prepared(kind).await;

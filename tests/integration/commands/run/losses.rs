@@ -17,7 +17,7 @@ async fn limit_stream(shell: &Shell, mut limits: Value) {
 }
 
 #[tokio::test]
-async fn a_loss_between_two_runs_is_counted_and_fails_only_on_request() {
+async fn a_loss_between_two_runs_is_counted_and_fails_unless_that_is_switched_off() {
     on_both(async |kind| {
         let shell = Shell::new(kind).await;
         limit_stream(&shell, json!({ "max_msgs": 10 })).await;
@@ -27,12 +27,14 @@ async fn a_loss_between_two_runs_is_counted_and_fails_only_on_request() {
             shell.publish("orders.new", count).await;
             assert_ended(&shell.run(&strict).await, 0, "complete: 10 stored");
         }
-        for (line, code) in [(BACKFILL, 0), (&strict, 1)] {
+        let lenient = format!("{BACKFILL} --fail-on-loss=false");
+        for (line, code) in [(BACKFILL, 1), (&lenient, 0), (&strict, 1)] {
             shell.publish("orders.new", 17).await;
             let ran = shell.run(line).await;
             assert_ended(&ran, code, "Backfill ended with a loss: 10 stored");
             assert_ended(&ran, code, "removed 7 messages");
         }
+        assert_ended(&shell.run(BACKFILL).await, 0, "complete: 0 stored");
         let daemon = "jetsink run --stream ORDERS --to - --fail-on-loss";
         assert_ended(&shell.run(daemon).await, 2, "--until-end");
     })
@@ -40,7 +42,7 @@ async fn a_loss_between_two_runs_is_counted_and_fails_only_on_request() {
 }
 
 #[tokio::test]
-async fn a_range_that_has_expired_completely_is_a_loss_in_a_directory_too() {
+async fn a_range_that_has_expired_completely_is_a_loss_once_in_a_directory_too() {
     let shell = Shell::new(ServerKind::New).await;
     shell.publish("orders.new", 1).await;
     let first = "mkdir all && jetsink init --stream ORDERS --to archive -o all/orders.toml && \
@@ -49,18 +51,24 @@ async fn a_range_that_has_expired_completely_is_a_loss_in_a_directory_too() {
     let second = 1_000_000_000;
     let limits = json!({ "max_age": second, "duplicate_window": second });
     limit_stream(&shell, limits).await;
-    shell.publish("orders.new", 5).await;
-    eventually("the messages have expired", async || {
-        let state = shell.client.stream_info("ORDERS").await["state"].clone();
-        ensure(state["messages"] == 0, state.to_string())
-    })
-    .await;
-    for (flag, code) in [("", 0), ("--fail-on-loss", 1)] {
+    for (flag, code) in [("--fail-on-loss=false", 0), ("", 1)] {
+        shell.publish("orders.new", 5).await;
+        eventually("the messages have expired", async || {
+            let state = shell.client.stream_info("ORDERS").await["state"].clone();
+            ensure(state["messages"] == 0, state.to_string())
+        })
+        .await;
         let line = format!("jetsink run -c all --until-end {flag}");
         let ran = shell.run(&line).await;
         assert_ended(&ran, code, "orders: ended with a loss: 0 stored");
         assert_ended(&ran, code, "removed 5 messages");
         assert_ended(&ran, code, "Backfill ended with a loss");
+    }
+    limit_stream(&shell, json!({})).await;
+    for count in [0, 2] {
+        shell.publish("orders.new", count).await;
+        let ran = shell.run("jetsink run -c all --until-end").await;
+        assert_ended(&ran, 0, &format!("Backfill complete: {count} stored"));
     }
 }
 
@@ -121,8 +129,7 @@ async fn a_job_that_began_on_an_empty_stream_counts_its_first_loss() {
         shell.publish("orders.new", 30).await;
         let ran = shell.run(&strict).await;
         assert_ended(&ran, 1, "removed 20 messages");
-        assert!(!ran.err.contains("has no effect"), "{}", ran.err);
-        assert_ended(&shell.run(&filtered).await, 0, "has no effect");
+        assert_ended(&shell.run(&filtered).await, 0, "complete: 10 stored");
         assert_ended(&shell.run(&strict).await, 0, "complete: 0 stored");
     })
     .await;

@@ -65,7 +65,7 @@ async fn a_redrive_without_the_file_warns_only_where_a_late_message_overwrites()
 }
 
 #[tokio::test]
-async fn a_reload_says_that_another_path_needs_a_restart() {
+async fn a_reload_restarts_the_pipeline_for_another_path() {
     let (shell, endpoint) = (shell_with_orders(ServerKind::New).await, Endpoint::start());
     let init = format!("jetsink init {}", mirror(&endpoint));
     shell.run(&init).await.assert_success();
@@ -81,7 +81,7 @@ async fn a_reload_says_that_another_path_needs_a_restart() {
         "/other/{payload.id}",
     );
     job.signal(Signal::HUP);
-    job.logs("need a restart: sink.http.url").await;
+    job.logs("restarts to apply sink.http.url").await;
 }
 
 #[tokio::test]
