@@ -176,6 +176,38 @@ async fn a_reload_does_not_end_a_pipeline_that_waits_for_its_durable() {
     daemon.stop().await;
 }
 
+#[cfg(feature = "sqlite")]
+#[tokio::test]
+async fn a_reload_opens_a_table_again_for_its_first_rule_that_deletes() {
+    let rig = Rig::start().await;
+    let path = rig.folder().join("rows.db");
+    let with_rule = |otherwise: &str| {
+        let mut settings = rig.settings();
+        settings.unset("sink").merge(&Settings::parse(&format!(
+            "transform.rules = [{{ keep = 'payload.shown', otherwise = '{otherwise}' }}]
+             sink.type = 'sqlite'
+             sink.sqlite = {{ path = {path:?}, table = 't', key = ['subject'] }}"
+        )));
+        settings
+    };
+    let mut daemon = Daemon::start(&with_rule("skip"), &[]);
+    daemon.ready().await;
+    for subject in ["src.a", "src.b"] {
+        rig.client.publish(subject, r#"{"shown":true}"#).await;
+    }
+    rig.drained().await;
+    let database = rusqlite::Connection::open(&path).unwrap();
+    let addition = "ALTER TABLE t ADD COLUMN deleted INTEGER NOT NULL DEFAULT 0";
+    database.execute(addition, []).unwrap();
+    reload(&daemon, &with_rule("delete"), "was reloaded").await;
+    rig.client.publish("src.a", r#"{"shown":false}"#).await;
+    rig.drained().await;
+    let query = "SELECT group_concat(subject) FROM t WHERE NOT deleted";
+    let live: String = database.query_row(query, [], |row| row.get(0)).unwrap();
+    assert_eq!(live, "src.b");
+    daemon.stop().await;
+}
+
 /// A file for `jetsink run` that sends to standard output, with these further lines.
 fn configure(shell: &Shell, lines: &str) {
     let text = format!(

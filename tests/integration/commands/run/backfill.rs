@@ -43,7 +43,7 @@ async fn ranges_follow_each_other_without_a_gap_or_a_repeat() {
         let time = message["message"]["time"].as_str().unwrap();
         let before_201 = run(&format!("--until-time {time}")).await;
         // Message 100 was deleted after the first run had created the durable.
-        assert_ended(&before_201, 0, "ended with a loss: 100 stored");
+        assert_ended(&before_201, 1, "ended with a loss: 100 stored");
         assert_ended(&run("--until-end").await, 0, ": 99 stored");
         assert_eq!(stored(), Vec::from_iter((1..100).chain(101..300)));
         let files = shell.run("ls archive").await.text();
