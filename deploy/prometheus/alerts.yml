@@ -80,7 +80,7 @@ groups:
           summary: "{{ with $labels.pipeline }}{{ . }}: {{ end }}{{ with $labels.partition }}partition {{ . }}: {{ end }}jetsink is not ready: {{ $labels.reason }}."
           remedy: "Run jetsink status. docs/guides/troubleshooting.md explains {{ $labels.reason }}."
       - alert: JetsinkLosesMessages
-        expr: 'jetsink_warning{warning=~"publishes_vanish|messages_lost|new_messages_skipped|removed_unread|advisories_evicted"} == 1'
+        expr: 'jetsink_warning{warning=~"publishes_vanish|messages_lost|removed_unread|advisories_evicted"} == 1'
         labels: { severity: page }
         annotations:
           summary: "{{ with $labels.pipeline }}{{ . }}: {{ end }}{{ with $labels.partition }}partition {{ . }}: {{ end }}Messages are lost: {{ $labels.warning }}."
@@ -106,7 +106,7 @@ groups:
           summary: "{{ with $labels.pipeline }}{{ . }}: {{ end }}{{ with $labels.partition }}partition {{ . }}: {{ end }}Messages wait, and jetsink stores none."
           remedy: "Another client may have them: nats consumer report STREAM."
       - alert: JetsinkWarns
-        expr: 'jetsink_warning{warning!~"publishes_vanish|messages_lost|new_messages_skipped|removed_unread|advisories_evicted|falls_behind"} == 1'
+        expr: 'jetsink_warning{warning!~"publishes_vanish|messages_lost|removed_unread|advisories_evicted|falls_behind"} == 1'
         for: 5m
         labels: { severity: ticket }
         annotations:

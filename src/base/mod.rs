@@ -13,6 +13,7 @@
 //! | `activity` | slows the timers of a pipeline that has nothing to do |
 //! | `backoff`, `log_throttle` | the delays between retries; log lines that would repeat |
 //! | `input`, `variable` | bounded reads of the files that a user names; environment variables |
+//! | `mount` | the mount point of a path |
 //! | `pipeline_name` | the pipeline for which a thread works, for log lines |
 //! | `derived_durable` | the name of a durable that the user has not named |
 //! | `closed_set`, `text` | enums with stable names; plurals, UUIDs and similar names |
@@ -31,6 +32,7 @@ pub mod failpoint;
 pub(crate) mod input;
 pub mod json;
 pub(crate) mod log_throttle;
+pub(crate) mod mount;
 pub(crate) mod pipeline_name;
 pub mod position;
 pub mod reason;

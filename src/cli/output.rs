@@ -8,7 +8,6 @@ use serde::Serialize;
 
 use crate::base::terminal::{Colours, Tone};
 pub(super) use crate::base::text::{json_for_terminal, on_one_line, quoted};
-use crate::diagnostics::Finding;
 
 pub(super) const NOTHING_DONE: &str = "nothing was done";
 
@@ -56,18 +55,6 @@ pub(super) fn error(text: &str) {
     } else {
         to_stderr(&format!("{text}\n"));
     }
-}
-
-/// Writes a warning to standard error, with its remedy on the following lines.
-pub(super) fn warn_of(finding: &Finding) {
-    let mut remedy = finding.remedy.clone();
-    if let Some(first) = remedy.get_mut(..1) {
-        first.make_ascii_uppercase();
-    }
-    // A last line that is indented is a command.
-    let is_sentence = !remedy.lines().last().unwrap_or_default().starts_with(' ');
-    let end = if is_sentence { "." } else { "" };
-    to_stderr(&format!("Warning: {}.\n{remedy}{end}\n", finding.seen));
 }
 
 /// Colours the first line of a response, which is its verdict.

@@ -1,11 +1,12 @@
-//! Warns where a section replaces that of an extended file, and so drops what protected the data.
+//! Finds where a section replaces that of an extended file, and so drops what protected the data.
 //!
 //! What is dropped here are inherited settings, such as masks. No message is dropped.
 //!
 //! The values are not checked yet, and those of the replaced section never are. So this module
 //! reads them loosely.
 
-use std::path::Path;
+use std::fmt;
+use std::path::{Path, PathBuf};
 
 use serde_json::{Map, Value};
 
@@ -13,6 +14,29 @@ use super::problem::printable;
 use crate::base::subject::SubjectPattern;
 
 const HIDING_STEPS: [&str; 3] = ["hash", "mask", "remove"];
+
+/// What a section loses of the section that it replaces.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct DroppedRules {
+    pub(crate) section: &'static str,
+    /// The paths that are no longer hidden, or the subjects that are no longer encrypted.
+    pub(crate) lost: Vec<String>,
+    protection: &'static str,
+    base: PathBuf,
+}
+
+impl fmt::Display for DroppedRules {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            formatter,
+            "[{}] replaces the whole section of {}, so these are no longer {}: {}",
+            self.section,
+            self.base.display(),
+            self.protection,
+            self.lost.join(", ")
+        )
+    }
+}
 
 /// The sections of `base` that `values` replaces, and that can protect data.
 pub(super) fn replaced_sections(
@@ -26,12 +50,12 @@ pub(super) fn replaced_sections(
         .collect()
 }
 
-/// The warnings about the `replaced` sections of the file `base`. `values` are those in effect.
-pub(super) fn warnings(
+/// What is lost of the `replaced` sections of the file `base`. `values` are those in effect.
+pub(super) fn rules_of(
     values: &Map<String, Value>,
     replaced: &Map<String, Value>,
     base: &Path,
-) -> Vec<String> {
+) -> Vec<DroppedRules> {
     let filters = values
         .get("consumer")
         .and_then(|consumer| consumer.get("filter_subjects"));
@@ -71,15 +95,13 @@ pub(super) fn warnings(
         ("encryption", "encrypted", subjects),
     ];
     let losses = losses.into_iter().filter(|(_, _, lost)| !lost.is_empty());
-    let warning = |(section, verb, lost): (&str, &str, Vec<String>)| {
-        format!(
-            "{section}: this section replaces the whole [{section}] of {}, so these are no longer \
-             {verb}: {}; repeat the rules of that file here",
-            base.display(),
-            lost.join(", ")
-        )
-    };
-    losses.map(warning).collect()
+    let dropped = losses.map(|(section, protection, lost)| DroppedRules {
+        section,
+        lost,
+        protection,
+        base: base.to_owned(),
+    });
+    dropped.collect()
 }
 
 fn rules<'a>(
@@ -126,17 +148,10 @@ mod tests {
     fn lost(values: &str) -> Vec<String> {
         let values = toml::from_str(values).unwrap();
         let replaced = replaced_sections(&values, &toml::from_str(BASE).unwrap());
-        let warnings = warnings(&values, &replaced, Path::new("common.toml"));
-        let loss = |text: &String| {
-            text.split_once("no longer ")
-                .unwrap()
-                .1
-                .split(';')
-                .next()
-                .unwrap()
-                .to_owned()
-        };
-        warnings.iter().map(loss).collect()
+        let dropped = rules_of(&values, &replaced, Path::new("common.toml"));
+        let loss =
+            |rules: &DroppedRules| format!("{}: {}", rules.protection, rules.lost.join(", "));
+        dropped.iter().map(loss).collect()
     }
 
     #[test]

@@ -66,8 +66,8 @@ impl Layers {
         } = &mut layers;
         for (base, sections) in replaced {
             findings
-                .warnings
-                .extend(dropped::warnings(&written.tree, sections, base));
+                .dropped_rules
+                .extend(dropped::rules_of(&written.tree, sections, base));
         }
         for section in written
             .tree

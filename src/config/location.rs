@@ -7,7 +7,7 @@ use super::{Environment, Settings};
 use crate::base::derived_durable::is_derived;
 use crate::base::input::{Input, expand_home};
 use crate::base::text::shell_word;
-use crate::diagnostics::{Code, FlagCommands, FlagOrigin, PipelineForm};
+use crate::diagnostics::{FlagCommands, FlagOrigin, PipelineForm};
 use crate::nats::BindMode;
 
 const WITH_VARIABLES: &str = " with the daemon's JETSINK_ variables";
@@ -26,11 +26,6 @@ pub struct Location {
     pub(crate) flags: Option<Box<FlagOrigin>>,
     /// The file was proposed just now, for this run.
     pub(crate) is_fresh_proposal: bool,
-    /// The warnings that the command has printed before the start, which the pipeline does not repeat.
-    pub(crate) reviewed: Vec<Code>,
-    /// The command has looked at the destination before the start. That can be slow, so the pipeline
-    /// does not look again.
-    pub(crate) has_seen_destination: bool,
     /// Set if the flags of `jetsink run` describe the whole pipeline.
     pub(crate) flag_commands: Option<Box<FlagCommands>>,
     /// For such a pipeline: the `jetsink dlq ui` for its server and its dead-letter stream.
@@ -70,6 +65,11 @@ impl Location {
             has_variables: environment.has_variables(),
             ..Self::default()
         }
+    }
+
+    /// The location of a file that was made from flags.
+    pub(crate) fn of_saved_file(path: &Path) -> Self {
+        Self::new(path, &Environment::default())
     }
 
     pub(super) fn in_directory(path: &Path, environment: &Environment) -> Self {
@@ -118,6 +118,14 @@ impl Location {
         match self.flags {
             Some(_) => format!("--durable {}", shell_word(name)),
             None => format!("consumer.durable = \"{name}\""),
+        }
+    }
+
+    /// How to accept these tokens.
+    pub(crate) fn accept_setting(&self, tokens: &[String]) -> String {
+        match self.flags {
+            Some(_) => format!("--set consumer.accept={}", shell_word(&tokens.join(","))),
+            None => format!("consumer.accept = {}", toml::Value::from(tokens.to_vec())),
         }
     }
 

@@ -51,6 +51,7 @@ use figment::providers::Serialized;
 use serde_json::{Value, json};
 
 pub(crate) use assignment::Assignment;
+pub(crate) use dropped::DroppedRules;
 pub use effective::{Effective, Entry, Origin};
 pub use environment::Environment;
 pub(crate) use environment::{other_sources_of_secret, variable_of};

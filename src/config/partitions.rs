@@ -79,6 +79,8 @@ impl Settings {
             sink: Box::new(sink.clone()),
             rule_context: self.rule_context.clone(),
             has_sink_per_instance: self.has_sink_per_instance,
+            has_written_url: self.has_written_url,
+            dropped_rules: self.dropped_rules.clone(),
             admin: self.admin.clone(),
             logging: self.logging.clone(),
             defaulted: self.defaulted,

@@ -41,6 +41,10 @@ pub struct Settings {
     pub rule_context: RuleContext,
     /// A setting of the sink has `{instance}`, so each daemon may have a destination of its own.
     pub has_sink_per_instance: bool,
+    /// The sink's URL is written in the file, and does not come from a secret, a variable or `--set`.
+    pub(crate) has_written_url: bool,
+    /// The rules of an extended file that a section of this file replaces.
+    pub(crate) dropped_rules: Vec<super::DroppedRules>,
     /// `[admin]`.
     pub admin: AdminSettings,
     /// `[logging]`.

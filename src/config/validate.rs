@@ -6,7 +6,7 @@ use super::defaults::{ack_wait, backlog_strategy, defaulted};
 use super::keys::join;
 use super::mirrors;
 use super::partitions::Partitioned;
-use super::problem::Problem;
+use super::problem::{Place, Problem};
 use super::settings::{Sections, Settings};
 use super::watcher;
 use super::written::{Findings, Places, Written, place_of};
@@ -91,6 +91,8 @@ pub(super) fn validate(
         Box::new(sink(&sections, instance, &mut validator))
     };
     let has_sink_per_instance = names_instance(&sections.sink);
+    let url_place = places.get(&format!("sink.{}.url", sections.sink.name()));
+    let has_written_url = matches!(url_place, Some(Place::File { .. }));
     let partitioned = partitioned(&sections, instance, &mut validator);
     validator.section(ROOT, |checks| {
         check_batches(&sections, checks);
@@ -173,6 +175,8 @@ pub(super) fn validate(
         sink,
         rule_context,
         has_sink_per_instance,
+        has_written_url,
+        dropped_rules: std::mem::take(&mut validator.findings.dropped_rules),
         admin,
         logging,
         defaulted,

@@ -15,7 +15,7 @@ const SINK_SECTIONS: [&str; 7] = [
     "transform",
 ];
 /// The keys of `[consumer]` that do not describe the durable.
-const OWN_CONSUMER_KEYS: [&str; 4] = ["stream", "durable", "mode", "on_gone"];
+const OWN_CONSUMER_KEYS: [&str; 5] = ["stream", "durable", "mode", "on_gone", "accept"];
 const REFUSED_KEYS: [(&str, &str); 3] = [
     ("dead_letter.breaker", "a watcher checks no message"),
     (

@@ -37,6 +37,7 @@ pub(super) struct Findings {
     pub(super) environment_warnings: Vec<String>,
     /// Collected on the way, since only then the origin and the form of each value are known.
     pub(super) rule_context: RuleContext,
+    pub(super) dropped_rules: Vec<super::DroppedRules>,
 }
 
 impl Written {

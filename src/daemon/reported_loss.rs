@@ -11,7 +11,7 @@ use crate::base::error::chain;
 use crate::config::Settings;
 use crate::jetstream::api::{ConsumerInfo, REPORTED_LOSS_KEY, StreamInfo};
 use crate::jetstream::watch::delivered_or_reported;
-use crate::nats::{Connection, MetadataError, NatsError, apply_context};
+use crate::nats::{Connection, ConsumerNotes, MetadataError, NatsError, apply_context};
 use crate::pipeline::Backfill;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -62,9 +62,11 @@ async fn update(connection: &Connection, names: (&str, &str), lost: u64) -> Resu
     let reader = reader.map_err(MetadataError::from)?;
     // A durable that has passed the gap needs no note, and its server need not support one.
     if let Some(end) = end_of_gap(&source, &reader, lost) {
-        let value = |_: &StreamInfo, _: &ConsumerInfo| Some(end.to_string());
-        let update = connection.update_metadata(names, REPORTED_LOSS_KEY, value);
-        update.await?;
+        let notes = ConsumerNotes {
+            metadata: vec![(REPORTED_LOSS_KEY, end.to_string())],
+            description: None,
+        };
+        connection.annotate(names, |_| notes).await?;
     }
     Ok(())
 }

@@ -25,6 +25,11 @@ pub enum SinkNotice {
         /// How to store them again, as the end of a sentence.
         remedy: String,
     },
+    /// The database has lost commits of this process. The sink writes nothing more.
+    LostCommits {
+        /// Which messages are affected, and the repair.
+        detail: String,
+    },
     /// The destination takes messages, but its contents need the attention of a person.
     NeedsAttention {
         /// What is wrong, and the remedy.

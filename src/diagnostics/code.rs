@@ -58,7 +58,7 @@ codes! {
     /// A new durable would deliver [restored
     /// messages](docs/guides/restore.md#replacing-a-lost-stream) whose originals the destination
     /// has, or may have.
-    RestoredMessages = "restored_messages", "refusal or warning";
+    RestoredMessages = "restored_messages", "refusal";
     /// The daemon will create the durable.
     DurableToBeCreated = "durable_to_be_created", "info";
     /// The daemon will change the durable at startup (`consumer.apply`).
@@ -186,12 +186,12 @@ codes! {
     /// pipelines](docs/guides/transform.md#mistakes-in-the-configuration).
     RuleUnreachable = "rule_unreachable", "warning or info";
     /// A rule hides values with `hash`, `mask` or `remove`, but the pipeline can also receive
-    /// subjects that match no transform rule. Such messages are stored unchanged. To cover them,
-    /// add a last rule without `subject` and `when`.
-    SubjectUnmasked = "subject_unmasked", "info";
+    /// subjects that match no transform rule. [Add a last
+    /// rule](docs/guides/changes.md#subjects-without-a-rule) without `subject`.
+    SubjectUnmasked = "subject_unmasked", "refusal";
     /// A rule encrypts payloads, but the pipeline can also receive subjects that match no encryption
-    /// rule. Such messages are stored unencrypted. To cover them, add a last rule without `subject`.
-    SubjectUnencrypted = "subject_unencrypted", "info";
+    /// rule. [Add a last rule](docs/guides/changes.md#subjects-without-a-rule) without `subject`.
+    SubjectUnencrypted = "subject_unencrypted", "refusal";
     /// A field path names a field that the Protobuf schema lacks.
     PathNotInSchema = "path_not_in_schema", "warning";
     /// An expression compares a value with a literal of another type, or an enum with a name that
@@ -211,34 +211,37 @@ codes! {
     /// No message could be read, so rules and paths were not tried. Publish a message, or grant the
     /// permission to read the stream.
     SampleMissing = "sample_missing", "info";
-    /// The pipeline [loses something](docs/guides/changes.md) that its durable has recorded: a
-    /// mask, encryption, a column or its destination.
-    PipelineChanged = "pipeline_changed", "warning";
-    /// The durable is new, and would [send messages
+    /// The pipeline would [lose something](docs/guides/changes.md) that its durable has recorded,
+    /// such as a mask, encryption or its destination, or a rule of a shared file.
+    PipelineChanged = "pipeline_changed", "refusal";
+    /// The durable is new, and would [send or apply messages
     /// again](docs/guides/changes.md#a-new-durable) that an earlier durable has delivered.
-    EffectsRepeated = "effects_repeated", "warning";
+    EffectsRepeated = "effects_repeated", "refusal";
     /// The durable is new, and its directory has segments of the stream without their index, so it
     /// would [store those messages again](docs/guides/file-sink.md#moving-an-archive).
-    SegmentsUnindexed = "segments_unindexed", "warning";
-    /// The durable is new, and its bucket or directory has data files with other names or directories than its own.
-    /// jetsink [cannot recognize messages](docs/guides/object-storage.md#each-message-once) in them.
-    ForeignFiles = "foreign_files", "info";
+    SegmentsUnindexed = "segments_unindexed", "refusal";
+    /// The durable is new, and its bucket or directory has the stream's messages in another format,
+    /// or in files in which jetsink [cannot recognize them](docs/guides/object-storage.md#each-message-once).
+    ForeignFiles = "foreign_files", "refusal";
     /// The MQTT sink publishes to the gateway of its own server, with topics that [return to the
     /// source stream](docs/guides/mqtt.md#topics).
-    GatewayLoop = "gateway_loop", "warning";
+    GatewayLoop = "gateway_loop", "refusal";
     /// The durable is paused.
     DurablePaused = "durable_paused", "warning";
     /// The durable is [ahead of its
     /// stream](docs/guides/troubleshooting.md#the-durable-is-ahead-of-its-stream), so the server
-    /// skips new messages. The daemon runs, but is not ready.
-    DurableAhead = "durable_ahead", "warning";
-    /// The table, index or topic is new, but the durable has already settled messages and will not
-    /// deliver them again. Names from a template are not checked.
-    DestinationNew = "destination_new", "warning";
-    /// The durable has settled messages, but the directory never held any, so [its
-    /// disk](docs/guides/file-sink.md#a-disk-of-its-own) may not be mounted. Only the daemon
-    /// reports this.
-    DirectoryUnused = "directory_unused", "warning";
+    /// skips new messages. The daemon holds.
+    DurableAhead = "durable_ahead", "refusal";
+    /// The table, index, topic or stream is new, but the durable has already settled messages and
+    /// will not deliver them again. The daemon [holds](docs/guides/changes.md#holds) if a keyed
+    /// destination or a ledger has vanished. Names from a template are not checked.
+    DestinationNew = "destination_new", "refusal or warning";
+    /// The directory or the database file is unused, and [its
+    /// disk](docs/guides/file-sink.md#a-disk-of-its-own) is no longer mounted. The daemon holds.
+    DirectoryUnused = "directory_unused", "refusal";
+    /// The ledger lacks acknowledged messages, as after a restore of the database. The daemon
+    /// [holds](docs/guides/changes.md#holds).
+    LedgerBehind = "ledger_behind", "refusal";
     /// The stream of the [nats sink](docs/guides/nats-sink.md) is missing, accepts no messages, can
     /// lose messages, does not capture all subjects, or feeds the copies back into the pipeline.
     SinkStream = "sink_stream", "refusal or warning";

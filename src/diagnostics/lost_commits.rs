@@ -1,4 +1,4 @@
-//! The warnings for a database with a ledger that has gone back in time, and for its repair.
+//! The texts for a database with a ledger that has gone back in time, and for its repair.
 
 /// Follows "a redrive", "a repair" or "a restore", for a sink whose `sql` can update or delete rows.
 pub(crate) const ROWS_SET_BACK: &str = "applies messages out of order, so the statements in sql can set rows back to \
@@ -9,29 +9,30 @@ pub(crate) const ROWS_SET_BACK: &str = "applies messages out of order, so the st
 const EARLIER_LOSSES: &str =
     "An earlier message that you have redriven can be missing too, so also audit without a range.";
 
+pub(crate) const LEDGER_BEHIND: &str =
+    "the ledger lacks acknowledged messages, as after a restore or a failover of the database";
+
 /// `first` follows the ledger's newest entry, so the commands apply no message from before the
 /// ledger.
-pub(crate) fn describe_lost_commits(first: u64, last: u64, can_set_rows_back: bool) -> String {
+pub(crate) fn advise_on_lost_commits(first: u64, last: u64, can_set_rows_back: bool) -> String {
     let caution = if can_set_rows_back {
         format!(" A repair {ROWS_SET_BACK}.")
     } else {
         String::new()
     };
     format!(
-        "the ledger lacks acknowledged messages, as after a restore or a failover of the database.{caution} \
-         {EARLIER_LOSSES} \
+        "repair the gap.{caution} {EARLIER_LOSSES} \
          List them with: jetsink audit -c FILE --sequence {first}..{last}; \
-         apply them with: jetsink audit -c FILE --repair {first}..{last}"
+         apply them with:\n  jetsink audit -c FILE --repair {first}..{last}"
     )
 }
 
-/// Describes the same gap for a ledger that may have begun after these messages were stored. A
+/// For a ledger that may have begun after these messages were stored. A
 /// repair would then apply them again, so none is advised.
-pub(crate) fn describe_unexplained_gap(first: u64, last: u64) -> String {
+pub(crate) fn advise_on_unexplained_gap(first: u64, last: u64) -> String {
     format!(
-        "the ledger lacks acknowledged messages. Either they were stored before the ledger was \
-         added, or the database was restored or failed over. {EARLIER_LOSSES} \
-         List them with: jetsink audit -c FILE --sequence {first}..{last}; \
-         look for them in your tables, because a repair would apply a stored message again"
+        "they can also have been stored before the ledger was added, so look for them in your tables, \
+         because a repair would apply a stored message again. {EARLIER_LOSSES} \
+         List them with:\n  jetsink audit -c FILE --sequence {first}..{last}"
     )
 }

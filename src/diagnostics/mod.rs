@@ -31,7 +31,7 @@ pub use self::finding::{Finding, Level};
 pub(crate) use self::flag_commands::{FlagCommands, FlagOrigin};
 pub(crate) use self::ledger_steps::LEDGER_STEPS;
 pub(crate) use self::lost_commits::{
-    ROWS_SET_BACK, describe_lost_commits, describe_unexplained_gap,
+    LEDGER_BEHIND, ROWS_SET_BACK, advise_on_lost_commits, advise_on_unexplained_gap,
 };
 pub use self::not_ready::NotReady;
 pub(crate) use self::not_ready::PAST_LIMIT_TEXT;

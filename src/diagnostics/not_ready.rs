@@ -135,7 +135,8 @@ conditions! {
             remedy: "Wait until jetsink has stopped.",
         },
         /// A pipeline of a [directory](docs/guides/pipelines.md#when-a-pipeline-is-down-or-wrong)
-        /// has a wrong file, or has ended. The others go on.
+        /// has a wrong file, or has ended, while the others go on. Or a reload has stopped a
+        /// pipeline, and neither its new nor its old settings can start.
         Stopped = "stopped" {
             title: "The pipeline has stopped",
             part: Pipeline,
@@ -149,8 +150,8 @@ conditions! {
             part: Consumer,
             remedy: "Wait. The server redelivers the older messages after the ack wait.",
         },
-        /// The stream has lost messages that the durable had delivered, so the server skips new
-        /// ones.
+        /// The stream has lost messages that the durable had delivered, so the server would skip
+        /// new ones. The pipeline [holds](docs/guides/changes.md#holds).
         DurableAhead = "durable_ahead" {
             title: "The durable is ahead of its stream",
             part: Consumer,
@@ -163,6 +164,14 @@ conditions! {
             title: "The advisories cannot be read",
             part: DeadLetters,
             remedy: "Run jetsink dlq init, and grant what jetsink permissions prints.",
+        },
+        /// The pipeline [holds](docs/guides/changes.md#holds), because going on would lose or expose
+        /// data. The text names the repair.
+        Held = "held" {
+            title: "The pipeline holds its messages",
+            part: Pipeline,
+            remedy: "Make the repair that the text names. To go on without it, add its token to \
+                consumer.accept, and send SIGHUP.",
         },
     }
 }

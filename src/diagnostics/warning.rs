@@ -27,16 +27,6 @@ conditions! {
             remedy: "List the lost messages with jetsink dlq ls --reason message_lost, and set \
                 max_deliver = -1 on the durable.",
         },
-        /// The durable is, or recently was, [ahead of its
-        /// stream](docs/guides/troubleshooting.md#the-durable-is-ahead-of-its-stream). The skipped
-        /// messages are not stored.
-        NewMessagesSkipped = "new_messages_skipped" {
-            title: "The durable skipped new messages",
-            part: Consumer,
-            lifetime: Event,
-            remedy: "Create the durable again, with a start time before the stream lost its \
-                messages.",
-        },
         /// The stream removed messages before delivering them, perhaps while no daemon was running.
         /// With a filter, the text says that messages [may be
         /// lost](docs/internals/guarantees.md#alarms-of-loss).
@@ -91,14 +81,6 @@ conditions! {
             part: Sink,
             lifetime: Event,
             remedy: "Follow the remedy in the warning's text.",
-        },
-        /// A start or a reload has [lost something](docs/guides/changes.md) that the durable had
-        /// recorded. Values can be stored unmasked, unencrypted, as NULL or elsewhere.
-        PipelineChanged = "pipeline_changed" {
-            title: "The pipeline has lost a setting",
-            part: Pipeline,
-            lifetime: Event,
-            remedy: "If the change is a mistake, undo it, and check what was stored meanwhile.",
         },
         /// The last SIGHUP has applied settings of which `jetsink check` warns.
         ReloadWarned = "reload_warned" {
@@ -199,9 +181,8 @@ conditions! {
             remedy: "Check that the server responds, and that the NATS user has the permissions \
                 that jetsink permissions -c FILE prints.",
         },
-        /// The file of a running pipeline of a
-        /// [directory](docs/guides/pipelines.md#when-a-pipeline-is-down-or-wrong) was wrong at the
-        /// last SIGHUP.
+        /// The last [SIGHUP](docs/guides/production-host.md#a-changed-configuration) has found a file
+        /// that is wrong, or that would lose something. The pipeline runs as before.
         ReloadFailed = "reload_failed" {
             title: "The changed file is not valid",
             part: Pipeline,

@@ -34,7 +34,6 @@ mod stream_history;
 mod streams;
 
 pub use ack::NatsAcker;
-pub(crate) use advisories::mark::is_marked_for;
 pub use advisories::names::{
     advisory_durable, advisory_filter, advisory_stream, advisory_subjects,
 };
@@ -54,7 +53,7 @@ pub use dead_letters::stream::find_capturing_stream;
 pub use durable::bind::{BindPlan, BoundConsumer, bind};
 pub use durable::fields::in_words;
 pub(crate) use durable::fields::named_fields;
-pub(crate) use durable::metadata::MetadataError;
+pub(crate) use durable::metadata::{ConsumerNotes, MetadataError};
 pub use durable::plan::{ConsumerPlan, FieldPlan, Verdict};
 pub(crate) use durable::reconcile::Outcome;
 pub use durable::reconcile::{Applied, Reconciler};

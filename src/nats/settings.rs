@@ -42,7 +42,11 @@ pub struct ConsumerSettings {
     /// `wait`, jetsink reports that it is not ready, and continues when both exist again. With
     /// `exit`, jetsink exits.
     pub on_gone: OnGone,
-    /// The subject filters of the durable. An empty list counts as not set. The filters must not
+    /// The tokens of the harms that you accept, as a refusal or a hold prints them. Each permits
+    /// only its own loss, so it can stay in the file. See docs/guides/changes.md.
+    pub accept: Vec<String>,
+    /// The subject filters of the durable. An empty list counts as not set: a durable that jetsink
+    /// has created must then have no filter. The filters must not
     /// overlap or match `dead_letter.subject`. With `partitions`, leave out the subject token that
     /// holds the partition number.
     #[schemars(with = "Vec<SubjectPattern>")]
@@ -143,6 +147,7 @@ impl Default for ConsumerSettings {
             mode: BindMode::default(),
             apply: false,
             on_gone: OnGone::default(),
+            accept: Vec::new(),
             filter_subjects: Vec::new(),
             deliver_policy: None,
             start_sequence: None,

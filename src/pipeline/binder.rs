@@ -8,19 +8,19 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 use tracing::warn;
 
 use super::changes::RecordKeeper;
-use super::comparison::{Comparison, StartAudit};
+use super::comparison::Comparison;
 use super::observer::ConnectionObserver;
 use super::open_sink;
 use super::preflight::{self, wanted_ack_pending};
 use crate::config::Settings;
-use crate::delivery::{DeadLetterPublisher, Sink, SinkNotice};
-use crate::diagnostics::Warning;
+use crate::delivery::{DeadLetterPublisher, Sink};
 use crate::disposition::{Death, LeftBehind};
 use crate::jetstream::api::limit;
-use crate::jetstream::preflight::{DestinationHistory, may_drop_large_redeliveries};
+use crate::jetstream::preflight::may_drop_large_redeliveries;
 use crate::nats::{
     AdvisoryMemory, AdvisoryReader, AwaitedPublisher, BindPlan, BoundConsumer, Connection,
     ConsumerSettings, IsolatingSource, LetterEncryption, NatsAcker, NatsError, NatsPublisher,
@@ -30,7 +30,7 @@ use crate::nats::{
 use crate::runner::{Binding, Durable};
 use crate::sinks::DestinationCheck;
 use crate::stages::Gate;
-use crate::telemetry::{Health, Metrics, Role};
+use crate::telemetry::{Health, Metrics};
 
 /// How long the connection, and then the sink, can take to close. With the default of 25 s for
 /// `delivery.shutdown_timeout` the stop stays below the 30 s that Kubernetes gives.
@@ -67,8 +67,6 @@ pub(super) struct Binder<'a> {
     shared_polls: SharedPolls,
     /// `None` for a watcher, whose durable is an application's.
     record: Option<Arc<RecordKeeper>>,
-    /// `None` once it has run.
-    start_audit: Option<StartAudit>,
 }
 
 impl<'a> Binder<'a> {
@@ -96,7 +94,6 @@ impl<'a> Binder<'a> {
             own_pulls,
             shared_polls: SharedPolls::default(),
             record: None,
-            start_audit: None,
         }
     }
 
@@ -114,11 +111,9 @@ impl<'a> Binder<'a> {
         }
     }
 
-    pub(super) fn auditing(self, start_audit: Option<StartAudit>) -> Self {
-        Self {
-            start_audit,
-            ..self
-        }
+    /// Makes the first binding use this connection, if there is one.
+    pub(super) fn connected(self, connection: Option<Connection>) -> Self {
+        Self { connection, ..self }
     }
 
     pub(super) fn sink(&self) -> &dyn Sink {
@@ -167,16 +162,12 @@ impl<'a> Binder<'a> {
         let mut tasks = JoinSet::new();
         if !self.settings.consumer.watches() {
             Box::pin(self.comparison.at_bind(&bound, &*self.sink)).await;
-            if let Some(audit) = self.start_audit.take()
-                && let Some(detail) = audit(self.settings, &bound).await
-            {
-                self.comparison
-                    .report_notices(vec![SinkNotice::NeedsAttention { detail }]);
-            }
             tasks.spawn(self.comparison().follow_sink(Arc::clone(&self.sink)));
         }
         let publisher = Box::pin(self.publisher(&bound, &mut tasks)).await?;
-        self.keep_record(&bound, &mut tasks);
+        if let Some(record) = &self.record {
+            tasks.spawn(Box::pin(Arc::clone(record).keep_current(bound.clone())));
+        }
         let delivery = &self.settings.delivery;
         let watches = self.settings.consumer.watches();
         let durable = if watches {
@@ -211,9 +202,7 @@ impl<'a> Binder<'a> {
                 sink,
                 state,
             );
-            let advisories = advisories
-                .for_watcher(watches)
-                .marking(self.settings.sink.has_lasting_effects());
+            let advisories = advisories.for_watcher(watches);
             // Spawning copies a future several times, and a thread keeps the stack that it has used.
             tasks.spawn(Box::pin(advisories.run(delivery.watch_interval)));
         }
@@ -232,30 +221,20 @@ impl<'a> Binder<'a> {
         })
     }
 
-    /// Warns of what the pipeline loses of its durable's record, and then replaces that record.
-    fn keep_record(&self, bound: &BoundConsumer, tasks: &mut JoinSet<()>) {
-        let Some(record) = &self.record else {
-            return;
-        };
-        if !self.was_bound()
-            && let Some(finding) = record.compare_at_start(&bound.info)
-        {
-            self.comparison
-                .report(Warning::PipelineChanged, &finding.seen, &finding);
+    /// Records the pipeline, if it has stored its first message just before it ends.
+    pub(super) async fn finish_record(&self) {
+        if let Some((record, bound)) = self.record.as_ref().zip(self.last_bound.as_ref()) {
+            let update = Box::pin(record.update_if_due(bound));
+            let _left_to_next_run = timeout(CLOSE_TIMEOUT, update).await;
         }
-        tasks.spawn(Box::pin(Arc::clone(record).keep_current(bound.clone())));
     }
 
     async fn connect(&mut self) -> Result<Connection, NatsError> {
         if let Some(connection) = &self.connection {
             return Ok(connection.clone());
         }
-        let consumer = &self.settings.consumer;
-        let durable = advisory_durable(&consumer.stream, &consumer.durable);
-        let observer =
-            ConnectionObserver::shared(Arc::clone(self.metrics), self.health.clone(), durable);
-        let connection = Connection::open(&self.settings.connection, observer).await?;
-        let connection = connection.of_pipeline(self.health.activity(), &self.shared_polls);
+        let connection =
+            connect(self.settings, self.metrics, self.health, &self.shared_polls).await?;
         Ok(self.connection.insert(connection).clone())
     }
 
@@ -295,19 +274,11 @@ impl<'a> Binder<'a> {
     /// Binds the durable, and checks that nothing keeps the pipeline from running.
     async fn bind(&self, connection: &Connection) -> Result<BoundConsumer, NatsError> {
         let is_start = !self.was_bound();
-        let mut destination = if is_start {
+        let destination = if is_start {
             open_sink::check_destination(self.settings).await
         } else {
             DestinationCheck::default()
         };
-        // A guest runs a partition in place of its usual daemon, so an empty directory is expected
-        // although the durable has settled messages.
-        let assignment = self.health.assignment();
-        if let DestinationHistory::New { empty_directory } = &mut destination.past
-            && assignment.is_some_and(|assignment| assignment.role == Role::Guest)
-        {
-            *empty_directory = None;
-        }
         if is_start {
             Box::pin(preflight::check_before_binding(
                 connection,
@@ -341,6 +312,10 @@ impl<'a> Binder<'a> {
             &self.comparison,
         ))
         .await?;
+        if let Some(record) = self.record.as_ref().filter(|_| is_start) {
+            let checked = record.check_first_binding(&bound.info);
+            checked.map_err(|refusal| NatsError::Settings(refusal.on_one_line()))?;
+        }
         Ok(bound)
     }
 
@@ -377,6 +352,19 @@ impl<'a> Binder<'a> {
         tasks.spawn(Box::pin(Arc::clone(&publisher).watch()));
         Ok(publisher)
     }
+}
+
+/// Opens a connection that reports to the pipeline's metrics and health.
+pub(super) async fn connect(
+    settings: &Settings,
+    metrics: &Arc<Metrics>,
+    health: &Health,
+    shared_polls: &SharedPolls,
+) -> Result<Connection, NatsError> {
+    let durable = advisory_durable(&settings.consumer.stream, &settings.consumer.durable);
+    let observer = ConnectionObserver::shared(Arc::clone(metrics), health.clone(), durable);
+    let connection = Box::pin(Connection::open(&settings.connection, observer)).await?;
+    Ok(connection.of_pipeline(health.activity(), shared_polls))
 }
 
 /// What the runner has to know about the durable. `is_start`: the pipeline binds it for the first

@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
 use super::backfill::Backfill;
+use super::bind_failure::BindFailures;
 use super::binder::{Binder, NewBinding};
 use super::interest_watch::InterestWatch;
 use super::lost_interest::LostInterest;
@@ -19,10 +20,9 @@ use super::state::{PipelineError, State};
 use super::stream_watch::StreamWatch;
 use super::watcher;
 use crate::base::backoff::{Backoff, Rng};
-use crate::base::error::chain;
 use crate::config::Settings;
 use crate::delivery::SourceError;
-use crate::diagnostics::{NotReady, RemedyContext, Warning};
+use crate::diagnostics::{NotReady, RemedyContext};
 use crate::jetstream::api::limit;
 use crate::nats::{BoundConsumer, NatsError, OnGone};
 use crate::runner::{BackfillEnd, Ended, RunError, Runner};
@@ -43,16 +43,6 @@ const ENDED_BY_BINDING: [NotReady; 9] = [
     NotReady::DeadLetterUnavailable,
     NotReady::DeadLetterNotConfigured,
     NotReady::NoProgress,
-];
-
-/// The reasons that describe the durable. Without a binding, nothing else would end them.
-const ABOUT_THE_DURABLE: [NotReady; 6] = [
-    NotReady::ConsumerUnbound,
-    NotReady::ConsumerGone,
-    NotReady::NoQuorum,
-    NotReady::PullRefused,
-    NotReady::UndeliverableMessage,
-    NotReady::DurableAhead,
 ];
 
 /// How one binding of the durable ended, or why there was none.
@@ -85,7 +75,10 @@ pub(super) struct BindingLoop<'a> {
     pub(super) metrics: &'a Arc<Metrics>,
     pub(super) health: &'a Health,
     pub(super) state: &'a watch::Sender<State>,
+    /// Ends the loop, for a stop of the pipeline or for a hold.
     pub(super) stop: &'a CancellationToken,
+    /// Tells the two apart.
+    pub(super) pipeline_stop: &'a CancellationToken,
     pub(super) backfill: Option<&'a Backfill>,
 }
 
@@ -94,9 +87,11 @@ impl BindingLoop<'_> {
     /// help. Meanwhile the runner stores the messages in memory.
     pub(super) async fn run(mut self) -> Result<(), PipelineError> {
         let result = self.bind_repeatedly().await;
+        let given_back = self.runner.give_back_unwritten().await;
+        self.binder.finish_record().await;
         if let Some(backfill) = self.backfill {
-            let given_back = self.runner.give_back_beyond_range().await;
-            if let Some(end) = self.runner.backfill_end().filter(|_| result.is_ok()) {
+            let has_ended = result.is_ok() && !self.begins_hold();
+            if let Some(end) = self.runner.backfill_end().filter(|_| has_ended) {
                 backfill.note_end(end, given_back);
             }
             if self.runner.has_given_up() {
@@ -107,6 +102,10 @@ impl BindingLoop<'_> {
         }
         self.binder.disconnect().await;
         result
+    }
+
+    fn begins_hold(&self) -> bool {
+        self.stop.is_cancelled() && !self.pipeline_stop.is_cancelled()
     }
 
     async fn bind_repeatedly(&mut self) -> Result<(), PipelineError> {
@@ -341,9 +340,14 @@ impl BindingLoop<'_> {
         Ok(ended)
     }
 
+    fn failures(&self) -> BindFailures<'_> {
+        BindFailures::new(self.settings, self.metrics, self.health)
+    }
+
     /// Reports the end of a binding in the log and in readiness. Breaks if the pipeline must end.
     fn handle_end(&self, end: &BindingEnd) -> ControlFlow<Result<(), PipelineError>> {
         let fatal = match end {
+            BindingEnd::Stopped(_) if self.begins_hold() => return ControlFlow::Break(Ok(())),
             BindingEnd::Stopped(ended) => return ControlFlow::Break(report_stop(*ended)),
             BindingEnd::Ended(RunError::Bug(detail)) => {
                 error!(
@@ -353,7 +357,7 @@ impl BindingLoop<'_> {
                 Some(PipelineError::Internal)
             }
             BindingEnd::Ended(RunError::Ended(error)) => self.handle_source_error(error),
-            BindingEnd::NotBound(error) => self.handle_bind_error(error),
+            BindingEnd::NotBound(error) => self.failures().report(error, self.binder.was_bound()),
         };
         fatal.map_or(ControlFlow::Continue(()), |error| {
             ControlFlow::Break(Err(error))
@@ -365,7 +369,8 @@ impl BindingLoop<'_> {
         match error {
             // The next binding reads the advisories without the durable, and warns of its absence.
             SourceError::Gone { .. }
-                if self.settings.consumer.watches() && self.fatal_if_gone().is_none() =>
+                if self.settings.consumer.watches()
+                    && self.failures().fatal_if_gone().is_none() =>
             {
                 info!(%error, "jetsink checks the watched durable again");
             }
@@ -379,15 +384,17 @@ impl BindingLoop<'_> {
                     OnGone::Exit => "exits",
                 };
                 error!(
-                    error = format!("{error}{}", self.last_position()),
+                    error = format!("{error}{}", self.failures().last_position()),
                     "jetsink stops pulling, writes the messages that it already has to the sink, and then {next_action} (consumer.on_gone)"
                 );
-                let detail = format!("{error}{}", self.last_position());
-                self.report_durable(NotReady::ConsumerGone, &detail);
+                let detail = format!("{error}{}", self.failures().last_position());
+                self.failures()
+                    .report_durable(NotReady::ConsumerGone, &detail);
                 // The check of the dead-letter stream has ended with the binding. If rejected
                 // messages wait, the runner gives this reason again.
                 self.health.clear(NotReady::DeadLetterUnavailable);
                 return self
+                    .failures()
                     .fatal_if_gone()
                     .inspect(|_| self.health.note_fatal(detail));
             }
@@ -412,101 +419,6 @@ impl BindingLoop<'_> {
             }
         }
         None
-    }
-
-    /// Returns the error with which the pipeline must end, if it must.
-    fn handle_bind_error(&self, error: &NatsError) -> Option<PipelineError> {
-        let was_bound = self.binder.was_bound();
-        let text = self.describe_bind_error(error);
-        let is_missing = matches!(error, NatsError::Missing(_));
-        let fatal = match (is_missing, was_bound) {
-            (true, true) => self.fatal_if_gone(),
-            (true, false) => Some(PipelineError::Missing),
-            (false, _) => {
-                (error.is_configuration() && !was_bound).then_some(PipelineError::Configuration)
-            }
-        };
-        let next_action = if fatal.is_some() {
-            self.health.note_fatal(text.clone());
-            "exits"
-        } else {
-            "tries again"
-        };
-        if fatal.is_none() && matches!(error, NatsError::Connect(_)) {
-            // Readiness gives the warning, once.
-            info!(
-                error = text,
-                "jetsink cannot pull messages, and tries again"
-            );
-        } else {
-            error!(
-                error = text,
-                "jetsink cannot pull messages, and {next_action}"
-            );
-        }
-        // Readiness would log the same text again, right before the exit.
-        if fatal.is_some() && self.settings.logging.is_for_terminal() {
-            return fatal;
-        }
-        if is_missing {
-            let detail = format!("{text}{}", self.last_position());
-            self.report_durable(NotReady::ConsumerGone, &detail);
-        } else if matches!(error, NatsError::Connect(_)) {
-            self.health.not_ready(NotReady::Disconnected, text);
-        } else if matches!(error, NatsError::Api(_) | NatsError::Secret(_)) {
-            // This says nothing about the durable, so the earlier reasons may still be true.
-            self.health.not_ready(NotReady::ConsumerUnbound, text);
-        } else {
-            self.report_durable(NotReady::ConsumerUnbound, &text);
-        }
-        fatal
-    }
-
-    /// The usual advice for a durable needs a file, which a pipeline of flags lacks.
-    fn describe_bind_error(&self, error: &NatsError) -> String {
-        let location = &self.settings.location;
-        if let NatsError::Drift {
-            stream,
-            durable,
-            differences,
-        } = error
-            && location.flags.is_some()
-        {
-            return format!(
-                "durable {durable} of stream {stream} differs from the flags, and is left as it is:\n{}\n\
-                 Correct the flags, or name a new durable with --durable. To change the durable, {}",
-                differences.join("\n"),
-                location.command_with_file("consumer apply")
-            );
-        }
-        let has_vanished = matches!(error, NatsError::Missing(_)) && self.binder.was_bound();
-        match location.saving_advice().filter(|_| has_vanished) {
-            Some(saving) => format!("{}; {saving}", chain(error)),
-            None => chain(error),
-        }
-    }
-
-    /// Shows what the server says about the durable now, in place of the earlier causes.
-    fn report_durable(&self, reason: NotReady, detail: &str) {
-        self.health.not_ready(reason, detail);
-        for earlier in ABOUT_THE_DURABLE {
-            if earlier != reason {
-                self.health.clear(earlier);
-            }
-        }
-        self.health.end_warning(Warning::StreamUnseen);
-    }
-
-    /// The position of a durable that is gone: a new one can go on from there.
-    fn last_position(&self) -> String {
-        match self.metrics.consumer_ack_floor.value() {
-            0 => String::new(),
-            settled => format!("; all messages up to stream sequence {settled} were settled"),
-        }
-    }
-
-    fn fatal_if_gone(&self) -> Option<PipelineError> {
-        (self.settings.consumer.on_gone == OnGone::Exit).then_some(PipelineError::Missing)
     }
 }
 

@@ -1,31 +1,25 @@
 //! Compares stream, durable and sink, at each bind and while the pipeline runs. What does not fit
-//! becomes a lasting warning, and a line in the summary of a backfill. A backfill is a run that
-//! ends when a range of the stream is settled.
+//! begins a hold, or becomes a lasting warning and a line in the summary of a backfill.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
 
 use super::backfill::Backfill;
+use super::changes::RecordKeeper;
 use crate::base::activity::QuietSleep;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::config::Settings;
-use crate::delivery::{BoxFuture, Sink, SinkNotice};
-use crate::diagnostics::{Code, Finding, Level};
-use crate::diagnostics::{NotReady, Warning};
+use crate::delivery::{Sink, SinkNotice};
+use crate::diagnostics::{Code, Finding, Level, Warning};
 use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
-use crate::jetstream::preflight::{FetchResult, durable_ahead, new_destination, wrong_transform};
+use crate::jetstream::preflight::{new_destination, wrong_transform};
 use crate::nats::BoundConsumer;
 use crate::telemetry::{Health, Role};
 
 /// How often the sink is asked for its notices.
 const NOTICE_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Audits the destination before the first pull, and returns the text of a warning. The daemon
-/// supplies it, since audits belong to a higher layer.
-pub(crate) type StartAudit =
-    for<'a> fn(&'a Settings, &'a BoundConsumer) -> BoxFuture<'a, Option<String>>;
 
 /// The comparison of one pipeline, over all its bindings.
 #[derive(Debug)]
@@ -33,6 +27,11 @@ pub(super) struct Comparison {
     health: Health,
     partitions: Option<u32>,
     backfill: Option<Backfill>,
+    record: Arc<RecordKeeper>,
+    /// Stops the runner and closes the sink. The review of the next start then decides on the hold.
+    hold: CancellationToken,
+    /// The user has chosen another destination.
+    expects_new_destination: bool,
     /// A time before the sink was opened.
     began: Timestamp,
     /// The durable as it was read last. `None` before the first bind.
@@ -41,18 +40,24 @@ pub(super) struct Comparison {
 
 impl Comparison {
     /// Must be called before the sink is opened.
-    pub(super) fn new(health: Health, partitions: Option<u32>, backfill: Option<Backfill>) -> Self {
+    pub(super) fn new(
+        health: Health,
+        partitions: Option<u32>,
+        backfill: Option<Backfill>,
+        record: Arc<RecordKeeper>,
+        hold: CancellationToken,
+        expects_new_destination: bool,
+    ) -> Self {
         Self {
             health,
             partitions,
             backfill,
+            record,
+            hold,
+            expects_new_destination,
             began: SystemClock.now(),
             durable: Mutex::default(),
         }
-    }
-
-    pub(super) const fn is_backfill(&self) -> bool {
-        self.backfill.is_some()
     }
 
     /// Compares a durable that has just been bound, before anything is pulled.
@@ -93,25 +98,23 @@ impl Comparison {
         {
             self.report(Warning::PartitionsDiffer, &finding.seen, &finding);
         }
-        match connection.stream_behind(durable, stream).await {
-            FetchResult::Found(stream) => {
-                let finding = durable_ahead(&stream, durable);
-                let position = durable.delivered.stream_seq.to_string();
-                self.report(Warning::NewMessagesSkipped, &position, &finding);
-                self.health.not_ready(NotReady::DurableAhead, finding.seen);
-            }
-            FetchResult::Missing => self.health.clear(NotReady::DurableAhead),
-            FetchResult::Unseen(_) | FetchResult::NotAsked => {}
+        let is_ahead = connection
+            .stream_behind(durable, stream)
+            .await
+            .found()
+            .is_some();
+        if is_ahead && self.record.note_ahead(durable.delivered.stream_seq) {
+            self.hold.cancel();
         }
     }
 
     /// Reports a finding of the start that needs a lasting warning. Returns false for any other.
     pub(super) fn report_if_lasting(&self, finding: &Finding) -> bool {
-        if finding.code == Code::PartitionLeftOver {
+        let is_lasting = finding.code == Code::PartitionLeftOver;
+        if is_lasting {
             self.report(Warning::PartitionsDiffer, &finding.seen, finding);
         }
-        // `at_bind` finds and reports a durable that is ahead.
-        matches!(finding.code, Code::PartitionLeftOver | Code::DurableAhead)
+        is_lasting
     }
 
     /// Reports the notices of the sink until it is dropped.
@@ -128,6 +131,7 @@ impl Comparison {
     pub(super) fn report_notices(&self, notices: Vec<SinkNotice>) {
         for notice in notices {
             match notice {
+                SinkNotice::NewDestination { .. } if self.expects_new_destination => {}
                 SinkNotice::NewDestination { name } => {
                     let durable = self.durable.lock().clone();
                     let finding = durable.and_then(|durable| new_destination(&name, &durable));
@@ -148,6 +152,10 @@ impl Comparison {
                     );
                     self.raise(Warning::SinkSkipsMessages, &memory, &text);
                 }
+                SinkNotice::LostCommits { detail } => {
+                    self.raise(Warning::SinkNeedsAttention, &detail, &detail);
+                    self.hold.cancel();
+                }
                 SinkNotice::NeedsAttention { detail } => {
                     self.raise(Warning::SinkNeedsAttention, &detail, &detail);
                 }
@@ -155,7 +163,7 @@ impl Comparison {
         }
     }
 
-    pub(super) fn report(&self, warning: Warning, key: &str, finding: &Finding) {
+    fn report(&self, warning: Warning, key: &str, finding: &Finding) {
         if self.health.raise_finding(warning, key, finding) {
             self.note_in_summary(&finding.text());
         }

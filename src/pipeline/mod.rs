@@ -6,14 +6,14 @@
 //! | file | what it does |
 //! |---|---|
 //! | `mod.rs`, `state.rs` | `Pipeline`; its states and errors |
-//! | `task.rs`, `open_sink.rs` | the task of a running pipeline: opens the sink, runs the binding loop, closes the sink; discards the data keys of encryption each minute |
+//! | `task.rs`, `clearance.rs`, `open_sink.rs` | the task of a running pipeline: waits until nothing refuses or holds it, opens the sink, runs the binding loop, closes the sink; discards the data keys of encryption each minute |
 //! | `setup_problem.rs`, `table_advice.rs` | tell a wrong set-up of a database from an outage, and word its repair |
-//! | `binding_loop.rs` | runs the runner on one binding after another, and decides when the pipeline must end |
+//! | `binding_loop.rs`, `bind_failure.rs` | run the runner on one binding after another, and decide when the pipeline must end |
 //! | `binder.rs`, `preflight.rs`, `creation.rs` | connect, check the server, create and bind the durable, and make the runner's ports |
 //! | `backfill/` | finds the last message of a range, and reports progress |
 //! | `comparison.rs` | compares stream, durable and sink at each bind and afterwards, and turns the sink's notices into warnings |
-//! | `changes/` | compares the pipeline with the record in its durable, and keeps that record |
-//! | `gateway_loop.rs` | warns of an MQTT sink whose messages would return to the source stream |
+//! | `changes/` | finds what a start or a reload would lose, repeat or expose, and keeps the pipeline's record |
+//! | `loops.rs` | refuses a sink whose messages would return to the source stream |
 //! | `quiet.rs` | the slower pace of a pipeline that has nothing to do |
 //! | `watcher.rs` | warns of a watched durable that is absent, and of a filling account |
 //! | `lost_interest.rs` | warns of an interest stream whose durable was deleted, and creates that durable at a reload |
@@ -22,22 +22,23 @@
 //! | `stream_watch.rs`, `interest_watch.rs`, `observer.rs` | turn the state of the stream, its consumers and the events of the connection into metrics and readiness |
 
 mod backfill;
+mod bind_failure;
 mod binder;
 mod binding_loop;
 mod burst_memory;
 pub(crate) mod changes;
+mod clearance;
 mod comparison;
 mod creation;
 mod deletes;
-mod gateway_loop;
 mod interest_watch;
+mod loops;
 mod lost_interest;
 pub(crate) mod memory;
 mod observer;
 mod open_sink;
 mod preflight;
 mod quiet;
-pub(crate) mod restored;
 mod rule_watch;
 mod setup_problem;
 mod state;
@@ -56,14 +57,13 @@ use tracing::{debug, info};
 
 pub(crate) use self::backfill::{Backfill, Outcome, Report, StreamEnds, Until};
 use self::binder::CLOSE_TIMEOUT;
-use self::changes::RecordKeeper;
-use self::comparison::StartAudit;
+use self::changes::{LedgerAudit, RecordKeeper, Refusal};
 pub(crate) use self::creation::create_durable;
 use self::deletes::Deletes;
-pub(crate) use self::gateway_loop::review_gateway;
+pub(crate) use self::loops::review_loops;
 pub(crate) use self::open_sink::{OpenSinkError, check_sink, open_sink, sink_of};
 pub(crate) use self::preflight::{adapt_remedies, plan, wanted_ack_pending};
-pub(crate) use self::rule_watch::{filters_in_effect, newly_unprotected, reach, review_rules};
+pub(crate) use self::rule_watch::{filters_in_effect, reach, review_rules};
 pub use self::state::{PipelineError, State};
 pub(crate) use self::table_advice::proposal_advice;
 use self::task::Task;
@@ -108,6 +108,8 @@ pub enum SetupError {
 pub(crate) enum SuccessorError {
     #[error(transparent)]
     Unusable(#[from] SetupError),
+    #[error("{}", .0.on_one_line())]
+    Harmful(Refusal),
 }
 
 /// Moves the messages of one durable into one sink.
@@ -169,6 +171,7 @@ impl Pipeline {
         let record = Arc::new(RecordKeeper::new(
             &settings,
             Arc::clone(&gate),
+            Arc::clone(&metrics),
             health.clone(),
         ));
         let task = Task {
@@ -226,7 +229,7 @@ impl Pipeline {
 
     /// Makes the pipeline run this audit before its first pull. Call it before
     /// [`start`](Self::start).
-    pub(crate) fn audit_at_start(&mut self, audit: StartAudit) {
+    pub(crate) fn audit_at_start(&mut self, audit: LedgerAudit) {
         if let Some(task) = &mut self.task {
             task.start_audit = Some(audit);
         }
@@ -313,7 +316,9 @@ impl Pipeline {
     /// See [`SuccessorError`].
     pub(crate) fn check_successor(&self, new: &Settings) -> Result<(), SuccessorError> {
         check_offline(new)?;
-        Ok(())
+        self.record
+            .check_reload(new)
+            .map_err(SuccessorError::Harmful)
     }
 
     /// Replaces the stages, with their keys and JSON Schemas, and
@@ -324,7 +329,7 @@ impl Pipeline {
     /// The new checks cannot be used. Nothing has changed.
     pub(crate) fn reload(&self, settings: &Settings) -> Result<(), GateError> {
         self.gate.replace(settings.gate.clone())?;
-        self.record.note_reload(&settings.gate);
+        self.record.note_reload(settings);
         rule_watch::log_flaws(settings);
         log_encryption(&settings.gate.encryption);
         self.dead_letter_sequences

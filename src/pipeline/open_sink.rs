@@ -7,11 +7,13 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
-use tracing::warn;
+use tracing::{error, warn};
 
 use super::backfill::Backfill;
 use super::setup_problem::SetupProblem;
+use super::state::PipelineError;
 use crate::base::backoff::{Backoff, Rng};
+use crate::base::error::chain;
 use crate::config::Settings;
 use crate::delivery::Sink;
 use crate::diagnostics::NotReady;
@@ -47,11 +49,7 @@ pub(crate) async fn open_sink(
     stop: &CancellationToken,
     backfill: Option<&Backfill>,
 ) -> Result<Arc<dyn Sink>, OpenSinkError> {
-    let is_attended = backfill.is_some_and(Backfill::is_attended);
-    // Some sinks read a secret only when they write, so a failed attempt would not show it.
-    if is_attended && let Err(unset) = settings.require_secret_variables() {
-        return Err(OpenSinkError::Refused(unset.into()));
-    }
+    let mut sink_failures = SinkFailures::new(settings, health, backfill)?;
     let sink = sink_of(settings);
     let source = source_of(settings);
     let backoff = Backoff {
@@ -60,8 +58,6 @@ pub(crate) async fn open_sink(
     };
     let mut rng = Rng::random();
     let mut failures = 0u32;
-    let mut last_text = String::new();
-    let mut detail = String::new();
     loop {
         let failure = match attempt(&sink, &source, health, failures == 0).await {
             Ok(sink) => {
@@ -74,25 +70,7 @@ pub(crate) async fn open_sink(
             }
             Err(failure) => failure,
         };
-        let (reason, text) = match failure.error {
-            OpenError::Refused(error) => return Err(OpenSinkError::Refused(error)),
-            OpenError::Locked(text) => (NotReady::SinkLocked, text),
-            OpenError::Down(text) => {
-                health.clear(NotReady::SinkLocked);
-                (NotReady::SinkDown, text)
-            }
-        };
-        let problem = failure
-            .cause
-            .and_then(|cause| SetupProblem::of(&cause, settings));
-        if is_attended && let Some(SetupProblem { advice }) = problem {
-            return Err(OpenSinkError::Refused(advice.unwrap_or(text).into()));
-        }
-        if text != last_text {
-            detail = report(settings, &text, problem.as_ref(), backfill);
-            last_text = text;
-        }
-        health.not_ready_as_warned(reason, &detail);
+        let reason = sink_failures.report(failure)?;
         failures = failures.saturating_add(1);
         health.progress();
         let mut delay = backoff.delay(failures, &mut rng);
@@ -106,8 +84,77 @@ pub(crate) async fn open_sink(
     }
 }
 
+/// Reports the failures of a sink that is not open yet, each cause once.
+pub(super) struct SinkFailures<'a> {
+    settings: &'a Settings,
+    health: &'a Health,
+    backfill: Option<&'a Backfill>,
+    last_text: String,
+    detail: String,
+}
+
+impl<'a> SinkFailures<'a> {
+    /// # Errors
+    /// A person waits at a terminal, and a variable with a secret is not set. Some sinks read a secret
+    /// only when they write, so a failed attempt would not show it.
+    pub(super) fn new(
+        settings: &'a Settings,
+        health: &'a Health,
+        backfill: Option<&'a Backfill>,
+    ) -> Result<Self, OpenSinkError> {
+        if backfill.is_some_and(Backfill::is_attended)
+            && let Err(unset) = settings.require_secret_variables()
+        {
+            return Err(OpenSinkError::Refused(unset.into()));
+        }
+        Ok(Self {
+            settings,
+            health,
+            backfill,
+            last_text: String::new(),
+            detail: String::new(),
+        })
+    }
+
+    /// Returns the reason for which the pipeline is now not ready.
+    ///
+    /// # Errors
+    /// Only a person can remove the cause.
+    pub(super) fn report(&mut self, failure: OpenFailure) -> Result<NotReady, OpenSinkError> {
+        let (reason, text) = match failure.error {
+            OpenError::Refused(error) => return Err(OpenSinkError::Refused(error)),
+            OpenError::Locked(text) => (NotReady::SinkLocked, text),
+            OpenError::Down(text) => {
+                self.health.clear(NotReady::SinkLocked);
+                (NotReady::SinkDown, text)
+            }
+        };
+        let problem = failure
+            .cause
+            .and_then(|cause| SetupProblem::of(&cause, self.settings));
+        let is_attended = self.backfill.is_some_and(Backfill::is_attended);
+        if is_attended && let Some(SetupProblem { advice }) = problem {
+            return Err(OpenSinkError::Refused(advice.unwrap_or(text).into()));
+        }
+        if text != self.last_text {
+            self.detail = log_cause(self.settings, &text, problem.as_ref(), self.backfill);
+            self.last_text = text;
+        }
+        self.health.not_ready_as_warned(reason, &self.detail);
+        Ok(reason)
+    }
+}
+
+/// Reports a sink that cannot start, and returns the end of its pipeline.
+pub(super) fn report_refusal(health: &Health, error: &OpenSinkError) -> PipelineError {
+    let error = chain(error);
+    error!(error, "jetsink cannot start");
+    health.note_fatal(error);
+    PipelineError::Configuration
+}
+
 /// Logs a new cause, and returns its text for the status.
-fn report(
+fn log_cause(
     settings: &Settings,
     cause: &str,
     problem: Option<&SetupProblem>,
@@ -166,7 +213,7 @@ pub(super) async fn check_destination(settings: &Settings) -> DestinationCheck {
     check_sink(settings).await.destination
 }
 
-/// As [`check_destination`], and tells whether the database had no connection left.
+/// As [`check_destination`], with the cause of a failure.
 pub(crate) async fn check_sink(settings: &Settings) -> SinkCheck {
     let sink = sink_of(settings);
     sink.check_with_cause(&source_of(settings)).await

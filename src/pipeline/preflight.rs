@@ -7,16 +7,13 @@ use std::time::Duration;
 
 use tracing::{debug, error, info, warn};
 
-use super::changes::review_new_durable;
 use super::comparison::Comparison;
-use super::gateway_loop::review_gateway;
+use super::loops::review_loops;
 use super::open_sink::sink_of;
-use super::restored::repeated_by_new_durable;
 use crate::config::Settings;
 use crate::diagnostics::{Code, Finding, Level};
 use crate::jetstream::preflight::{
-    DestinationHistory, Facts, FetchResult, LeftOut, LetterPlan, Plan, assess_skips, inspect,
-    judge_left_out,
+    DestinationHistory, Facts, LeftOut, LetterPlan, Plan, assess_skips, inspect, judge_left_out,
 };
 use crate::nats::{
     AckPolicy, BindMode, BoundConsumer, Connection, FactsReader, NatsError, PublisherSettings,
@@ -180,10 +177,6 @@ pub(super) async fn check_before_binding(
     if !settings.consumer.may_create() {
         return Ok(());
     }
-    if let Some(finding) = repeated_by_new_durable(connection, settings, past).await {
-        fail_on_refusal(std::slice::from_ref(&finding))?;
-        warn!(code = finding.code.as_str(), "{}", finding.text());
-    }
     let plan = Plan {
         past: past.clone(),
         ..plan(settings)
@@ -205,13 +198,6 @@ pub(super) async fn check_before_binding(
         && needs_create_or_update().await
     {
         return Err(refusal);
-    }
-    let is_other_review = |code: &Code| *code == Code::GatewayLoop;
-    if facts.durable == FetchResult::Missing
-        && settings.location.reviewed.iter().all(is_other_review)
-    {
-        let review = Box::pin(review_new_durable(&reader, settings, facts.stream.found()));
-        review.await.iter().for_each(log);
     }
     Ok(())
 }
@@ -270,14 +256,15 @@ pub(super) async fn check_bound(
     let mut findings = inspect(&plan, &facts);
     adapt_remedies(&mut findings, settings, &facts);
     findings.extend(destination_findings);
-    if may_be_gateway && !settings.location.reviewed.contains(&Code::GatewayLoop) {
-        findings.extend(Box::pin(review_gateway(connection, settings)).await);
-    }
-    if let Some(copies) = copies {
-        let filters = super::filters_in_effect(settings, Some(&bound.info));
-        let can_end_loop = comparison.is_backfill() || settings.gate.transform.can_skip();
-        findings.extend(copies.assess(bound.stream.as_deref(), &filters, can_end_loop));
-    }
+    let source = (bound.stream.as_deref(), Some(&*bound.info));
+    let loops = review_loops(
+        connection,
+        settings,
+        source,
+        copies.as_ref(),
+        may_be_gateway,
+    );
+    findings.extend(Box::pin(loops).await);
     // Uses the stream as it was at the bind: somebody has perhaps created it again since then.
     let keeps_settled = bound
         .stream
@@ -375,12 +362,7 @@ fn log(finding: &Finding) {
             debug!(code, "{text}");
         }
         // As findings they are only for information, so that `check --connect` keeps its exit code.
-        Level::Info
-            if matches!(
-                finding.code,
-                Code::ForeignFiles | Code::ParameterType | Code::ReplicaIdentity
-            ) =>
-        {
+        Level::Info if matches!(finding.code, Code::ParameterType | Code::ReplicaIdentity) => {
             warn!(code, "{text}")
         }
         Level::Info => info!(code, "{text}"),

@@ -19,8 +19,7 @@ use crate::diagnostics::Warning;
 use crate::diagnostics::{Code, Finding, LEDGER_STEPS};
 use crate::jetstream::api::{ConsumerInfo, StreamInfo};
 use crate::stages::Gate;
-use crate::stages::encryption::EncryptionSettings;
-use crate::stages::transform::{TransformSettings, UNFILTERED_DELETE_WARNING};
+use crate::stages::transform::UNFILTERED_DELETE_WARNING;
 use crate::stages::watch::unmapped::FieldsWithoutColumn;
 use crate::stages::watch::{
     Flaw, FlawKind, Horizon, MatchKind, MismatchStake, ReachableSubjects, RuleMismatch,
@@ -67,78 +66,7 @@ pub(crate) fn review_rules(settings: &Settings, reach: &ReachableSubjects) -> Ve
         &settings.rule_context,
         reach,
     ));
-    let findings = flaws.into_iter().map(finding);
-    findings
-        .chain(unprotected_subjects(settings, reach))
-        .collect()
-}
-
-/// The subjects without a mask or encryption, if the configured filters add some to the durable.
-pub(crate) fn newly_unprotected(
-    settings: &Settings,
-    stream: Option<&StreamInfo>,
-    durable: &ConsumerInfo,
-) -> Vec<Finding> {
-    let consumer = &settings.consumer;
-    let filters = durable.config.filters().into_iter();
-    let filters: Vec<_> = filters
-        .map(|filter| without_partition(filter, consumer.partition))
-        .collect();
-    let config = stream.map(|stream| &stream.config);
-    let present = ReachableSubjects::new(config, &filters, consumer.partitions.count.is_some());
-    let planned = reach(settings, stream, None);
-    if planned
-        .outside(&present.patterns().iter().collect::<Vec<_>>())
-        .is_empty()
-    {
-        return Vec::new();
-    }
-    let known: Vec<_> = unprotected_subjects(settings, &present).collect();
-    unprotected_subjects(settings, &planned)
-        .filter(|finding| !known.contains(finding))
-        .collect()
-}
-
-fn unprotected_subjects(
-    settings: &Settings,
-    reach: &ReachableSubjects,
-) -> impl Iterator<Item = Finding> {
-    let unmasked = unmasked_subjects(&settings.gate.transform, reach);
-    let unencrypted = unencrypted_subjects(&settings.gate.encryption, reach);
-    unmasked.into_iter().chain(unencrypted)
-}
-
-/// Names the subjects that no encryption rule covers, not even an exemption.
-fn unencrypted_subjects(
-    encryption: &EncryptionSettings,
-    reach: &ReachableSubjects,
-) -> Option<Finding> {
-    let uncovered = reach.outside(&encryption.subjects().collect::<Vec<_>>());
-    let encrypts = encryption
-        .subjects_and_exemptions()
-        .any(|(_, is_exempt)| !is_exempt);
-    (encrypts && !uncovered.is_empty()).then(|| {
-        let text = format!(
-            "messages of {} can match no encryption rule, and are then stored unencrypted; to \
-             encrypt them too, add a last rule without a subject",
-            uncovered.join(", ")
-        );
-        Finding::info(Code::SubjectUnencrypted, text)
-    })
-}
-
-/// Names the subjects that no masking rule covers. They may have nothing to hide, so the finding is
-/// not a warning.
-fn unmasked_subjects(transform: &TransformSettings, reach: &ReachableSubjects) -> Option<Finding> {
-    let uncovered = reach.outside(&transform.unconditional_subjects().collect::<Vec<_>>());
-    (transform.hides_values() && !uncovered.is_empty()).then(|| {
-        let text = format!(
-            "messages of {} can match no transform rule, and are then stored unmasked; to mask \
-             them too, add a last rule without a subject and without when",
-            uncovered.join(", ")
-        );
-        Finding::info(Code::SubjectUnmasked, text)
-    })
+    flaws.into_iter().map(finding).collect()
 }
 
 /// Logs what is wrong with the rules at a start or a reload. [`RuleWatch`] reports their subjects.

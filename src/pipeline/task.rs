@@ -1,7 +1,7 @@
 //! The task of a running pipeline: opens the sink, runs the binding loop, and closes the sink.
 //!
-//! The sink and the runner last as long as the pipeline, since the sink has a lock and the runner
-//! has messages that are not stored. The connection and the binding can end earlier.
+//! The sink and the runner outlast connections and bindings, since the sink has a lock and the runner
+//! has messages that are not stored. A hold ends them as a stop does, and the pipeline starts afresh.
 
 use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
@@ -10,27 +10,29 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
-use tracing::{error, info, warn};
+use tracing::{info, warn};
 
 use super::backfill::Backfill;
 use super::binder::{Binder, CLOSE_TIMEOUT};
 use super::binding_loop::BindingLoop;
-use super::changes::RecordKeeper;
-use super::comparison::{Comparison, StartAudit};
+use super::changes::{LedgerAudit, RecordKeeper};
+use super::clearance::{Clearance, Cleared};
+use super::comparison::Comparison;
 use super::deletes::Deletes;
 use super::lost_interest::LostInterest;
-use super::open_sink::{OpenSinkError, open_sink};
+use super::open_sink::{OpenSinkError, open_sink, report_refusal};
 use super::quiet;
 use super::rule_watch::{RuleWatch, new_field_advice};
 use super::state::{PipelineError, State};
 use crate::base::backoff::Rng;
 use crate::base::clock::SystemClock;
-use crate::base::error::chain;
 use crate::base::value::duration;
 use crate::config::Settings;
 use crate::delivery::Sink;
+use crate::diagnostics::NotReady;
 use crate::nats::{OwnPulls, SharedPolls};
 use crate::runner::{Ports, Runner, Turns};
 use crate::sinks::refresh_state_times;
@@ -51,7 +53,7 @@ pub(super) struct Task {
     /// The count of this pipeline's open pulls, which tells them from those of other daemons.
     pub(super) own_pulls: OwnPulls,
     pub(super) shared_polls: SharedPolls,
-    pub(super) start_audit: Option<StartAudit>,
+    pub(super) start_audit: Option<LedgerAudit>,
     pub(super) dead_letter_sequences: watch::Receiver<Vec<u64>>,
     /// Changes at each successful reload.
     pub(super) reloads: watch::Receiver<()>,
@@ -76,128 +78,10 @@ impl Task {
     }
 
     /// Responds to pings in the same task as the runner, so that none succeeds while it hangs.
-    async fn respond_while_running(self: Box<Self>) -> Result<(), PipelineError> {
-        let Self {
-            settings,
-            gate,
-            record,
-            metrics,
-            health,
-            spans,
-            turns,
-            own_pulls,
-            shared_polls,
-            start_audit,
-            dead_letter_sequences,
-            reloads,
-            state,
-            stop,
-            mut pings,
-            backfill,
-        } = *self;
-        health.note_watcher(settings.consumer.watches());
-        health.note_redrive_advice(settings.redrive_advice());
-        let partitions = settings.consumer.partitions.count;
-        // Warns if stream, durable and sink contradict each other.
-        let comparison = Arc::new(Comparison::new(
-            health.clone(),
-            partitions,
-            backfill.clone(),
-        ));
-        let backfill = backfill.as_ref();
-        // Dropping the set ends its tasks.
-        let mut timers = tokio::task::JoinSet::new();
-        timers.spawn(expire_data_keys(Arc::clone(&gate)));
-        let rule_watch = Arc::new(RuleWatch::new(
-            Arc::clone(&gate),
-            health.clone(),
-            Arc::clone(&metrics),
-            Deletes::of(&settings),
-            new_field_advice(&settings),
-        ));
-        if !settings.consumer.watches() {
-            timers.spawn(Arc::clone(&rule_watch).follow(backfill.is_some()));
-        }
-        let mut running = Box::pin(async {
-            let opening = stop.run_until_cancelled(open_sink(&settings, &health, &stop, backfill));
-            let sink = match opening.await.unwrap_or(Err(OpenSinkError::Stopped)) {
-                Ok(sink) => sink,
-                Err(OpenSinkError::Stopped) => return Ok(()),
-                Err(OpenSinkError::Refused(error)) => {
-                    error!(error = chain(&*error), "jetsink cannot start");
-                    health.note_fatal(chain(&*error));
-                    return Err(PipelineError::Configuration);
-                }
-            };
-            if let Some(directory) = settings.sink.output_directory() {
-                refresh_state_times(directory.to_owned()).await;
-                timers.spawn(refresh_state_daily(directory.to_owned()));
-            }
-            if backfill.is_none()
-                && let Some(pace) = quiet::pace(&settings, &*sink)
-            {
-                health.activity().allow_quiet(pace);
-            }
-            if backfill.is_none() {
-                mention_small_files(&settings);
-            }
-            let ports = Ports {
-                gate: Arc::<Gate>::clone(&gate),
-                sink: Arc::clone(&sink),
-                clock: Arc::new(SystemClock),
-                spans,
-            };
-            let telemetry = (Arc::clone(&metrics), health.clone());
-            let seed = Rng::random().next_u64();
-            let mut delivery = settings.delivery.clone();
-            delivery.idle_probe &= !settings.consumer.watches();
-            let mut runner = Runner::new(ports, delivery, telemetry, seed);
-            runner.follow_dead_letter_sequences(dead_letter_sequences);
-            if let Some(turns) = turns {
-                runner.take_turns(turns);
-            }
-            let binding_loop = BindingLoop {
-                runner,
-                binder: Binder::new(
-                    &settings,
-                    &gate,
-                    Arc::clone(&sink),
-                    &metrics,
-                    &health,
-                    Arc::clone(&comparison),
-                    own_pulls,
-                )
-                .sharing(shared_polls)
-                .recording(record)
-                .auditing(start_audit),
-                lost_interest: LostInterest::new(&settings, &health),
-                reloads,
-                settings: &settings,
-                metrics: &metrics,
-                health: &health,
-                state: &state,
-                stop: &stop,
-                backfill,
-            };
-            let result = Box::pin(binding_loop.run()).await;
-            comparison.report_notices(sink.take_notices());
-            rule_watch.finish(backfill, settings.logging.format);
-            // A backfill has a summary of its own.
-            if result.is_ok() && backfill.is_none() {
-                log_totals(&metrics);
-            }
-            match backfill.filter(|backfill| backfill.is_settled()) {
-                // No later start finishes the work of this sink, so it gets more time.
-                Some(backfill) => {
-                    let limit = settings.delivery.shutdown_timeout.max(CLOSE_TIMEOUT);
-                    if close(&*sink, limit).await {
-                        backfill.note_complete();
-                    }
-                }
-                None => _ = close(&*sink, CLOSE_TIMEOUT).await,
-            }
-            result
-        });
+    async fn respond_while_running(mut self: Box<Self>) -> Result<(), PipelineError> {
+        let (_, no_pings) = mpsc::channel(1);
+        let mut pings = std::mem::replace(&mut self.pings, no_pings);
+        let mut running = Box::pin(self.run_between_holds());
         loop {
             tokio::select! {
                 biased;
@@ -207,6 +91,159 @@ impl Task {
                 result = &mut running => return result,
             }
         }
+    }
+
+    async fn run_between_holds(&self) -> Result<(), PipelineError> {
+        let (settings, health) = (&self.settings, &self.health);
+        health.note_watcher(settings.consumer.watches());
+        health.note_redrive_advice(settings.redrive_advice());
+        // Dropping the set ends its tasks.
+        let mut timers = JoinSet::new();
+        timers.spawn(expire_data_keys(Arc::clone(&self.gate)));
+        let rule_watch = Arc::new(RuleWatch::new(
+            Arc::clone(&self.gate),
+            health.clone(),
+            Arc::clone(&self.metrics),
+            Deletes::of(settings),
+            new_field_advice(settings),
+        ));
+        if !settings.consumer.watches() {
+            timers.spawn(Arc::clone(&rule_watch).follow(self.backfill.is_some()));
+        }
+        let mut clearance = Clearance {
+            settings,
+            record: &self.record,
+            metrics: &self.metrics,
+            health,
+            shared_polls: &self.shared_polls,
+            audit: self.start_audit,
+            backfill: self.backfill.as_ref(),
+            has_run: false,
+        };
+        let mut reloads = self.reloads.clone();
+        loop {
+            let obtaining = Box::pin(clearance.obtain(&mut reloads));
+            let Some(cleared) = self.stop.run_until_cancelled(obtaining).await else {
+                return Ok(());
+            };
+            let hold = self.stop.child_token();
+            let result = Box::pin(self.run_sink(cleared?, &hold, &rule_watch)).await;
+            if result.is_err() || self.stop.is_cancelled() || !hold.is_cancelled() {
+                return result;
+            }
+            clearance.has_run = true;
+            self.metrics.clear_activity();
+            health.reset(Some(NotReady::Starting));
+        }
+    }
+
+    /// Opens the sink, moves messages until `hold` is cancelled or the pipeline ends, and closes the sink.
+    async fn run_sink(
+        &self,
+        cleared: Cleared,
+        hold: &CancellationToken,
+        rule_watch: &RuleWatch,
+    ) -> Result<(), PipelineError> {
+        let (settings, health, stop) = (&self.settings, &self.health, &self.stop);
+        let backfill = self.backfill.as_ref();
+        let comparison = Arc::new(Comparison::new(
+            health.clone(),
+            settings.consumer.partitions.count,
+            self.backfill.clone(),
+            Arc::clone(&self.record),
+            hold.clone(),
+            cleared.expects_new_destination,
+        ));
+        let opening = stop.run_until_cancelled(open_sink(settings, health, stop, backfill));
+        let sink = match opening.await.unwrap_or(Err(OpenSinkError::Stopped)) {
+            Ok(sink) => sink,
+            Err(OpenSinkError::Stopped) => return Ok(()),
+            Err(error @ OpenSinkError::Refused(_)) => return Err(report_refusal(health, &error)),
+        };
+        let mut timers = JoinSet::new();
+        if let Some(directory) = settings.sink.output_directory() {
+            refresh_state_times(directory.to_owned()).await;
+            timers.spawn(refresh_state_daily(directory.to_owned()));
+        }
+        if backfill.is_none() {
+            if let Some(pace) = quiet::pace(settings, &*sink) {
+                health.activity().allow_quiet(pace);
+            }
+            mention_small_files(settings);
+        }
+        let binder = Binder::new(
+            settings,
+            &self.gate,
+            Arc::clone(&sink),
+            &self.metrics,
+            health,
+            Arc::clone(&comparison),
+            self.own_pulls.clone(),
+        );
+        let binding_loop = BindingLoop {
+            runner: self.runner(&sink, hold),
+            binder: binder
+                .sharing(self.shared_polls.clone())
+                .recording(Arc::clone(&self.record))
+                .connected(cleared.connection),
+            lost_interest: LostInterest::new(settings, health),
+            reloads: self.reloads.clone(),
+            settings,
+            metrics: &self.metrics,
+            health,
+            state: &self.state,
+            stop: hold,
+            pipeline_stop: stop,
+            backfill,
+        };
+        let result = Box::pin(binding_loop.run()).await;
+        comparison.report_notices(sink.take_notices());
+        if stop.is_cancelled() || !hold.is_cancelled() {
+            rule_watch.finish(backfill, settings.logging.format);
+            // A backfill has a summary of its own.
+            if result.is_ok() && backfill.is_none() {
+                log_totals(&self.metrics);
+            }
+        }
+        match backfill.filter(|backfill| backfill.is_settled()) {
+            // No later start finishes the work of this sink, so it gets more time.
+            Some(backfill) => {
+                let limit = settings.delivery.shutdown_timeout.max(CLOSE_TIMEOUT);
+                if close(&*sink, limit).await {
+                    backfill.note_complete();
+                }
+            }
+            None => _ = close(&*sink, CLOSE_TIMEOUT).await,
+        }
+        result
+    }
+
+    /// A runner that begins a `hold` at a message which no rule protects.
+    fn runner(&self, sink: &Arc<dyn Sink>, hold: &CancellationToken) -> Runner {
+        let ports = Ports {
+            gate: Arc::<Gate>::clone(&self.gate),
+            sink: Arc::clone(sink),
+            clock: Arc::new(SystemClock),
+            spans: self.spans.clone(),
+        };
+        let telemetry = (Arc::clone(&self.metrics), self.health.clone());
+        let seed = Rng::random().next_u64();
+        let mut delivery = self.settings.delivery.clone();
+        delivery.idle_probe &= !self.settings.consumer.watches();
+        let mut runner = Runner::new(ports, delivery, telemetry, seed);
+        runner.follow_dead_letter_sequences(self.dead_letter_sequences.clone());
+        if let Some(turns) = &self.turns {
+            runner.take_turns(turns.clone());
+        }
+        if !self.settings.consumer.watches() {
+            let (record, hold) = (Arc::clone(&self.record), hold.clone());
+            runner.bar(Box::new(move |deliveries| {
+                record
+                    .find_unprotected(deliveries)
+                    .inspect(|_| hold.cancel())
+            }));
+        }
+        runner
     }
 }
 

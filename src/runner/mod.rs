@@ -45,6 +45,7 @@
 //! | `replay/` | runs the same checks and rounds for `--through-pipeline` and `audit --repair`, and gives up where the loop would wait |
 
 mod backfill;
+mod barrier;
 mod batch_log;
 mod binding;
 mod context;

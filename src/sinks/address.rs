@@ -1,11 +1,13 @@
 //! What a changed set-up means for each sink. The matches name every sink, so that a new sink
 //! cannot be added without an answer.
 
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 #[cfg(feature = "_url")]
 use super::kit::url::UrlSettings;
 use super::{Address, SinkTable, SinkType};
+use crate::base::value::Url;
 
 impl SinkTable {
     /// Whether another durable would repeat effects that cannot be taken back, such as requests.
@@ -77,6 +79,93 @@ impl SinkTable {
             .then(|| self.exec.directory_of_arguments())?
     }
 
+    /// The names of the variables that a command gets from jetsink's environment.
+    pub(crate) fn passed_variables(&self) -> &[String] {
+        if self.is(SinkType::exec) {
+            return self.exec.passed_variables();
+        }
+        &[]
+    }
+
+    /// The address of a ledger, or of a destination that has one record for each key. It must never be
+    /// shown.
+    pub(crate) fn keyed_address(&self) -> Option<String> {
+        let sink = self.chosen();
+        let ledger = sink.table_outline().and_then(|outline| outline.ledger);
+        // A URL or a retained topic has a last value too, but cannot be seen to vanish.
+        let has_log = self.url().is_none() && !self.is(SinkType::exec);
+        let is_keyed = sink.record_key().is_some() || (has_log && sink.last_write_wins().is_some());
+        let address = self.secret_route().or_else(|| self.secret_address())?;
+        (is_keyed || ledger.is_some()).then(|| address + &ledger.unwrap_or_default())
+    }
+
+    /// What the addresses of all ledgers that jetsink proposes for one table have in common. Their names
+    /// differ in a last part, the checksum of their subjects.
+    pub(crate) fn address_of_ledgers(&self) -> Option<String> {
+        let ledger = self.chosen().table_outline()?.ledger?;
+        let (_, checksum) = ledger.rsplit_once('_')?;
+        let is_checksum = checksum.len() == 8 && u32::from_str_radix(checksum, 16).is_ok();
+        let address = self.secret_address().filter(|_| is_checksum)?;
+        Some(address.trim_end_matches(checksum).to_owned())
+    }
+
+    /// The name of the host in the sink's URL. `None` for an IP address and for `localhost`, which say
+    /// where the daemon runs.
+    pub(crate) fn host_name(&self) -> Option<String> {
+        let url = url::Url::parse(self.url()?.expose()).ok()?;
+        let host = url.host_str()?.to_ascii_lowercase();
+        let is_address = host.starts_with('[') || host.parse::<IpAddr>().is_ok();
+        (!is_address && host != "localhost").then_some(host)
+    }
+
+    /// The sink's URL without its login and the options of a driver. It must never be shown.
+    pub(crate) fn secret_url(&self) -> Option<String> {
+        #[cfg(feature = "http")]
+        if self.is(SinkType::http) {
+            return self.secret_address();
+        }
+        Some(identity(&self.url()?))
+    }
+
+    /// The [address](Self::secret_address) without the host and the port of the sink's URL.
+    pub(crate) fn secret_route(&self) -> Option<String> {
+        let url = self.url()?;
+        let parsed = url::Url::parse(url.expose()).ok()?;
+        Some(
+            self.secret_address()?
+                .replace(&identity(&url), parsed.path()),
+        )
+    }
+
+    /// `None` also if the URL cannot be read.
+    fn url(&self) -> Option<Url> {
+        let url = match self.kind {
+            SinkType::exec | SinkType::file | SinkType::files => None,
+            SinkType::nats | SinkType::stdout => None,
+            #[cfg(feature = "iceberg")]
+            SinkType::iceberg => None,
+            #[cfg(feature = "kafka")]
+            SinkType::kafka => None,
+            #[cfg(feature = "sqlite")]
+            SinkType::sqlite => None,
+            #[cfg(feature = "clickhouse")]
+            SinkType::clickhouse => self.clickhouse.current_url().ok(),
+            #[cfg(feature = "elasticsearch")]
+            SinkType::elasticsearch => self.elasticsearch.current_url().ok(),
+            #[cfg(feature = "http")]
+            SinkType::http => self.http.current_url().ok(),
+            #[cfg(feature = "mqtt")]
+            SinkType::mqtt => self.mqtt.current_url().ok(),
+            #[cfg(feature = "mysql")]
+            SinkType::mysql => self.mysql.current_url().ok(),
+            #[cfg(feature = "object_store")]
+            SinkType::object_store => self.object_store.current_url().ok(),
+            #[cfg(feature = "postgres")]
+            SinkType::postgres => self.postgres.current_url().ok(),
+        };
+        url.filter(|url: &Url| !url.is_not_set())
+    }
+
     /// A text that is equal for two spellings of one destination, whatever their login. It has the
     /// path and the query of a webhook, so it must never be shown. `None` if the URL cannot be read.
     pub(crate) fn secret_address(&self) -> Option<String> {
@@ -146,9 +235,12 @@ fn absolute(path: &Path) -> Option<String> {
 /// The URL of a sink, normalized as for the name of a derived durable.
 #[cfg(feature = "_url")]
 pub(super) fn location(settings: &impl UrlSettings) -> Option<String> {
-    let url = settings.current_url().ok()?;
-    Some(match Address::new(url.expose(), "").resolve() {
+    Some(identity(&settings.current_url().ok()?))
+}
+
+fn identity(url: &Url) -> String {
+    match Address::new(url.expose(), "").resolve() {
         Ok((_, destination)) => destination.identity().to_owned(),
         Err(_) => url.to_string(),
-    })
+    }
 }

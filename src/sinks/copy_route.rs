@@ -19,62 +19,67 @@ pub struct CopyRoute {
 }
 
 impl CopyRoute {
-    /// `filters` are those of the durable. `can_end_loop`: the pipeline need not copy every message
-    /// that its durable delivers, because it is a backfill or has `keep`.
-    pub(crate) fn assess(
+    /// A warning if the target does not capture all copies. `filters` are those of the durable.
+    pub(crate) fn uncaptured(
         &self,
         source: Option<&StreamInfo>,
         filters: &[String],
-        can_end_loop: bool,
-    ) -> Vec<Finding> {
+    ) -> Option<Finding> {
+        let target = &self.target.config;
+        let lists = self.copies(source, filters);
+        // Each copy matches both lists, so patterns that cover one list cover all copies.
+        if lists.iter().any(|copies| covers(&target.subjects, copies)) {
+            return None;
+        }
+        let [of_stream, of_filters] = lists;
+        let copies = if filters.is_empty() {
+            of_stream
+        } else {
+            of_filters
+        };
+        let copies: Vec<_> = copies.iter().map(SubjectPattern::as_str).collect();
+        let seen = format!(
+            "stream {} does not capture all subjects of {}",
+            target.name,
+            copies.join(", ")
+        );
+        let remedy = "if copies can get the missing subjects, add them to the stream; otherwise those messages become dead letters";
+        Some(Finding::warning(Code::SinkStream, seen, remedy))
+    }
+
+    /// Describes the loop, if the durable can read the copies again.
+    pub(crate) fn feedback(
+        &self,
+        source: Option<&StreamInfo>,
+        filters: &[String],
+    ) -> Option<String> {
+        let target = &self.target.config;
+        let is_source = source.is_some_and(|source| {
+            source.config.name == target.name && source.created == self.target.created
+        });
+        let servers = self.shared_servers.as_ref().filter(|_| is_source)?;
+        let [_, copies] = self.copies(source, filters);
+        let reads_copies = filters.is_empty()
+            || parsed(filters).any(|filter| copies.iter().any(|copy| copy.overlaps(&filter)));
+        // A subject transform can give a copy any subject.
+        (reads_copies || !target.transforms().is_empty()).then(|| {
+            format!(
+                "the nats sink copies stream {} at {servers} into itself, and would copy the copies again",
+                target.name
+            )
+        })
+    }
+
+    /// The subjects of the copies of the stream's subjects, and those of the copies of the filters.
+    fn copies(&self, source: Option<&StreamInfo>, filters: &[String]) -> [Vec<SubjectPattern>; 2] {
         // Mirrors, sources and subject transforms bring other subjects than those of the stream.
         let own_subjects = source.map(|source| &source.config).filter(|config| {
             config.mirror.is_none() && config.sources.is_empty() && config.transforms().is_empty()
         });
-        let of_stream = self.copies_of(own_subjects.map_or(&[], |config| &config.subjects));
-        let of_filters = self.copies_of(filters);
-        // Each copy matches both lists, so patterns that cover one list cover all copies.
-        let cover_copies =
-            |patterns: &[String]| covers(patterns, &of_stream) || covers(patterns, &of_filters);
-        let copies = if filters.is_empty() {
-            &of_stream
-        } else {
-            &of_filters
-        };
-
-        let target = &self.target.config;
-        let name = &target.name;
-        let mut findings = Vec::new();
-        let is_captured = cover_copies(&target.subjects);
-        if !is_captured {
-            let copies: Vec<_> = copies.iter().map(SubjectPattern::as_str).collect();
-            let seen = format!(
-                "stream {name} does not capture all subjects of {}",
-                copies.join(", ")
-            );
-            let remedy = "if copies can get the missing subjects, add them to the stream; otherwise those messages become dead letters";
-            findings.push(Finding::warning(Code::SinkStream, seen, remedy));
-        }
-
-        let is_source = source.is_some_and(|source| {
-            source.config.name == *name && source.created == self.target.created
-        });
-        let Some(servers) = self.shared_servers.as_ref().filter(|_| is_source) else {
-            return findings;
-        };
-        let seen = format!("the nats sink copies stream {name} at {servers} into itself");
-        let remedy = "name another server in sink.nats.servers, or exclude the subjects of the \
-                      copies with consumer.filter_subjects; otherwise jetsink copies them again";
-        let keeps_subjects = target.transforms().is_empty();
-        let reads_all = filters.is_empty() || (keeps_subjects && cover_copies(filters));
-        let reads_some =
-            parsed(filters).any(|filter| copies.iter().any(|copy| copy.overlaps(&filter)));
-        if is_captured && reads_all && !can_end_loop {
-            findings.push(Finding::refusal(Code::SinkStream, seen, remedy));
-        } else if reads_all || reads_some || !keeps_subjects {
-            findings.push(Finding::warning(Code::SinkStream, seen, remedy));
-        }
-        findings
+        [
+            self.copies_of(own_subjects.map_or(&[], |config| &config.subjects)),
+            self.copies_of(filters),
+        ]
     }
 
     /// The subjects of the copies of these subjects. An empty list stands for all subjects.
@@ -105,21 +110,18 @@ fn covers(patterns: &[String], copies: &[SubjectPattern]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::diagnostics::Level::{Refusal, Warning};
 
     #[test]
-    fn only_a_certain_loop_is_refused() {
+    fn a_loop_needs_the_same_server_and_a_durable_that_reads_the_copies() {
         let mut stream = StreamInfo::default();
         stream.config.subjects = vec!["in.>".into(), "out.>".into()];
-        // The prefix, the filter, whether the server is the same, and whether the loop can end.
-        for (prefix, filter, is_same_server, can_end, expected) in [
-            ("", None, true, false, Some(Refusal)),
-            ("", Some("in.a"), true, false, Some(Refusal)),
-            ("out.", None, true, false, Some(Refusal)),
-            ("", None, true, true, Some(Warning)),
-            ("out.", Some("in.>"), true, false, None),
-            ("", None, false, false, None),
-            ("other.", None, false, false, Some(Warning)),
+        for (prefix, filter, is_same_server, is_loop, is_captured) in [
+            ("", None, true, true, true),
+            ("", Some("in.a"), true, true, true),
+            ("out.", None, true, true, true),
+            ("out.", Some("in.>"), true, false, true),
+            ("", None, false, false, true),
+            ("other.", None, false, false, false),
         ] {
             let route = CopyRoute {
                 target: Box::new(stream.clone()),
@@ -128,12 +130,11 @@ mod tests {
                 shared_servers: is_same_server.then(|| "nats://a".into()),
             };
             let filters = Vec::from_iter(filter.map(str::to_owned));
-            let findings = route.assess(Some(&stream), &filters, can_end);
-            assert_eq!(
-                findings.iter().map(|finding| finding.level).max(),
-                expected,
-                "{prefix} {filter:?}"
+            let found = (
+                route.feedback(Some(&stream), &filters).is_some(),
+                route.uncaptured(Some(&stream), &filters).is_none(),
             );
+            assert_eq!(found, (is_loop, is_captured), "{prefix} {filter:?}");
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use tokio::task::spawn_blocking;
 
-use super::kit::disk::owner_of_collected;
+use super::kit::disk::{is_unused, owner_of_collected};
 use super::{SinkTable, SinkType};
 use crate::base::clock::Timestamp;
 use crate::message::envelope::SourceNames;
@@ -29,6 +29,12 @@ pub(crate) enum UnrecognizedContents {
         expect(dead_code, reason = "only that sink finds any")
     )]
     ForeignFiles { example: String },
+    /// Objects of this stream in another format, whose messages the sink would skip.
+    #[cfg_attr(
+        not(feature = "object_store"),
+        expect(dead_code, reason = "only that sink finds any")
+    )]
+    OtherFormat { example: String },
 }
 
 impl SinkTable {
@@ -44,6 +50,31 @@ impl SinkTable {
         ];
         let (_, directory) = directories.into_iter().find(|(kind, _)| self.is(*kind))?;
         Some(directory)
+    }
+
+    /// The directory or the database file, if the sink writes to a disk of this machine.
+    pub(crate) fn local_path(&self) -> Option<&Path> {
+        #[cfg(feature = "sqlite")]
+        if self.is(SinkType::sqlite) {
+            return Some(&self.sqlite.path);
+        }
+        #[cfg(feature = "iceberg")]
+        if self.is(SinkType::iceberg) {
+            return self.iceberg.catalog_file();
+        }
+        self.output_directory()
+    }
+
+    /// Whether nothing was ever written at the local path.
+    pub(crate) fn is_unused_path(&self) -> bool {
+        match self.output_directory() {
+            Some(directory) => is_unused(directory),
+            None => self.local_path().is_some_and(|file| !file.exists()),
+        }
+    }
+
+    pub(crate) fn is_bucket(&self) -> bool {
+        self.bucket_address().is_some()
     }
 
     /// Whether both sinks write their objects below one URL of one store.

@@ -19,6 +19,8 @@ pub struct TableOutline {
     pub(crate) supports_rows: bool,
     /// Whether the sink can take the setting `ledger`.
     pub(crate) supports_ledger: bool,
+    /// The setting `ledger`.
+    pub(crate) ledger: Option<String>,
     /// The setting `follow_source`.
     pub(crate) follows_source: bool,
     /// Whether `delete_when` is set.

@@ -370,6 +370,10 @@ pub struct DestinationCheck {
     /// The destination is an MQTT broker that was reached with version 3.1.1, as the gateway of
     /// nats-server is.
     pub may_be_gateway: bool,
+    /// The destination keeps the records of a key side by side, as a topic without compaction does.
+    pub only_appends: bool,
+    /// Why nothing is known, if the destination does not respond.
+    pub outage: Option<String>,
 }
 
 type TryRecord = dyn Fn(&Record) -> Result<Vec<Finding>, Refusal> + Send + Sync;
@@ -432,6 +436,7 @@ impl DestinationCheck {
         );
         Self {
             findings: vec![Finding::warning(Code::SinkDown, detail, remedy)],
+            outage: Some(detail.to_owned()),
             ..Self::default()
         }
     }

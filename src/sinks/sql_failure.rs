@@ -14,7 +14,7 @@ use super::catalog::ExistingTable;
 use crate::disposition::Fault;
 
 /// What keeps an SQL sink from opening.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum SqlFailureCause {
     /// The server refuses the user or the password.
     Login,

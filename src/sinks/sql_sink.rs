@@ -67,8 +67,23 @@ pub(crate) struct OpenFailure {
 #[derive(Debug)]
 pub(crate) struct SinkCheck {
     pub(crate) destination: DestinationCheck,
-    /// An SQL database has refused the check, because it admits no further connection.
-    pub(crate) met_connection_limit: bool,
+    /// `None` unless an SQL sink is down.
+    pub(crate) cause: Option<SqlFailureCause>,
+}
+
+impl SinkCheck {
+    /// Whether an SQL database has refused the check, because it admits no further connection.
+    pub(crate) const fn has_met_connection_limit(&self) -> bool {
+        matches!(self.cause, Some(SqlFailureCause::ConnectionLimit))
+    }
+
+    /// The failure that an attempt to open the sink would have met, if the destination is down.
+    pub(crate) fn into_failure(self) -> Option<OpenFailure> {
+        Some(OpenFailure {
+            error: OpenError::Down(self.destination.outage?),
+            cause: self.cause,
+        })
+    }
 }
 
 impl From<OpenError> for OpenFailure {
@@ -104,7 +119,7 @@ impl SinkTable {
             Some(sink) => sink.check_with_cause(source).await,
             None => SinkCheck {
                 destination: self.chosen().check_destination(source).await,
-                met_connection_limit: false,
+                cause: None,
             },
         }
     }

@@ -10,6 +10,7 @@
 //! that the pipeline can warn of those that never do; see `watch`.
 
 pub mod authenticity;
+pub(crate) mod coverage;
 pub mod encryption;
 pub mod explain;
 pub mod metadata;

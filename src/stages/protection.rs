@@ -167,12 +167,6 @@ impl Protection {
     }
 }
 
-impl ProtectedValues {
-    pub(crate) fn is_empty(&self) -> bool {
-        *self == Self::default()
-    }
-}
-
 fn guards(rules: &[GuardedSubject], subjects: &SubjectPattern) -> bool {
     let first = rules.iter().find(|rule| rule.subject.covers(subjects));
     first.is_some_and(|rule| !rule.exempt)

@@ -3,13 +3,14 @@
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use super::{Arguments, CLOSE_TIMEOUT, CommandError, changes};
+use super::{Arguments, CLOSE_TIMEOUT, CommandError};
 use crate::base::text::{counted, on_one_line};
 use crate::cli::connect;
 use crate::cli::output::{self, Format};
 use crate::cli::progress::TerminalProgress;
 use crate::config::Settings;
 use crate::operations::audit::{AuditError, AuditRequest, FillPlan, FillReport};
+use crate::pipeline::changes::check_writer;
 use crate::sinks::catalog::{ColumnFallback, ExistingTable};
 
 pub(super) async fn run(
@@ -23,7 +24,7 @@ pub(super) async fn run(
     let report = async {
         let columns = &arguments.fill;
         let plan = FillPlan::new(&connection, &settings, request, columns, &progress).await?;
-        changes::compare(&connection, &settings).await?;
+        Box::pin(check_writer(&connection, &settings)).await?;
         let table = settings.sink.existing_table().await;
         note_defaults(table.unwrap_or_default().as_ref(), columns);
         let (first, last) = plan.sequences();

@@ -1,6 +1,5 @@
 //! `jetsink audit`: accounts for every message of a range (docs/guides/audit.md).
 
-mod changes;
 mod columns;
 mod directory;
 pub(super) mod fill;
@@ -31,6 +30,7 @@ use crate::config::Settings;
 use crate::operations::audit::{
     AuditError, AuditReport, AuditRequest, Auditor, OtherDaemons, SinkReaders,
 };
+use crate::pipeline::changes::{Refusal, check_writer};
 use crate::sinks::ReadBackError;
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -146,8 +146,8 @@ enum CommandError {
          flags of the pipeline, with --format parquet and each --column, or name its configuration with -c FILE"
     )]
     DropsColumns(String),
-    #[error("{0}")]
-    DropsProtection(String),
+    #[error(transparent)]
+    Changed(#[from] Refusal),
 }
 
 impl CommandError {
@@ -155,7 +155,7 @@ impl CommandError {
         let error = match self {
             Self::Audit(error) => error,
             Self::Declined(_) => return 1,
-            Self::DropsColumns(_) | Self::DropsProtection(_) => return EXIT_CONFIG,
+            Self::DropsColumns(_) | Self::Changed(_) => return EXIT_CONFIG,
         };
         match error {
             AuditError::Nats(error) if error.is_configuration() => EXIT_CONFIG,
@@ -236,7 +236,7 @@ async fn audit(
         let plan = auditor.plan_repair(&arguments.repair).await?;
         if plan.writable() > 0 {
             columns::compare(&settings, arguments.flags.stream().is_some()).await?;
-            changes::compare(&connection, &settings).await?;
+            Box::pin(check_writer(&connection, &settings)).await?;
             for risk in settings.sink.repair_risks().await {
                 to_stderr(&format!("warning: {}\n", on_one_line(&risk)));
             }

@@ -28,17 +28,17 @@ use crate::base::terminal::{Colours, Tone, columns};
 use crate::base::text::counted;
 use crate::config::Settings;
 use crate::diagnostics::{Code, Finding, Level, connection_limit};
-use crate::jetstream::preflight::{For, describe_partitions, inspect, needed};
+use crate::jetstream::preflight::{FetchResult, For, describe_partitions, inspect, needed};
 use crate::nats::{
     Connection, FactsReader, NatsError, advisory_subjects, find_capturing_stream, likely_streams,
     try_permissions,
 };
+use crate::operations::audit::find_lost_commits;
 use crate::operations::trial;
+use crate::pipeline::changes::DestinationState;
 use crate::pipeline::memory::Peak;
-use crate::pipeline::restored::repeated_by_new_durable;
 use crate::pipeline::{
-    adapt_remedies, changes, check_sink, filters_in_effect, plan, reach, review_gateway,
-    review_rules,
+    adapt_remedies, changes, check_sink, filters_in_effect, plan, reach, review_loops, review_rules,
 };
 use crate::sinks::DestinationCheck;
 use crate::stages::authenticity::{Authenticity, KeySettings};
@@ -101,7 +101,7 @@ pub(super) fn check(arguments: &Arguments) -> Done {
     let Faults {
         rules: policy,
         keys,
-    } = Faults::of(&settings.gate);
+    } = Faults::of(&settings);
     let mut text = String::new();
     for warning in warnings(&settings, arguments.connect) {
         text.push_str(&format!("warning: {warning}\n"));
@@ -180,8 +180,14 @@ struct Faults {
 }
 
 impl Faults {
-    fn of(gate: &GateSettings) -> Self {
+    fn of(settings: &Settings) -> Self {
+        let gate = &settings.gate;
         let mut rules = faults_of_policy(gate);
+        rules.extend(
+            changes::check_file(settings)
+                .err()
+                .map(|refusal| refusal.on_one_line()),
+        );
         let mut keys = faults_of_keys(gate);
         let schemas = faults_of_protobuf_schemas(gate);
         if schemas.is_empty() {
@@ -325,6 +331,7 @@ impl AtServer {
 async fn at_server(settings: Settings, keys: Vec<String>) -> AtServer {
     let mut findings: Vec<_> = keys.into_iter().map(cannot_start).collect();
     let check = check_sink(&settings).await;
+    let met_connection_limit = check.has_met_connection_limit();
     let mut destination = check.destination;
     findings.append(&mut destination.findings);
     let is_table_down = settings.sink.chosen().table_outline().is_some()
@@ -337,7 +344,7 @@ async fn at_server(settings: Settings, keys: Vec<String>) -> AtServer {
         ..AtServer::default()
     });
     result.findings.splice(..0, findings);
-    result.met_database_limit = check.met_connection_limit;
+    result.met_database_limit = met_connection_limit;
     result
 }
 
@@ -426,6 +433,7 @@ async fn inspect_server(
             None => letters.advisories = None,
         }
     }
+    let state = DestinationState::of(&destination);
     plan.past = destination.past;
     plan.sink_memory = destination.remembers_for;
     plan.new_destinations = destination.to_be_created;
@@ -439,8 +447,16 @@ async fn inspect_server(
     let mut findings = inspect(&plan, &facts);
     add_advice(&mut findings, &connection, &settings).await;
     adapt_remedies(&mut findings, &settings, &facts);
-    let review = changes::review(&reader, &settings, facts.stream.found(), &facts.durable);
-    findings.extend(Box::pin(review).await);
+    // Without the durable's state, a review would only wait for the same failure again.
+    if !matches!(facts.durable, FetchResult::Unseen(_)) {
+        let review = changes::findings(&connection, &settings, state, find_lost_commits);
+        let refusals = Box::pin(review).await;
+        // A refusal says more about a new destination than the warning does.
+        if !refusals.is_empty() {
+            findings.retain(|finding| finding.code != Code::DestinationNew);
+        }
+        findings.extend(refusals);
+    }
     let is_work_queue = facts
         .stream
         .found()
@@ -448,7 +464,6 @@ async fn inspect_server(
     if is_table_down && plan.first_run_only && !is_work_queue {
         postpone_missing_durable(&mut findings);
     }
-    findings.extend(Box::pin(repeated_by_new_durable(&connection, &settings, &plan.past)).await);
     // The first partition reports what concerns all.
     if let (Some(0), Some(count)) = (plan.partition, plan.partitions) {
         let outside = reader.outside_partitions(&plan.stream, count).await;
@@ -458,12 +473,15 @@ async fn inspect_server(
     if !plan.watches && plan.partition.is_none_or(|partition| partition == 0) {
         let durable = facts.durable.found();
         let filters = filters_in_effect(&settings, durable);
-        if let Some(copies) = &destination.copies {
-            findings.extend(copies.assess(stream, &filters, settings.gate.transform.can_skip()));
-        }
-        if destination.may_be_gateway {
-            findings.extend(Box::pin(review_gateway(&connection, &settings)).await);
-        }
+        let (copies, may_be_gateway) = (destination.copies.as_ref(), destination.may_be_gateway);
+        let loops = review_loops(
+            &connection,
+            &settings,
+            (stream, durable),
+            copies,
+            may_be_gateway,
+        );
+        findings.extend(Box::pin(loops).await);
         findings.extend(review_rules(&settings, &reach(&settings, stream, durable)));
         findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
         if stream.is_some() {

@@ -6,11 +6,10 @@ use crate::config::Settings;
 use crate::diagnostics::{Code, Finding, Level};
 
 /// Findings for information that often mean a mistake, or that a part was not checked.
-const WORTH_A_LOOK: [Code; 16] = [
+const WORTH_A_LOOK: [Code; 13] = [
     Code::DeadLetterNotConfigured,
     Code::DurableToBeChanged,
     Code::DurableUnwatched,
-    Code::ForeignFiles,
     Code::IndexOfRecords,
     Code::NotSeen,
     Code::ParameterType,
@@ -20,8 +19,6 @@ const WORTH_A_LOOK: [Code; 16] = [
     Code::SampleMismatch,
     Code::SampleMissing,
     Code::SinkDown,
-    Code::SubjectUnencrypted,
-    Code::SubjectUnmasked,
     Code::TriggersUnseen,
 ];
 

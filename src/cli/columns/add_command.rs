@@ -44,7 +44,7 @@ pub(super) fn run(arguments: &Arguments, fields: &[ColumnFlag]) -> Done {
     let command = command_for(path, &extend_table::field_words(&plan, &[]));
     let agreement = command_for(path, &extend_table::field_words(&plan, fields));
     if plan.new_lines.is_empty() {
-        extend_table::warn_of_change(&settings)?;
+        extend_table::refuse_changes(&settings)?;
         confirm(arguments, fields, &plan, &settings, &agreement)?;
         extend_table::alter_table(&plan, &settings)?;
         if extend_table::durable_in_use(&settings)?.is_some() {
@@ -59,7 +59,7 @@ pub(super) fn run(arguments: &Arguments, fields: &[ColumnFlag]) -> Done {
     let (edit, mut extended) = prepare_edit(path, &environment, &settings, &plan, &command)?;
     extended.location = settings.location.clone();
     extend_table::require_no_daemon(&settings)?;
-    extend_table::warn_of_change(&extended)?;
+    extend_table::refuse_changes(&extended)?;
     confirm(arguments, fields, &plan, &settings, &agreement)?;
     // The answer can take long, and a supervisor can have started the daemon again.
     if !arguments.yes {

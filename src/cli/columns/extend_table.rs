@@ -10,7 +10,9 @@ use crate::base::error::chain;
 use crate::base::text::{on_one_line, shell_word};
 use crate::cli::audit::fill;
 use crate::cli::progress::TerminalProgress;
-use crate::cli::{EXIT_UNAVAILABLE, block_on, fail, output, refuse, unavailable, with_connection};
+use crate::cli::{
+    EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, fail, output, refuse, unavailable, with_connection,
+};
 use crate::config::Settings;
 use crate::message::envelope::SourceNames;
 use crate::message::proposal::column::ProposedColumn;
@@ -18,7 +20,7 @@ use crate::nats::{NatsError, has_client};
 use crate::operations::arguments::ColumnFlag;
 use crate::operations::audit::{AuditError, AuditRequest, FillPlan, FillReport};
 use crate::operations::columns::{AdditionError, AdditionPlan, ColumnProposer};
-use crate::pipeline::changes::{self, Authority};
+use crate::pipeline::changes;
 use crate::sinks::TableOutline;
 use crate::sinks::sql_sink::PayloadUpdate;
 
@@ -59,26 +61,22 @@ pub(in crate::cli) fn show(
     Ok(())
 }
 
-/// Warns if the fill would write with settings that lose something of the durable's record.
+/// Refuses if the fill would write with settings that lose something of the durable's record.
 /// `extended` are the settings with the new lines.
-pub(super) fn warn_of_change(extended: &Settings) -> Result<(), ExitCode> {
-    let change = with_connection(extended, "columns", async |connection| {
-        changes::find_change(connection, extended).await
+pub(in crate::cli) fn refuse_changes(extended: &Settings) -> Result<(), ExitCode> {
+    let review = with_connection(extended, "columns", async |connection| {
+        Box::pin(changes::check_writer(connection, extended)).await
     })?;
-    if let Some(change) = change {
-        output::to_stderr(&format!("warning: {change}\n"));
-    }
-    Ok(())
+    review.map_err(|refusal| fail(EXIT_CONFIG, &refusal.to_string()))
 }
 
-/// Records the new columns, so that a run without them gets a warning. If that fails, the next run
-/// of the file records them.
-pub(super) fn record_columns(extended: &Settings) -> Result<(), ExitCode> {
+/// Records the new columns, so that flags without them are refused. If that fails, the next run of the
+/// file records them.
+pub(in crate::cli) fn record_columns(extended: &Settings) -> Result<(), ExitCode> {
     with_connection(extended, "columns", async |connection| {
         for pipeline in extended.pipelines() {
             if pipeline.consumer.may_create() {
-                let _left_to_run =
-                    changes::record(connection, &pipeline, Authority::Provisional).await;
+                let _left_to_run = Box::pin(changes::record(connection, &pipeline)).await;
             }
         }
     })

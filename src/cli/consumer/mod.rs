@@ -30,8 +30,7 @@ use crate::jetstream::preflight::refused_dry_run;
 use crate::nats::{
     ApiError, Applied, Connection, ConsumerPlan, FactsReader, NatsError, Outcome, Reconciler,
 };
-use crate::pipeline::changes::{self, Authority};
-use crate::pipeline::{newly_unprotected, wanted_ack_pending};
+use crate::pipeline::{changes, wanted_ack_pending};
 
 /// Changes are pending.
 const EXIT_PENDING: u8 = 2;
@@ -160,18 +159,15 @@ async fn connected(
     let done = match command {
         Command::Show(_) => Box::pin(show(&settings, &durables, &reader, printer)).await,
         Command::Plan(_) | Command::Apply { .. } => {
-            let change = Box::pin(changes::find_change(&connection, &settings)).await;
-            if let Some(change) = &change {
-                output::to_stderr(&format!("warning: {change}\n"));
-            }
-            let done = Box::pin(plan_and_apply(command, &durables, &reader, printer)).await;
-            if matches!(
-                (command, &done),
-                (Command::Apply { .. }, Ok(ExitCode::SUCCESS))
-            ) {
-                Box::pin(record(&connection, &durables, change.is_some())).await;
-            }
-            done
+            Box::pin(async {
+                changes::check_settings(&connection, &settings).await?;
+                let code = plan_and_apply(command, &durables, &reader, printer).await?;
+                if matches!(command, Command::Apply { .. }) && code == ExitCode::SUCCESS {
+                    record(&connection, &durables).await;
+                }
+                Ok(code)
+            })
+            .await
         }
     };
     connection.close(CLOSE_TIMEOUT).await;
@@ -207,21 +203,6 @@ impl Durable {
         }
         Ok(plan.refused_for(refusals))
     }
-
-    /// Warns if wider filters bring in subjects that no mask or encryption rule covers.
-    async fn warn_of_new_subjects(&self, reader: &FactsReader) {
-        let consumer = &self.settings.consumer;
-        if let Some(durable) = reader
-            .consumer(&consumer.stream, &consumer.durable)
-            .await
-            .found()
-        {
-            let stream = reader.stream(&consumer.stream).await;
-            for finding in newly_unprotected(&self.settings, stream.found(), durable) {
-                output::to_stderr(&format!("warning: {}\n", finding.text()));
-            }
-        }
-    }
 }
 
 async fn show(
@@ -248,18 +229,11 @@ async fn show(
     Ok(printer.finish())
 }
 
-/// Records the pipeline in its durables. A failure matters only if the record `has_losses`, of
-/// which runs would go on warning.
-async fn record(connection: &Connection, durables: &[Durable], has_losses: bool) {
+/// Records the pipeline in its durables. If that fails, the earlier record stays, and the tokens that
+/// have accepted its losses stay valid.
+async fn record(connection: &Connection, durables: &[Durable]) {
     for Durable { settings, .. } in durables {
-        let durable = &settings.consumer.durable;
-        match changes::record(connection, settings, Authority::Deliberate).await {
-            _ if !has_losses => {}
-            Ok(()) => output::to_stderr(&format!("durable {durable} has recorded the change\n")),
-            Err(error) => output::to_stderr(&format!(
-                "warning: durable {durable} keeps its earlier record: {error}\n"
-            )),
-        }
+        let _left_to_run = Box::pin(changes::record(connection, settings)).await;
     }
 }
 
@@ -275,9 +249,6 @@ async fn plan_and_apply(
         plans.push((durable, durable.plan(command, reader).await?));
     }
     let pending: Vec<_> = plans.iter().filter(|(_, plan)| !plan.is_done()).collect();
-    if let Some((durable, _)) = pending.first() {
-        durable.warn_of_new_subjects(reader).await;
-    }
     let is_refused = plans
         .iter()
         .any(|(_, plan)| plan.refusals().next().is_some());

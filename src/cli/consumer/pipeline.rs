@@ -17,7 +17,7 @@ pub(super) struct Removal {
 
 pub(super) fn describe_record(durable: &ConsumerInfo) -> String {
     let Some(record) = PipelineRecord::read(durable) else {
-        return "no record of a pipeline, so jetsink cannot warn of a changed set-up\n".to_owned();
+        return "no record of a pipeline in this durable\n".to_owned();
     };
     let origin = match (&record.file, record.flags) {
         (Some(file), _) => file.as_str(),
@@ -28,7 +28,7 @@ pub(super) fn describe_record(durable: &ConsumerInfo) -> String {
     let risk = (record.late_messages.is_some() || record.last_write_wins)
         .then(|| "can replace newer values".to_owned());
     let lists = [
-        ("writes", Vec::from_iter(record.destination.clone())),
+        ("writes", Vec::from_iter(record.target.destination.clone())),
         ("hides", describe_hidden(&protected)),
         ("encrypts", describe_subjects(&protected.encrypted)),
         ("requires signatures", describe_subjects(&protected.signed)),

@@ -13,7 +13,7 @@ use crate::cli::output::to_stderr;
 use crate::cli::{ConfigFile, EXIT_CONFIG, connect, directory, fail, missing_stream, report};
 use crate::config::{self, Assignment, Settings};
 use crate::nats::{Connection, ConnectionSettings, NatsError};
-use crate::pipeline::changes::Losses;
+use crate::pipeline::changes::{check_file, lost_protection};
 
 /// Where the messages come from.
 pub(super) enum ExportSource {
@@ -49,6 +49,7 @@ impl ExportSource {
             report(&error);
             ExitCode::from(EXIT_CONFIG)
         })?;
+        check_file(&settings).map_err(|refusal| fail(EXIT_CONFIG, &refusal.to_string()))?;
         if !arguments.set.is_empty() {
             warn_of_replaced_rules(&file, &settings);
         }
@@ -110,7 +111,7 @@ fn warn_of_replaced_rules(file: &ConfigFile, settings: &Settings) {
     // A pipe cannot be read twice.
     if file.config.is_file()
         && let Ok(written) = config::export::load(&file.config, &file.environment(Vec::new()))
-        && let Some(losses) = Losses::of_protection(&written, settings)
+        && let Some(losses) = lost_protection(&written, settings)
     {
         to_stderr(&format!(
             "warning: --set replaces rules of {} ({losses}); if that is a mistake, repeat them in --set\n",

@@ -31,8 +31,7 @@ use super::{DEFAULT_CONFIG, Done, fail, heading, output, with_connection};
 use crate::base::error::chain;
 use crate::config::Loaded;
 use crate::jetstream::preflight::{never_exhausts, unwatchable};
-use crate::nats::FactsReader;
-use crate::pipeline::changes::review_start;
+use crate::pipeline::changes::check_settings;
 
 #[derive(Debug, Args)]
 #[command(
@@ -241,11 +240,12 @@ pub(super) fn save(out: &Path, toml: &str, loaded: &Loaded) -> Result<(), ExitCo
 
 fn warn_of_new_durable(draft: &Draft) -> Result<(), ExitCode> {
     let settings = draft.load()?.settings;
-    let findings = with_connection(&settings, "setup", async |connection| {
-        let reader = FactsReader::new(connection, settings.connection.request_timeout);
-        review_start(&reader, &settings).await
+    let review = with_connection(&settings, "setup", async |connection| {
+        Box::pin(check_settings(connection, &settings)).await
     })?;
-    findings.iter().for_each(output::warn_of);
+    if let Err(refusal) = review {
+        output::to_stderr(&format!("Warning: a run will be refused: {refusal}\n"));
+    }
     Ok(())
 }
 

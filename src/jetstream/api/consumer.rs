@@ -138,6 +138,13 @@ impl ConsumerInfo {
         self.num_pending.saturating_add(self.num_ack_pending)
     }
 
+    /// Whether the consumer has certainly settled a message. Its ack floor stays at 0 while its first
+    /// message is unsettled.
+    pub(crate) const fn has_settled(&self) -> bool {
+        self.ack_floor.consumer_seq > 0
+            || (self.num_redelivered == 0 && self.delivered.consumer_seq > self.num_ack_pending)
+    }
+
     /// The consumer is done with everything up to this stream sequence.
     #[must_use]
     pub const fn done_up_to(&self) -> u64 {
@@ -164,6 +171,17 @@ pub(crate) const REDRIVE_LOCK: &str = "jetsink_redrive_lock";
 pub(crate) const ADVISORIES_ACK_WAIT: Duration = Duration::from_secs(30);
 
 impl ConsumerConfig {
+    /// Whether a pipeline has created the durable. Its record shows that even after the description was
+    /// edited.
+    pub(crate) fn is_of_pipeline(&self) -> bool {
+        self.description.starts_with(PIPELINE_DESCRIPTION) || self.metadata.contains_key(RECORD_KEY)
+    }
+
+    /// Whether it is the reader of advisories of a pipeline with a sink.
+    pub(crate) fn reads_advisories_of_pipeline(&self) -> bool {
+        self.description.starts_with(ADVISORIES_DESCRIPTION)
+    }
+
     /// How long after a crash jetsink can publish a dead letter again. A watcher does so when the
     /// advisory is redelivered, whatever the ack wait of the application is.
     pub(crate) fn letter_repeats_after(&self, is_watched: bool) -> Duration {

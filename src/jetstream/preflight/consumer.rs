@@ -127,7 +127,7 @@ fn has_lost_its_position(past: &DestinationHistory, facts: &Facts) -> bool {
 fn may_repeat(plan: &Plan, facts: &Facts) -> bool {
     let keeps =
         |stream: &StreamInfo| stream.config.keeps_what_is_settled() && stream.state.messages > 0;
-    !matches!(plan.past, DestinationHistory::New { .. }) && facts.stream.found().is_none_or(keeps)
+    plan.past != DestinationHistory::New && facts.stream.found().is_none_or(keeps)
 }
 
 /// The configuration of the durable, present or planned.

@@ -1,7 +1,7 @@
 //! Whether the server will refuse the durable that the daemon creates or changes at its start.
 
 use super::facts::{Facts, FetchResult};
-use super::plan::{DestinationHistory, Plan, time};
+use super::plan::{Plan, time};
 use crate::base::text::counted;
 use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::{StreamInfo, limit};
@@ -105,35 +105,6 @@ fn check_stream_limits(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) 
             "remove consumer.replicas: the durable then gets as many as its stream",
         );
     }
-}
-
-/// An empty directory, although the durable has settled messages: perhaps its disk is not mounted. Files that are written below
-/// the mount point are hidden as soon as the disk is there.
-pub(super) fn directory(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
-    let DestinationHistory::New {
-        empty_directory: Some(directory),
-    } = &plan.past
-    else {
-        return;
-    };
-    let Some(durable) = facts
-        .durable
-        .found()
-        .filter(|durable| durable.ack_floor.consumer_seq > 0)
-    else {
-        return;
-    };
-    let (name, floor, directory) = (
-        &durable.name,
-        durable.ack_floor.stream_seq,
-        directory.display(),
-    );
-    let seen = format!(
-        "durable {name} has settled messages up to {floor}, and nothing was ever written to {directory}"
-    );
-    let remedy = "if a disk should be mounted there, stop the daemon, mount the disk and restart; the mount then hides the files \
-        that were written meanwhile. If the directory is new on purpose, nothing needs to be done";
-    findings.push(Finding::warning(Code::DirectoryUnused, seen, remedy));
 }
 
 /// The remedy for [`imposed_threshold`].

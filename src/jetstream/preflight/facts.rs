@@ -44,8 +44,6 @@ pub struct Facts {
     pub stream: FetchResult<StreamInfo>,
     /// The durable.
     pub durable: FetchResult<ConsumerInfo>,
-    /// The stream as it was read after the durable, if it ends before the durable's position.
-    pub stream_behind_durable: Option<StreamInfo>,
     /// The daemon has just created the durable.
     pub created_now: bool,
     /// Where the durable differs from the configuration file, or cannot be used.

@@ -45,7 +45,7 @@ pub(crate) use permissions::needed_for_audit;
 pub use permissions::{Direction, For, Need, Permission, block, needed};
 pub(crate) use plan::covered;
 pub use plan::{DestinationHistory, LeftOut, LetterPlan, Plan};
-pub(crate) use position::{durable_ahead, is_ahead, new_destination};
+pub(crate) use position::{is_ahead, new_destination};
 pub use retention::removed_schedule;
 pub(crate) use retention::{OVERLAP_REMEDY, overlap_on_work_queue};
 pub use target::{forgets, refuses};
@@ -94,8 +94,6 @@ pub fn inspect(plan: &Plan, facts: &Facts) -> Vec<diagnostics::Finding> {
     position::assess(plan, facts, &mut findings);
     ack_all::assess(plan, facts, &mut findings);
     sink::assess(plan, facts, &mut findings);
-    findings.extend(sink::unmarked_expiry(plan, facts));
-    creation::directory(plan, facts, &mut findings);
     versions::assess(facts, &mut findings);
     dead_letters::advisories(plan, facts, &mut findings);
     dead_letters::assess(plan, facts, &mut findings);

@@ -1,6 +1,5 @@
 //! The parts of the configuration that findings and permissions depend on.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::base::value::Defaulted;
@@ -87,10 +86,7 @@ pub enum DestinationHistory {
     #[default]
     Unknown,
     /// No durable has written there yet.
-    New {
-        /// The directory, if it is empty: its disk may not be mounted.
-        empty_directory: Option<PathBuf>,
-    },
+    New,
     /// A durable has already written there. Its stream is known by the time at which it was created.
     FedBy {
         /// When that stream was created, in nanoseconds since 1970.
@@ -103,7 +99,7 @@ impl DestinationHistory {
     pub(crate) const fn fed_by(&self) -> Option<i64> {
         match self {
             Self::FedBy { stream_created } => Some(*stream_created),
-            Self::New { .. } | Self::Unknown => None,
+            Self::New | Self::Unknown => None,
         }
     }
 }

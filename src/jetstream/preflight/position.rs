@@ -9,9 +9,6 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     let Some(durable) = facts.durable.found() else {
         return;
     };
-    if let Some(stream) = &facts.stream_behind_durable {
-        findings.push(durable_ahead(stream, durable));
-    }
     let names = plan.new_destinations.iter();
     findings.extend(names.filter_map(|name| new_destination(name, durable)));
 }
@@ -24,19 +21,6 @@ pub(crate) fn is_ahead(durable: &ConsumerInfo, stream: &StreamInfo) -> bool {
     let start = durable.config.opt_start_seq;
     let awaits_its_start = start.is_some_and(|start| position < start);
     position > stream.state.last_seq && !awaits_its_start
-}
-
-/// The finding for a durable that is proven to be [ahead](is_ahead).
-pub(crate) fn durable_ahead(stream: &StreamInfo, durable: &ConsumerInfo) -> Finding {
-    let position = durable.delivered.stream_seq;
-    let seen = format!(
-        "durable {} was at sequence {position} when stream {} ended at {}: the stream has lost messages, and the server skips \
-         new messages with sequences up to {position}",
-        durable.name, stream.config.name, stream.state.last_seq
-    );
-    let remedy = "create the durable again with a start time before the loss \
-                  (docs/guides/troubleshooting.md#the-durable-is-ahead-of-its-stream)";
-    Finding::warning(Code::DurableAhead, seen, remedy)
 }
 
 /// The finding for a destination that is new, such as `table orders`, if the durable is not.

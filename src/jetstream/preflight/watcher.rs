@@ -4,9 +4,7 @@ use super::facts::{Facts, FetchResult};
 use super::plan::Plan;
 use crate::base::text::shell_word;
 use crate::diagnostics::{Code, Finding};
-use crate::jetstream::api::{
-    ADVISORIES_DESCRIPTION, ConsumerInfo, PIPELINE_DESCRIPTION, StreamInfo,
-};
+use crate::jetstream::api::{ConsumerInfo, PIPELINE_DESCRIPTION, StreamInfo};
 
 const USUAL_MAX_DELIVER: usize = 5;
 
@@ -54,10 +52,10 @@ pub(crate) fn unwatchable(
         return Some(Finding::refusal(Code::WatchRefused, seen, remedy));
     }
     let is_of_pipeline = |reader: &&ConsumerInfo| {
-        [ADVISORIES_DESCRIPTION, PIPELINE_DESCRIPTION].contains(&reader.config.description.as_str())
+        reader.config.reads_advisories_of_pipeline() || reader.config.is_of_pipeline()
     };
     let change = match advisories.filter(is_of_pipeline) {
-        _ if durable.config.description == PIPELINE_DESCRIPTION => {
+        _ if durable.config.description.starts_with(PIPELINE_DESCRIPTION) => {
             "change its description".to_owned()
         }
         Some(reader) => format!(

@@ -153,7 +153,7 @@ fn warn_of_removed(warning: Warning, text: String, latest: &StreamSnapshot, repo
 
 /// Whether each removed sequence is a message that the sink should have. Otherwise it can be of
 /// another subject, a gap of the origin, or an old value of a key.
-pub(crate) fn can_prove_loss(latest: &StreamSnapshot) -> bool {
+pub(super) fn can_prove_loss(latest: &StreamSnapshot) -> bool {
     let config = &latest.stream.config;
     wants_every_message(latest) && config.mirror.is_none() && !config.keeps_last_values()
 }

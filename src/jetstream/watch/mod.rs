@@ -19,7 +19,7 @@ use self::grace::Grace;
 pub(crate) use self::interest::Census;
 use self::lost::Losses;
 pub(crate) use self::lost::{
-    can_prove_loss, delivered_or_reported, needs_next_message, removed_before_first_delivery,
+    delivered_or_reported, needs_next_message, removed_before_first_delivery,
 };
 // Hidden, like the re-exports in `old_paths`; it is here because this file uses the name too.
 use crate::diagnostics::Warning;

@@ -108,6 +108,14 @@ impl Expression {
         self.paths().any(FieldPath::reads_body)
     }
 
+    /// Whether the result is one value of the message, at most with another type or with a default.
+    pub(crate) fn only_converts(&self) -> bool {
+        match &self.form {
+            Form::Path(_) => true,
+            Form::Program(program) => program.tree.only_converts(),
+        }
+    }
+
     /// Whether it has a loop or a regular expression, which can take far longer than a scan of
     /// the payload.
     pub(crate) fn is_heavy(&self) -> bool {

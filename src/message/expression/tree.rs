@@ -52,6 +52,34 @@ pub(super) enum Node {
     Loop(Box<Loop>),
 }
 
+impl Node {
+    /// See [`Expression::only_converts`](super::Expression::only_converts).
+    pub(super) fn only_converts(&self) -> bool {
+        const CASTS: [&str; 7] = [
+            "bool",
+            "bytes",
+            "double",
+            "int",
+            "string",
+            "timestamp",
+            "uint",
+        ];
+        if let Self::Call {
+            function,
+            arguments,
+            ..
+        } = self
+        {
+            return CASTS.contains(&function.name)
+                && arguments.first().is_some_and(Self::only_converts);
+        }
+        if let Self::Coalesce { candidates, .. } = self {
+            return candidates.iter().all(Self::only_converts);
+        }
+        matches!(self, Self::Variable { .. })
+    }
+}
+
 /// A value of a list or a map. An optional one is left out if it is empty.
 pub(super) struct Element {
     pub(super) value: Node,

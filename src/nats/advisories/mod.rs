@@ -17,7 +17,6 @@ pub(super) mod advisory;
 mod backlog;
 mod exhausted;
 mod given_up;
-pub(super) mod mark;
 pub(super) mod names;
 pub(super) mod reader;
 mod session;

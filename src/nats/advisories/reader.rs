@@ -61,8 +61,6 @@ pub struct AdvisoryReader {
     /// Whether the pipeline is a watcher: the durable belongs to an application, so advisories are
     /// the only input.
     pub(super) watches: bool,
-    /// Whether the reader's durable gets the mark that the pipeline's durable has existed.
-    pub(super) is_marking: bool,
     /// Reads the messages that the advisories name.
     pub(super) stream_reader: StreamReader,
     pub(super) to_runner: mpsc::Sender<Received>,
@@ -109,7 +107,6 @@ impl AdvisoryReader {
             settings: settings.clone(),
             may_create,
             watches: false,
-            is_marking: false,
             stream_reader,
             to_runner,
             sink,
@@ -119,11 +116,6 @@ impl AdvisoryReader {
 
     pub(crate) const fn for_watcher(mut self, watches: bool) -> Self {
         self.watches = watches;
-        self
-    }
-
-    pub(crate) const fn marking(mut self, is_marking: bool) -> Self {
-        self.is_marking = is_marking;
         self
     }
 
@@ -191,14 +183,7 @@ impl AdvisoryReader {
             Err(error) => return Err(error.into()),
         };
         let advisories = self.bind(stream).await?;
-        // The mark must not delay the reading, and a short backfill must not end before it.
-        let marking = self.mark(&advisories);
-        let mut reading = Box::pin(self.read_bound(&advisories));
-        tokio::select! {
-            biased;
-            () = marking => reading.await,
-            result = &mut reading => result,
-        }
+        Box::pin(self.read_bound(&advisories)).await
     }
 
     async fn read_bound(&self, advisories: &BoundConsumer) -> Result<String, ReadFailure> {

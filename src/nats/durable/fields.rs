@@ -202,9 +202,7 @@ fn filters(configured: &[String], config: &ConsumerConfig) -> Compared {
 /// Whether jetsink's own durable has a filter although the file has none, which means all subjects.
 /// Another tool's durable keeps the filter that its tool has chosen.
 pub(super) fn has_leftover_filter(configured: &[String], config: &ConsumerConfig) -> bool {
-    configured.is_empty()
-        && config.description == PIPELINE_DESCRIPTION
-        && !config.filters().is_empty()
+    configured.is_empty() && config.is_of_pipeline() && !config.filters().is_empty()
 }
 
 /// Where the durable starts.

@@ -1,4 +1,4 @@
-//! Writes jetsink's own entries into the metadata of a consumer.
+//! Writes jetsink's own entries into the metadata or the description of a consumer.
 //!
 //! The server can only replace the whole configuration, and the consumer then takes on the limits
 //! that its stream has got meanwhile. An inactive threshold would delete it, so an update has
@@ -7,9 +7,7 @@
 use futures_util::future::try_join;
 use serde_json::{Map, Value, json};
 
-use crate::jetstream::api::{
-    ADVISORIES_DESCRIPTION, ConsumerInfo, PIPELINE_DESCRIPTION, StreamInfo, WholeConsumer,
-};
+use crate::jetstream::api::{ConsumerInfo, WholeConsumer};
 use crate::nats::client::connect::Connection;
 use crate::nats::durable::bind::is_before_2_10;
 use crate::nats::error::ApiError;
@@ -32,37 +30,51 @@ pub(crate) enum MetadataError {
     Api(#[from] ApiError),
 }
 
+/// What jetsink notes on one of its consumers.
+#[derive(Debug, Default)]
+pub(crate) struct ConsumerNotes {
+    pub(crate) metadata: Vec<(&'static str, String)>,
+    pub(crate) description: Option<String>,
+}
+
 impl Connection {
-    /// Sets the entry `key` to what `value_for` makes of the present state, unless that is `None`.
-    /// The request is sent once, and only on the current subject, so that a denial stays quiet.
-    pub(crate) async fn update_metadata(
+    /// Writes what `notes_for` makes of the consumer's present state, unless the consumer has that
+    /// already. The request is sent once, and only on the current subject, so that a denial stays quiet.
+    pub(crate) async fn annotate(
         &self,
         (stream, durable): (&str, &str),
-        key: &str,
-        value_for: impl FnOnce(&StreamInfo, &ConsumerInfo) -> Option<String>,
+        notes_for: impl FnOnce(&ConsumerInfo) -> ConsumerNotes,
     ) -> Result<(), MetadataError> {
-        if is_before_2_10(&self.server_version()) {
-            return Err(MetadataError::OldServer);
-        }
         let info = format!("CONSUMER.INFO.{stream}.{durable}");
         let consumer = self.api.call::<WholeConsumer>(&info, &Value::Null);
         let (source, WholeConsumer { facts, mut config }) =
             try_join(self.api.stream(stream), consumer).await?;
-        let value = value_for(&source, &facts);
-        let Some(value) = value.filter(|value| facts.config.metadata.get(key) != Some(value))
-        else {
+        let mut notes = notes_for(&facts);
+        let present = &facts.config;
+        notes
+            .metadata
+            .retain(|(key, value)| present.metadata.get(*key) != Some(value));
+        if notes.metadata.is_empty() && notes.description.is_none() {
             return Ok(());
-        };
-        if ![PIPELINE_DESCRIPTION, ADVISORIES_DESCRIPTION].contains(&&*facts.config.description) {
+        }
+        if !notes.metadata.is_empty() && is_before_2_10(&self.server_version()) {
+            return Err(MetadataError::OldServer);
+        }
+        if !(present.is_of_pipeline() || present.reads_advisories_of_pipeline()) {
             return Err(MetadataError::ForeignConsumer);
         }
         if source.config.consumer_limits.inactive_threshold > 0 {
             return Err(MetadataError::ImposedThreshold);
         }
-        if !self.has_room_for(&value) {
-            return Err(MetadataError::TooLarge);
+        for (key, value) in &notes.metadata {
+            if !self.has_room_for(value) {
+                return Err(MetadataError::TooLarge);
+            }
+            insert(&mut config, key, value);
         }
-        insert(&mut config, key, &value);
+        if let Some(description) = notes.description {
+            config.insert("description".to_owned(), json!(description));
+        }
         let request = json!({ "stream_name": stream, "config": config, "action": "update" });
         let update = format!("CONSUMER.CREATE.{stream}.{durable}");
         self.api.call::<Value>(&update, &request).await?;

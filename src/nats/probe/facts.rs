@@ -98,12 +98,7 @@ impl FactsReader {
             FetchResult::Missing => exists_in_local_domain(&self.connection, consumer, None).await,
             FetchResult::Unseen(_) | FetchResult::NotAsked => false,
         };
-        let behind = match (facts.durable.found(), stream.found()) {
-            (Some(durable), Some(stream)) => self.connection.stream_behind(durable, stream).await,
-            (None, _) | (_, None) => FetchResult::NotAsked,
-        };
         let mut facts = Facts {
-            stream_behind_durable: behind.found().cloned(),
             without_jetstream: reader.without_jetstream.into_inner(),
             stream,
             consumers,

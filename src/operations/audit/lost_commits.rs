@@ -4,7 +4,7 @@
 //! This needs a ledger, the table in which the sink lists the messages that it has applied. If the
 //! durable has acknowledged messages beyond the ledger's newest entry, a short audit checks whether
 //! they should have entries. If earlier messages lack their entries too, the ledger began late, and
-//! the warning advises no repair.
+//! no repair is advised.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -17,10 +17,11 @@ use super::{AuditError, Auditor, OtherDaemons, SinkReaders};
 use crate::base::clock::Timestamp;
 use crate::config::Settings;
 use crate::delivery::BoxFuture;
-use crate::diagnostics::{describe_lost_commits, describe_unexplained_gap};
-use crate::jetstream::api::StreamInfo;
-use crate::nats::{BoundConsumer, Connection};
+use crate::diagnostics::{LEDGER_BEHIND, advise_on_lost_commits, advise_on_unexplained_gap};
+use crate::jetstream::api::{ConsumerInfo, StreamInfo};
+use crate::nats::Connection;
 use crate::operations::progress::ProgressReporter;
+use crate::pipeline::changes::{Harm, HarmKind};
 use crate::sinks::{ReadBackError, ReadScope};
 
 /// The search delays the first pull by at most this time.
@@ -30,21 +31,19 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// ledger's newest entry, and before the durable's position.
 const AUDITED_SEQUENCES: u64 = 1000;
 
-/// Returns a warning if the ledger lacks an acknowledged message after its newest entry. If the
-/// search fails or times out, it logs the cause and returns what it has found so far.
+/// Finds an acknowledged message after the ledger's newest entry that the ledger lacks. If the search
+/// fails or times out, it logs the cause and returns what it has found so far.
 pub(crate) fn find_lost_commits<'a>(
     settings: &'a Settings,
-    bound: &'a BoundConsumer,
-) -> BoxFuture<'a, Option<String>> {
+    connection: &'a Connection,
+    stream: &'a StreamInfo,
+    durable: &'a ConsumerInfo,
+) -> BoxFuture<'a, Option<Harm>> {
     Box::pin(async move {
-        let stream = bound.stream.as_ref()?;
-        if !settings.sink.chosen().has_ledger() {
-            return None;
-        }
-        let mut warning = None;
-        let searching = Box::pin(search(settings, bound, stream, &mut warning));
+        let mut gap = None;
+        let searching = Box::pin(search(settings, connection, stream, durable, &mut gap));
         let cause = match timeout(TIMEOUT, searching).await {
-            Ok(Ok(())) => return warning,
+            Ok(Ok(())) => return gap,
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("the search took longer than {TIMEOUT:?}"),
         };
@@ -52,23 +51,22 @@ pub(crate) fn find_lost_commits<'a>(
             cause,
             "jetsink cannot check whether the database has gone back in time; jetsink audit would show it"
         );
-        warning
+        gap
     })
 }
 
-/// Compares the ledger with the durable's position, and sets `warning` if entries are missing.
+/// Compares the ledger with the durable's position, and sets `gap` if entries are missing.
 async fn search(
     settings: &Settings,
-    bound: &BoundConsumer,
+    connection: &Connection,
     stream: &StreamInfo,
-    warning: &mut Option<String>,
+    durable: &ConsumerInfo,
+    gap: &mut Option<Harm>,
 ) -> Result<(), AuditError> {
-    let last = bound.info.delivered.stream_seq.min(stream.state.last_seq);
+    let last = durable.delivered.stream_seq.min(stream.state.last_seq);
     let created = Timestamp(stream.created_at());
     // A server can move a stream's creation time forward, so look for proof of an earlier time.
-    let age = bound
-        .connection()
-        .older_than_stated(stream, Some(&bound.info));
+    let age = connection.older_than_stated(stream, Some(durable));
     let scope = ReadScope {
         sequences: 1..=last,
         stream_created: created,
@@ -78,7 +76,7 @@ async fn search(
     // An empty ledger proves nothing, since it can be newer than the durable.
     let newest = sink_readers.newest_entry(scope, &SilentProgress).await?;
     // The gap after the newest entry is harmless if unacknowledged messages can explain it.
-    let Some(newest) = newest.filter(|newest| last - newest > bound.info.num_ack_pending) else {
+    let Some(newest) = newest.filter(|newest| last - newest > durable.num_ack_pending) else {
         return Ok(());
     };
     let first = newest + 1;
@@ -99,15 +97,21 @@ async fn search(
         )
         .await?;
         if lacks_entries(&mut auditor, &ranges).await? {
-            // This warning remains if the time is up before the repair is known to be safe.
-            *warning = Some(describe_unexplained_gap(first, last));
+            let harm = |remedy| Harm {
+                kind: HarmKind::LedgerBehind,
+                mark: newest.to_string(),
+                seen: LEDGER_BEHIND.to_owned(),
+                remedy,
+            };
+            // This advice remains if the time is up before the repair is known to be safe.
+            *gap = Some(harm(advise_on_unexplained_gap(first, last)));
             if !began_late(&mut auditor, stream.state.first_seq, newest).await? {
                 let outline = settings.sink.chosen().table_outline().unwrap_or_default();
-                *warning = Some(describe_lost_commits(
+                *gap = Some(harm(advise_on_lost_commits(
                     first,
                     last,
                     outline.can_set_rows_back,
-                ));
+                )));
             }
         }
         Ok(())

@@ -40,7 +40,7 @@ impl ColumnProposer {
         messages: u64,
     ) -> Result<ProposalTrial, NatsError> {
         let check = Box::pin(check_sink(proposed)).await.destination;
-        let is_new_ledger = matches!(check.past, DestinationHistory::New { .. });
+        let is_new_ledger = check.past == DestinationHistory::New;
         let key = proposal.generated_key().filter(|_| is_new_ledger);
         let mut trial = ProposalTrial::default();
         let mut numbers = Vec::new();

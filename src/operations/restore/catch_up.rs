@@ -33,7 +33,7 @@ impl AlreadyStoredMessages {
         warnings: &mut Vec<String>,
     ) -> Result<Self, RestoreError> {
         let past = sink.check_destination(&contents.names).await.past;
-        if matches!(past, DestinationHistory::New { .. }) {
+        if past == DestinationHistory::New {
             return Ok(Self::default());
         }
         let summary = &contents.summary;

@@ -115,7 +115,7 @@ pub(super) async fn check_table(
 ) -> Result<KeyedTableState, RestoreObstacle> {
     if matches!(
         sink.check_destination(source).await.past,
-        DestinationHistory::New { .. }
+        DestinationHistory::New
     ) {
         return Ok(KeyedTableState::New);
     }

@@ -20,14 +20,15 @@ use crate::base::subject::SubjectPattern;
 use crate::base::text::counted;
 use crate::config::Settings;
 use crate::delivery::{Rejected, StreamAge};
-use crate::nats::{Connection, replayed};
+use crate::nats::{Connection, NatsError, replayed};
 use crate::operations::pacer::Pacer;
 use crate::operations::progress::{PhaseGuard, ProgressReporter};
 use crate::operations::replay::{OpenReplay, ReplayPurpose, order_warning};
-use crate::pipeline::changes::find_change;
+use crate::pipeline::changes::{Harm, HarmKind, Refusal, check_writer};
 use crate::runner::{Added, Replay};
 use crate::sinks::ReadBackError;
 use crate::stages::authenticity::Authenticity;
+use crate::stages::protection::Protection;
 
 /// The most rejected messages that are named.
 const MAX_NAMED_REJECTIONS: u64 = 100;
@@ -68,6 +69,22 @@ pub(crate) struct RestoreCounts {
     pub(crate) rejected: u64,
 }
 
+/// A transformed message passes no transform again, and its record does not say what that transform hid.
+fn refuse_skipped_masks(settings: &Settings) -> Result<(), NatsError> {
+    if Protection::of(&settings.gate).values().hidden.is_empty() {
+        return Ok(());
+    }
+    let harm = Harm {
+        kind: HarmKind::MaskSkipped,
+        mark: String::new(),
+        seen: "the archive has transformed messages, to which the masks of this pipeline cannot be applied"
+            .to_owned(),
+        remedy: "restore an archive of unchanged messages, unless this archive's transform has hidden the same values"
+            .to_owned(),
+    };
+    Ok(Refusal::unless_accepted(vec![harm], settings)?)
+}
+
 impl PipelinePlan {
     /// Reads the archive, and checks the destination.
     pub(crate) async fn new(
@@ -96,6 +113,8 @@ impl PipelinePlan {
             .into());
         }
         let gate = Arc::new(RestoreGate::open(&settings.gate)?);
+        let review = Box::pin(check_writer(connection, whole)).await;
+        review.map_err(NatsError::from)?;
         let filters = whole.consumer.filter_subjects.iter();
         let filters: Vec<_> = filters
             .filter_map(|filter| SubjectPattern::parse(filter).ok())
@@ -123,6 +142,7 @@ impl PipelinePlan {
         let transformed =
             summary.transformed + summary.maybe_transformed * u64::from(is_transformed);
         if transforms && transformed > 0 {
+            refuse_skipped_masks(&settings)?;
             let messages = counted(transformed, "transformed message");
             warnings.push(format!(
                 "the transform of this pipeline, with its filters, masks and deletes, is not \
@@ -153,8 +173,6 @@ impl PipelinePlan {
             catch_up = AlreadyStoredMessages::compare(sink, &contents, &mut warnings).await?;
         }
         warnings.extend(order_warning(&settings, "a restore"));
-        let change = Box::pin(find_change(connection, whole)).await;
-        warnings.extend(change.map(|change| change.to_string()));
         let age = archived_stream.age(summary, table);
         Ok(Self {
             settings,

@@ -12,7 +12,7 @@ use self::range::Range;
 pub(crate) use self::stream_ends::StreamEnds;
 use crate::base::clock::Timestamp;
 use crate::jetstream::api::{StreamInfo, StreamSnapshot};
-use crate::jetstream::watch::{can_prove_loss, removed_before_first_delivery};
+use crate::jetstream::watch::removed_before_first_delivery;
 use crate::message::envelope::Identity;
 use crate::nats::{BoundConsumer, NatsError};
 use crate::runner::BackfillEnd;
@@ -65,8 +65,6 @@ pub(crate) struct Report {
     pub(crate) lost: u64,
     /// Whether the stream has removed unread messages that the sink may have needed.
     pub(crate) may_have_lost: bool,
-    /// A filter or the kind of the stream makes each loss only a possible loss.
-    pub(crate) cannot_prove_loss: bool,
     /// The messages that the stream has removed after jetsink read them, and before they were stored.
     pub(crate) lost_in_flight: u64,
     /// The delivered messages that stay unsettled in a stream whose limits can remove them.
@@ -93,7 +91,6 @@ struct Shared {
     has_given_up: bool,
     /// The certain losses. `None` unless a loss is at least possible.
     lost: Option<u64>,
-    cannot_prove_loss: bool,
     at_risk: u64,
     warnings: Vec<String>,
     hint: Option<String>,
@@ -137,7 +134,6 @@ impl Backfill {
             has_given_up: shared.has_given_up,
             lost: shared.lost.unwrap_or(0),
             may_have_lost: shared.lost.is_some(),
-            cannot_prove_loss: shared.cannot_prove_loss,
             lost_in_flight: metrics.messages_lost.value(),
             at_risk: shared.at_risk,
         })
@@ -221,7 +217,6 @@ impl Backfill {
     /// Notes what the first snapshot shows beyond its alarms. The sink has `in_sink` of the removed
     /// messages.
     pub(super) fn note_start(&self, snapshot: &StreamSnapshot, in_sink: u64) {
-        self.shared.lock().cannot_prove_loss = !can_prove_loss(snapshot);
         let removed = removed_before_first_delivery(snapshot).saturating_sub(in_sink);
         if removed > 0 {
             self.note_loss(removed);

@@ -1,142 +1,266 @@
-//! Compares a running pipeline with its record, at the start and at each reload, and then replaces
-//! the record. The update runs beside the pipeline, which never waits for it.
+//! The record of a running pipeline: compares it with each reloaded file, and stores it once a message
+//! has been stored under it. So a failed rollout can roll back.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tracing::{debug, info};
+use tracing::debug;
 
-use super::losses::PipelineChange;
-use super::record::{Authority, PipelineRecord};
-use crate::config::{Location, Settings};
-use crate::diagnostics::{EVENT_LIFETIME, Finding, Warning};
-use crate::jetstream::api::{ConsumerInfo, RECORD_KEY, StreamInfo};
-use crate::nats::{BoundConsumer, MetadataError};
-use crate::stages::protection::Protection;
-use crate::stages::{Gate, GateSettings};
-use crate::telemetry::Health;
+use super::gaps::Gaps;
+use super::harm::Refusal;
+use super::losses;
+use super::mark::{self, UsedDurable};
+use super::record::PipelineRecord;
+use super::review::{Review, find_advisory_reader};
+use super::update::{note_failure, store_record};
+use crate::base::activity::QuietSleep;
+use crate::config::Settings;
+use crate::delivery::Received;
+use crate::jetstream::api::ConsumerInfo;
+use crate::nats::{BoundConsumer, ConsumerNotes};
+use crate::stages::Gate;
+use crate::telemetry::{Health, Metrics};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The record of one pipeline, over all its bindings and reloads.
 #[derive(Debug)]
 pub(in crate::pipeline) struct RecordKeeper {
-    stream: String,
-    durable: String,
-    location: Location,
-    /// An update needs the same permission as a creation.
-    may_update: bool,
-    is_for_terminal: bool,
-    /// The record of the settings in effect.
-    current: Mutex<PipelineRecord>,
-    /// For each warning of a loss, by its key, the record from before that loss.
-    before_losses: Mutex<BTreeMap<String, PipelineRecord>>,
-    update_due: Notify,
+    state: Mutex<State>,
+    reloaded: Notify,
     gate: Arc<Gate>,
+    metrics: Arc<Metrics>,
     health: Health,
 }
 
+#[derive(Debug)]
+struct State {
+    /// The settings in effect.
+    settings: Arc<Settings>,
+    current: PipelineRecord,
+    gaps: Gaps,
+    /// What a reload must not lose. `None` until the durable has been read.
+    confirmed: Option<PipelineRecord>,
+    /// The count of stored messages when `current` took effect. `None` once it is recorded.
+    pending_since: Option<u64>,
+    /// The durable is new, so its record need not wait for a message.
+    is_new: bool,
+    /// The reader of advisories lacks the proof that the durable has stored messages.
+    needs_mark: bool,
+    /// The subject of the message at which a gap of the rules has stopped the pipeline.
+    held_subject: Option<String>,
+    /// The position at which the durable was found ahead of its stream.
+    ahead_at: Option<u64>,
+}
+
 impl RecordKeeper {
-    pub(in crate::pipeline) fn new(settings: &Settings, gate: Arc<Gate>, health: Health) -> Self {
+    pub(in crate::pipeline) fn new(
+        settings: &Settings,
+        gate: Arc<Gate>,
+        metrics: Arc<Metrics>,
+        health: Health,
+    ) -> Self {
+        let state = State {
+            settings: Arc::new(settings.clone()),
+            current: PipelineRecord::of_writer(settings),
+            gaps: Gaps::of(settings),
+            confirmed: None,
+            pending_since: Some(metrics.messages_committed.value()),
+            is_new: false,
+            needs_mark: false,
+            held_subject: None,
+            ahead_at: None,
+        };
         Self {
-            stream: settings.consumer.stream.clone(),
-            durable: settings.consumer.durable.clone(),
-            location: settings.location.clone(),
-            may_update: settings.consumer.may_create(),
-            is_for_terminal: settings.logging.is_for_terminal(),
-            current: Mutex::new(PipelineRecord::of_writer(settings)),
-            before_losses: Mutex::default(),
-            update_due: Notify::new(),
+            state: Mutex::new(state),
+            reloaded: Notify::new(),
             gate,
+            metrics,
             health,
         }
     }
 
     /// The record for a durable that is created now.
     pub(in crate::pipeline) fn encoded(&self) -> String {
-        self.current.lock().encode()
+        self.state.lock().current.encode()
     }
 
-    /// Compares the pipeline with the durable of its first binding. Returns a warning that the user
-    /// has not seen yet.
-    pub(in crate::pipeline) fn compare_at_start(&self, durable: &ConsumerInfo) -> Option<Finding> {
-        if self.replacement_for(durable).is_some() {
-            self.update_due.notify_one();
-        }
-        let recorded = PipelineRecord::read(durable)?;
-        let finding = self.compare(&recorded, &self.current.lock())?;
-        let key = finding.seen.clone();
-        self.before_losses.lock().insert(key, recorded);
-        if !self.location.reviewed.contains(&finding.code) {
-            return Some(finding);
-        }
-        // The command has printed the warning, so only the status lacks it.
-        if !self.is_for_terminal {
-            self.health
-                .warn(Warning::PipelineChanged, finding.text(), EVENT_LIFETIME);
-        }
-        None
+    pub(super) fn in_effect(&self) -> (Arc<Settings>, PipelineRecord, Gaps) {
+        let state = self.state.lock();
+        let settings = Arc::clone(&state.settings);
+        (settings, state.current.clone(), state.gaps.clone())
     }
 
-    /// Compares reloaded rules with those in effect, so that a durable without a record gets the
-    /// warning too.
-    pub(in crate::pipeline) fn note_reload(&self, rules: &GateSettings) {
-        let mut current = self.current.lock();
-        let earlier = current.clone();
-        current.protection = Protection::of(rules);
-        self.end_undone_losses(&current);
-        if *current != earlier {
-            self.update_due.notify_one();
+    /// Takes over what the review of the start has found. `has_moved`: a token has accepted another or an
+    /// empty destination.
+    pub(super) fn note_review(&self, review: &Review<'_>, has_moved: bool) {
+        let mut state = self.state.lock();
+        let recorded = review.recorded();
+        if let Some(recorded) = recorded.as_ref().filter(|_| has_moved) {
+            state.current.target.moves = recorded.target.moves.saturating_add(1);
         }
-        if let Some(finding) = self.compare(&earlier, &current) {
-            self.health
-                .raise_finding(Warning::PipelineChanged, &finding.seen, &finding);
-            self.before_losses.lock().insert(finding.seen, earlier);
-        }
+        state.confirmed = Some(recorded.unwrap_or_else(|| state.current.clone()));
+        state.is_new = review.durable.is_some() && review.is_new();
+        let used = review.advisory_reader.as_ref().zip(review.stream.as_ref());
+        let used = used.and_then(|(reader, stream)| UsedDurable::read(reader, stream));
+        let is_marked = used
+            .zip(review.durable.as_ref())
+            .and_then(|(used, durable)| used.is(durable));
+        state.needs_mark = review.settings.sink.has_lasting_effects() && is_marked != Some(true);
+        state.held_subject = None;
+        state.ahead_at = None;
     }
 
-    /// Ends each warning about a loss that the `current` pipeline no longer has.
-    fn end_undone_losses(&self, current: &PipelineRecord) {
-        self.before_losses.lock().retain(|key, before| {
-            let lasts = self.compare(before, current).is_some();
-            if !lasts {
-                self.health
-                    .retain_causes(Warning::PipelineChanged, |cause| cause != key);
-                info!("the reload has restored a lost rule; check what was stored without it");
-            }
-            lasts
-        });
-    }
-
-    /// Updates the record whenever that is due, until it is dropped.
-    pub(in crate::pipeline) async fn keep_current(self: Arc<Self>, bound: BoundConsumer) {
-        if !self.may_update || bound.stream.is_none() {
-            return;
-        }
-        loop {
-            self.update_due.notified().await;
-            let value = |_: &StreamInfo, durable: &ConsumerInfo| self.replacement_for(durable);
-            let names = (self.stream.as_str(), self.durable.as_str());
-            let update = bound.connection().update_metadata(names, RECORD_KEY, value);
-            match Box::pin(update).await {
-                Ok(()) => {}
-                Err(error @ (MetadataError::OldServer | MetadataError::ForeignConsumer)) => {
-                    debug!(%error, "the durable keeps no record of the pipeline");
-                }
-                Err(error) => info!(%error, "jetsink cannot record the pipeline in its durable"),
-            }
-        }
-    }
-
-    fn compare(&self, recorded: &PipelineRecord, current: &PipelineRecord) -> Option<Finding> {
+    /// A daemon can wait long for the lock of its sink, while another records a mask.
+    ///
+    /// # Errors
+    /// The pipeline would lose something of the record that the durable has at its first binding.
+    pub(in crate::pipeline) fn check_first_binding(
+        &self,
+        durable: &ConsumerInfo,
+    ) -> Result<(), Refusal> {
+        let recorded = PipelineRecord::read(durable).filter(|_| durable.delivered.consumer_seq > 0);
+        let (settings, current, _) = self.in_effect();
         let reach = self.gate.reach();
-        let change =
-            PipelineChange::between(&self.durable, recorded, current, &self.location, &reach)?;
-        Some(change.finding(&self.location))
+        let harms =
+            recorded.map(|recorded| losses::of_record(&recorded, &current, &settings, &reach));
+        Refusal::unless_accepted(harms.unwrap_or_default(), &settings)
     }
 
-    fn replacement_for(&self, durable: &ConsumerInfo) -> Option<String> {
-        let current = self.current.lock().clone();
-        current.replacement_for(durable, Authority::of(&self.location), &self.gate.reach())
+    /// It reads the hash key, so it blocks.
+    ///
+    /// # Errors
+    /// The `new` settings would lose something of the record, or of the rules in effect if there is none.
+    pub(in crate::pipeline) fn check_reload(&self, new: &Settings) -> Result<(), Refusal> {
+        let (old, confirmed) = {
+            let state = self.state.lock();
+            (Arc::clone(&state.settings), state.confirmed.clone())
+        };
+        let mut harms = losses::of_shared_rules(new);
+        let names = |settings: &Settings| {
+            let consumer = &settings.consumer;
+            (consumer.stream.clone(), consumer.durable.clone())
+        };
+        // Another durable has its own record, and narrower filters can make a rule needless. The
+        // start of the new pipeline compares those.
+        let has_same_source = names(&old) == names(new)
+            && old.consumer.filter_subjects == new.consumer.filter_subjects;
+        if let Some(confirmed) = confirmed.filter(|_| has_same_source) {
+            let current = PipelineRecord::of_writer(new);
+            let reach = self.gate.reach();
+            harms.extend(losses::of_record(&confirmed, &current, new, &reach));
+        }
+        Refusal::unless_accepted(harms, new)
+    }
+
+    /// Takes over settings that differ only in their rules. It blocks.
+    pub(in crate::pipeline) fn note_reload(&self, new: &Settings) {
+        let mut current = PipelineRecord::of_writer(new);
+        let mut state = self.state.lock();
+        current.target.moves = state.current.target.moves;
+        if current != state.current {
+            state.current = current;
+            state.pending_since = Some(self.metrics.messages_committed.value());
+        }
+        state.gaps = Gaps::of(new);
+        state.settings = Arc::new(new.clone());
+        self.reloaded.notify_one();
+    }
+
+    /// The position of the first message that matches no rule, if the rules have a gap.
+    pub(in crate::pipeline) fn find_unprotected(&self, deliveries: &[Received]) -> Option<usize> {
+        let mut state = self.state.lock();
+        if state.gaps.is_empty() {
+            return None;
+        }
+        let is_unprotected = |delivery: &Received| {
+            let harms = state
+                .gaps
+                .of_subject(&delivery.envelope().subject, || self.gate.reach());
+            delivery.verdict().is_none() && !harms.is_empty()
+        };
+        let position = deliveries.iter().position(is_unprotected)?;
+        let subject = &deliveries.get(position)?.envelope().subject;
+        state.held_subject = Some(subject.to_string());
+        Some(position)
+    }
+
+    /// Notes that the durable is ahead of its stream. Returns whether the pipeline must hold.
+    pub(in crate::pipeline) fn note_ahead(&self, position: u64) -> bool {
+        let mut state = self.state.lock();
+        state.ahead_at = Some(position);
+        let consumer = &state.settings.consumer;
+        !super::gone::durable_ahead(consumer, position).is_accepted(consumer)
+    }
+
+    /// The held subject, and the position at which the durable is ahead.
+    pub(super) fn noticed(&self) -> (Option<String>, Option<u64>) {
+        let state = self.state.lock();
+        (state.held_subject.clone(), state.ahead_at)
+    }
+
+    /// Updates the record whenever that is due, until it is dropped. The pipeline never waits for it.
+    pub(in crate::pipeline) async fn keep_current(self: Arc<Self>, bound: BoundConsumer) {
+        loop {
+            Box::pin(self.update_if_due(&bound)).await;
+            if self.state.lock().pending_since.is_some() {
+                let activity = self.health.activity();
+                activity.sleep(POLL_INTERVAL, QuietSleep::UntilWoken).await;
+            } else {
+                self.reloaded.notified().await;
+            }
+        }
+    }
+
+    pub(in crate::pipeline) async fn update_if_due(&self, bound: &BoundConsumer) {
+        let stored = self.metrics.messages_committed.value();
+        let (settings, mut current, _) = self.in_effect();
+        let (pending_since, is_new, needs_mark) = {
+            let state = self.state.lock();
+            (state.pending_since, state.is_new, state.needs_mark)
+        };
+        let has_stored = pending_since.is_some_and(|since| stored > since);
+        if has_stored {
+            self.state.lock().confirmed = Some(current.clone());
+            current.target.note_write();
+        }
+        if needs_mark && (has_stored || bound.info.has_settled()) {
+            mark_use(bound, &settings).await;
+            self.state.lock().needs_mark = false;
+        }
+        // An update of the durable needs the same permission as its creation.
+        let may_update = if bound.info.config.is_of_pipeline() {
+            settings.consumer.may_create() && (has_stored || is_new)
+        } else {
+            has_stored
+        };
+        if may_update && bound.stream.is_some() {
+            let update = store_record(bound.connection(), &settings, &current, &bound.info);
+            Box::pin(update).await.unwrap_or_else(note_failure);
+        }
+        let mut state = self.state.lock();
+        state.is_new = false;
+        if has_stored && state.pending_since == pending_since {
+            state.pending_since = None;
+        }
+    }
+}
+
+/// A failure only costs the refusal of a later replay.
+async fn mark_use(bound: &BoundConsumer, settings: &Settings) {
+    let connection = bound.connection();
+    let reader = Box::pin(find_advisory_reader(connection, settings)).await;
+    let Some(((advisories, reader), stream)) = reader.zip(bound.stream.as_ref()) else {
+        return;
+    };
+    let notes = ConsumerNotes {
+        metadata: mark::of_use(stream, &bound.info),
+        description: None,
+    };
+    let update = connection.annotate((&advisories, &reader.name), |_| notes);
+    if let Err(error) = Box::pin(update).await {
+        debug!(%error, "the reader of advisories is not marked");
     }
 }

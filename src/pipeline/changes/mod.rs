@@ -1,105 +1,166 @@
-//! Notices a changed set-up before it changes data (docs/guides/changes.md).
+//! Stops a set-up before it loses, repeats or exposes data (docs/guides/changes.md).
 //!
-//! A durable's metadata has a *record* of the pipeline that last ran on it. Every command that
-//! writes compares its settings with that record, and reports only what they would lose.
+//! A durable's metadata has a *record* of the pipeline that last stored a message through it. Every
+//! command that writes compares its settings with that record. Each *harm* that it finds has a token,
+//! and is refused unless `consumer.accept` lists that token.
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `record` | the record, and who may replace it |
-//! | `losses` | compares two records, and words the result |
-//! | `keeper` | warns and keeps the record current while a pipeline runs |
-//! | `new_durable` | warns before a new durable repeats what an earlier one has done, or exposes what that one hid |
-//! | `stored_again` | warns before a new durable doubles the files of a directory or a bucket |
+//! | `mod.rs` | the reviews of the commands |
+//! | `harm` | harms, their tokens, and the refusal |
+//! | `record`, `destination`, `mark` | what the server remembers of a pipeline |
+//! | `losses`, `gaps` | what settings would lose of a record, and which subjects their rules leave out |
+//! | `review` | reads the state of server and destination |
+//! | `new_durable`, `stored_again`, `restored` | what a new durable would repeat |
+//! | `gone` | what has gone from outside, and makes a pipeline hold |
+//! | `start`, `keeper`, `update` | decide on a pipeline's start and reloads, and keep its record |
 
+mod destination;
+mod gaps;
+mod gone;
+mod harm;
 mod keeper;
 mod losses;
+mod mark;
 mod new_durable;
 mod record;
+mod restored;
+mod review;
+mod start;
 mod stored_again;
 #[cfg(test)]
 mod tests;
+mod update;
 
-use futures_util::future::join;
+use std::path::Path;
 
+use self::gaps::Gaps;
+pub(crate) use self::gone::LedgerAudit;
+pub(crate) use self::harm::{Harm, HarmKind, Refusal};
 pub(super) use self::keeper::RecordKeeper;
-pub(crate) use self::losses::{Losses, PipelineChange, describe_hidden, describe_subjects};
-pub(crate) use self::new_durable::review_new_durable;
-pub(crate) use self::record::{Authority, PipelineRecord};
+pub(crate) use self::losses::{describe_hidden, describe_subjects, lost_protection};
+pub(crate) use self::record::PipelineRecord;
+pub(crate) use self::review::DestinationState;
+use self::review::Review;
+pub(super) use self::start::Verdict;
 use crate::config::Settings;
 use crate::diagnostics::Finding;
-use crate::jetstream::api::{ConsumerInfo, RECORD_KEY, StreamInfo};
-use crate::jetstream::preflight::FetchResult;
-use crate::nats::{Connection, ConsumerSettings, FactsReader, MetadataError};
+use crate::nats::{BindMode, Connection, ConsumerSettings, MetadataError};
 
-/// The warnings that a start with these settings would give. Of partitions, the first with a
-/// warning stands for all.
-pub(crate) async fn review_start(reader: &FactsReader, settings: &Settings) -> Vec<Finding> {
-    for pipeline in settings.pipelines() {
-        let (stream, durable) = read_state(reader, &pipeline).await;
-        let findings = review(reader, &pipeline, stream.found(), &durable).await;
-        if !findings.is_empty() {
-            return findings;
-        }
-    }
-    Vec::new()
-}
-
-/// As [`review_start`], for one durable whose state has been read.
-pub(crate) async fn review(
-    reader: &FactsReader,
-    settings: &Settings,
-    stream: Option<&StreamInfo>,
-    durable: &FetchResult<ConsumerInfo>,
-) -> Vec<Finding> {
-    match durable {
-        FetchResult::Found(durable) => PipelineChange::of(settings, stream, durable)
-            .map(|change| change.finding(&settings.location))
-            .into_iter()
-            .collect(),
-        FetchResult::Missing => Box::pin(review_new_durable(reader, settings, stream)).await,
-        FetchResult::Unseen(_) | FetchResult::NotAsked => Vec::new(),
-    }
-}
-
-/// What a command that writes with these settings would lose. `None` also if the server does not
-/// tell.
-pub(crate) async fn find_change(
+/// What would refuse or hold a start of this one pipeline, now or at some message. `destination` is
+/// `None` if it is down.
+pub(crate) async fn findings(
     connection: &Connection,
     settings: &Settings,
-) -> Option<PipelineChange> {
-    let reader = FactsReader::new(connection, settings.connection.request_timeout);
-    for pipeline in settings.pipelines() {
-        let ConsumerSettings {
-            stream, durable, ..
-        } = &pipeline.consumer;
-        let current = PipelineRecord::of_writer(&pipeline);
-        // The stream can only rule a loss out, so most commands need not read it.
-        if let FetchResult::Found(durable) = reader.consumer(stream, durable).await
-            && PipelineChange::of_record(&current, &pipeline, None, &durable).is_some()
-        {
-            let stream = reader.stream(stream).await;
-            return PipelineChange::of_record(&current, &pipeline, stream.found(), &durable);
-        }
+    destination: Option<DestinationState>,
+    audit: LedgerAudit,
+) -> Vec<Finding> {
+    let Some(mut review) = look(connection, settings, PipelineRecord::of).await else {
+        return Vec::new();
+    };
+    review.destination = Some(destination);
+    let mut harms = Box::pin(review.changes()).await;
+    if !review.is_new() {
+        harms.extend(review.open_gaps());
     }
-    None
+    let ahead = review.position_ahead(None).await;
+    harms.extend(ahead.map(|position| gone::durable_ahead(&settings.consumer, position)));
+    // A check on another machine than the daemon's has none of its directories.
+    let mount = review.recorded().and_then(|recorded| recorded.target.mount);
+    let parent = settings.sink.local_path().and_then(Path::parent);
+    let directory = mount.as_deref().map(Path::new).or(parent);
+    if directory.is_none_or(|directory| directory.join(".").is_dir()) {
+        harms.extend(Box::pin(review.lost_data(Some(audit))).await);
+    }
+    let refusal = Refusal::unless_accepted(harms, settings).err();
+    refusal.map_or_else(Vec::new, |refusal| refusal.findings())
 }
 
-/// Records these settings in their existing durable.
+/// Reviews settings that are about to be applied to their durables, or saved for them.
+///
+/// # Errors
+/// A start with these settings would be refused.
+pub(crate) async fn check_settings(
+    connection: &Connection,
+    settings: &Settings,
+) -> Result<(), Refusal> {
+    for mut pipeline in settings.pipelines() {
+        // The command can create a durable that the daemon may only bind.
+        pipeline.consumer.mode = BindMode::CreateIfMissing;
+        if let Some(mut review) = look(connection, &pipeline, PipelineRecord::of).await {
+            let harms = Box::pin(review.changes()).await;
+            Refusal::unless_accepted(harms, &pipeline)?;
+        }
+    }
+    Ok(())
+}
+
+/// Reviews a command that writes to the destination itself, as a repair does.
+///
+/// # Errors
+/// The command would lose something of a record, leave a subject unprotected, or write below the
+/// mount point of a missing disk.
+pub(crate) async fn check_writer(
+    connection: &Connection,
+    settings: &Settings,
+) -> Result<(), Refusal> {
+    for pipeline in settings.pipelines() {
+        if let Some(mut review) = look(connection, &pipeline, PipelineRecord::of_writer).await {
+            let mut harms = Box::pin(review.losses()).await;
+            harms.extend(review.open_gaps());
+            harms.extend(review.missing_disk());
+            Refusal::unless_accepted(harms, &pipeline)
+                .map_err(|refusal| refusal.with_notes(["Nothing was written.".to_owned()]))?;
+        }
+    }
+    Ok(())
+}
+
+/// The harms that need no server.
+///
+/// # Errors
+/// A section replaces rules of a shared file.
+pub(crate) fn check_file(settings: &Settings) -> Result<(), Refusal> {
+    Refusal::unless_accepted(losses::of_shared_rules(settings), settings)
+}
+
+/// `None` for a watcher, and if the server does not tell.
+async fn look<'a>(
+    connection: &'a Connection,
+    settings: &'a Settings,
+    record_of: fn(&Settings) -> PipelineRecord,
+) -> Option<Review<'a>> {
+    if settings.consumer.watches() {
+        return None;
+    }
+    let review = Review::read(
+        connection,
+        settings,
+        record_of(settings),
+        Gaps::of(settings),
+    );
+    Box::pin(review).await.ok()
+}
+
+/// Records these settings for their existing durable at once, and spends the token of a move.
 pub(crate) async fn record(
     connection: &Connection,
     settings: &Settings,
-    authority: Authority,
 ) -> Result<(), MetadataError> {
-    let ConsumerSettings {
-        stream, durable, ..
-    } = &settings.consumer;
-    let value = |stream: &StreamInfo, durable: &ConsumerInfo| {
-        let reach = super::reach(settings, Some(stream), Some(durable));
-        PipelineRecord::of(settings).replacement_for(durable, authority, &reach)
+    let Some(mut review) = look(connection, settings, PipelineRecord::of).await else {
+        return Ok(());
     };
-    connection
-        .update_metadata((stream, durable), RECORD_KEY, value)
-        .await
+    let harms = Box::pin(review.losses()).await;
+    let has_moved = harms
+        .iter()
+        .any(|harm| harm.kind == HarmKind::DestinationChanged);
+    if let Some(recorded) = review.recorded().filter(|_| has_moved) {
+        review.current.target.moves = recorded.target.moves.saturating_add(1);
+    }
+    match &review.durable {
+        Some(durable) => update::store_record(connection, settings, &review.current, durable).await,
+        None => Ok(()),
+    }
 }
 
 /// The settings of the durable, with the record that it gets if it is created.
@@ -108,14 +169,4 @@ pub(crate) fn with_record(settings: &Settings) -> ConsumerSettings {
         record: Some(PipelineRecord::of(settings).encode()),
         ..settings.consumer.clone()
     }
-}
-
-async fn read_state(
-    reader: &FactsReader,
-    settings: &Settings,
-) -> (FetchResult<StreamInfo>, FetchResult<ConsumerInfo>) {
-    let ConsumerSettings {
-        stream, durable, ..
-    } = &settings.consumer;
-    join(reader.stream(stream), reader.consumer(stream, durable)).await
 }

@@ -1,228 +1,268 @@
-//! Warns before a new durable repeats effects that cannot be taken back, such as requests, or exposes
-//! what its predecessor hid. A changed line derives another durable, a file can rename its durable,
-//! and a backup of a stream can lack its durables.
+//! Keeps a new durable from repeating effects that cannot be taken back, such as requests, and from
+//! exposing what its predecessor hid. A changed line derives another durable, a file can rename its
+//! durable, and a backup of a stream can lack its durables.
 
-use super::losses::Losses;
+use super::harm::{Harm, HarmKind, without_partition_number};
+use super::losses::of_safeguards;
+use super::mark::UsedDurable;
 use super::record::PipelineRecord;
-use super::stored_again::stored_again;
+use super::review::Review;
 use crate::base::clock::Timestamp;
 use crate::base::derived_durable::is_derived;
 use crate::base::subject::filters_overlap;
 use crate::base::text::{counted, on_one_line};
 use crate::config::Settings;
-use crate::diagnostics::{Code, Finding};
-use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
-use crate::jetstream::preflight::FetchResult;
-use crate::nats::{DeliverPolicy, FactsReader, is_marked_for};
+use crate::jetstream::api::{ConsumerInfo, nanoseconds};
+use crate::nats::{DeliverPolicy, StreamReader};
 
 const MAX_NAMED: usize = 5;
 /// A directory can create hundreds of named durables at once, and each would list all the others.
 const MAX_COMPARED: usize = 256;
 
-/// The warnings for a durable that is missing.
-pub(crate) async fn review_new_durable(
-    reader: &FactsReader,
-    settings: &Settings,
-    stream: Option<&StreamInfo>,
-) -> Vec<Finding> {
-    let consumer = &settings.consumer;
-    if !consumer.may_create() {
-        return Vec::new();
-    }
-    let count = stream.map(|stream| stream.state.consumer_count);
-    let is_listed = settings.location.derives(&consumer.durable)
-        || count.is_some_and(|count| count <= MAX_COMPARED);
-    let consumers = if is_listed && count != Some(0) {
-        reader.consumers(&consumer.stream).await
-    } else {
-        FetchResult::NotAsked
-    };
-    let consumers = consumers.found().map_or(&[][..], Vec::as_slice);
-    let repetition = match stream {
-        _ if consumer.deliver_policy == Some(DeliverPolicy::New) => None,
-        _ if settings.sink.has_lasting_effects() => {
-            repeated_effects(reader, settings, stream, consumers).await
+/// Another durable of the stream that shares a subject with the pipeline.
+#[derive(Debug)]
+pub(super) struct Neighbour {
+    pub(super) durable: ConsumerInfo,
+    pub(super) record: PipelineRecord,
+}
+
+impl Review<'_> {
+    /// The harms that are particular to a [new](Self::is_new) durable.
+    pub(super) async fn of_new_durable(&mut self) -> Vec<Harm> {
+        if !self.is_new() {
+            return Vec::new();
         }
-        Some(stream) if !settings.location.has_seen_destination => {
-            stored_again(settings, stream, consumers).await
+        let neighbours = self.neighbours().await;
+        let mut harms = self.exposure(&neighbours);
+        if self.gets_old_messages() {
+            harms.extend(Box::pin(self.repetition(&neighbours)).await);
         }
-        Some(_) | None => None,
-    };
-    let exposure = exposure(settings, stream, consumers);
-    let exposure = exposure.or_else(|| values_left_behind(settings, stream, consumers));
-    exposure.into_iter().chain(repetition).collect()
-}
-
-/// A sink that recognizes a stored message does not rewrite it, so a replay applies no new mask.
-fn values_left_behind(
-    settings: &Settings,
-    stream: Option<&StreamInfo>,
-    consumers: &[ConsumerInfo],
-) -> Option<Finding> {
-    if settings.sink.has_lasting_effects() || settings.sink.chosen().writes_to_stdout() {
-        return None;
+        harms
     }
-    let reach = crate::pipeline::reach(settings, stream, None);
-    let own = PipelineRecord::of(settings);
-    let (other, _) = predecessors(settings, consumers).find(|(other, record)| {
-        other.delivered.consumer_seq > 0
-            && Losses::of_safeguards(&own, record, &reach).has_protection()
-    })?;
-    let seen = format!(
-        "the new durable {} hides or encrypts more than durable {}, but the records that are stored already \
-         can keep their plain values",
-        settings.consumer.durable, other.name
-    );
-    let remedy = "to be rid of those values, fill a new destination, and delete the old one";
-    Some(Finding::warning(Code::PipelineChanged, seen, remedy))
-}
 
-/// The durables that have recorded this pipeline's destination, and share a subject with it.
-fn predecessors<'a>(
-    settings: &'a Settings,
-    consumers: &'a [ConsumerInfo],
-) -> impl Iterator<Item = (&'a ConsumerInfo, PipelineRecord)> {
-    let own = PipelineRecord::of(settings);
-    let consumer = &settings.consumer;
-    consumers
-        .iter()
-        .filter(|other| other.name != consumer.durable)
-        .filter(|other| filters_overlap(&other.config.filters(), &consumer.filter_subjects))
-        .filter_map(|other| Some((other, PipelineRecord::read(other)?)))
-        .filter(move |(_, record)| record.has_destination_of(&own))
-}
+    async fn neighbours(&self) -> Vec<Neighbour> {
+        let consumer = &self.settings.consumer;
+        let count = self
+            .stream
+            .as_ref()
+            .map(|stream| stream.state.consumer_count);
+        let is_alone = count == Some(usize::from(self.durable.is_some()));
+        let is_listed = self.settings.location.derives(&consumer.durable)
+            || count.is_some_and(|count| count <= MAX_COMPARED);
+        if is_alone || !is_listed {
+            return Vec::new();
+        }
+        let filters = match &self.durable {
+            Some(durable) => durable.config.filters(),
+            None => consumer.filter_subjects.clone(),
+        };
+        let consumers = self.facts().consumers(&consumer.stream).await;
+        let others = consumers.found().into_iter().flatten();
+        let mut neighbours: Vec<_> = others
+            .filter(|other| other.name != consumer.durable)
+            .filter(|other| filters_overlap(&other.config.filters(), &filters))
+            .map(|other| Neighbour {
+                durable: other.clone(),
+                record: PipelineRecord::read(other).unwrap_or_default(),
+            })
+            .collect();
+        neighbours.sort_by_key(|other| std::cmp::Reverse(other.durable.delivered.stream_seq));
+        neighbours
+    }
 
-pub(super) fn exposure(
-    settings: &Settings,
-    stream: Option<&StreamInfo>,
-    consumers: &[ConsumerInfo],
-) -> Option<Finding> {
-    let reach = crate::pipeline::reach(settings, stream, None);
-    let own = PipelineRecord::of(settings);
-    predecessors(settings, consumers).find_map(|(other, record)| {
-        let losses = Losses::of_safeguards(&record, &own, &reach);
-        if !losses.has_safeguards() {
+    /// The neighbours that have settled messages into this pipeline's destination.
+    pub(super) fn predecessors<'n>(&self, neighbours: &'n [Neighbour]) -> Vec<&'n Neighbour> {
+        let has_written = |other: &&Neighbour| {
+            other.durable.has_settled() && other.record.target.is_shared_with(&self.current.target)
+        };
+        neighbours.iter().filter(has_written).collect()
+    }
+
+    fn exposure(&self, neighbours: &[Neighbour]) -> Vec<Harm> {
+        let reach = self.reach();
+        let remedy = "repeat the rules and settings of that pipeline";
+        let mut of_each = self.predecessors(neighbours).into_iter().map(|other| {
+            let origin = format!("durable {}, which has its destination", other.durable.name);
+            let mut harms = of_safeguards(
+                &other.record,
+                &self.current,
+                self.settings,
+                &reach,
+                &origin,
+                remedy,
+            );
+            harms.retain(|harm| !harm.is_accepted(&self.settings.consumer));
+            harms
+        });
+        of_each.find(|harms| !harms.is_empty()).unwrap_or_default()
+    }
+
+    fn gets_old_messages(&self) -> bool {
+        match (&self.durable, &self.stream) {
+            (Some(durable), _) => durable.num_pending > 0,
+            (None, stream) => {
+                self.settings.consumer.deliver_policy != Some(DeliverPolicy::New)
+                    && stream
+                        .as_ref()
+                        .is_none_or(|stream| stream.state.messages > 0)
+            }
+        }
+    }
+
+    async fn repetition(&mut self, neighbours: &[Neighbour]) -> Option<Harm> {
+        let sink = &self.settings.sink;
+        let repeated = if sink.has_lasting_effects() {
+            match self.lost_durable() {
+                Some(harm) => Some(harm),
+                None => self.repeated_effects(neighbours).await,
+            }
+        } else if sink.chosen().has_ledger() {
+            self.second_ledger(neighbours).await
+        } else {
+            self.stored_again(neighbours).await
+        };
+        match repeated {
+            Some(harm) => Some(harm),
+            None => Box::pin(self.restored_messages()).await,
+        }
+    }
+
+    /// The durable has existed before, on a stream that can still have its messages.
+    fn lost_durable(&self) -> Option<Harm> {
+        let (settings, stream) = (self.settings, self.stream.as_ref()?);
+        let lost = UsedDurable::read(self.advisory_reader.as_ref()?, stream)?;
+        let (is_another, start) = match &self.durable {
+            Some(durable) => (
+                lost.is(durable) == Some(false),
+                durable.config.opt_start_seq,
+            ),
+            None => (true, settings.consumer.start_sequence),
+        };
+        // Whoever has moved the start has followed the remedy.
+        let has_later_start = start.is_some_and(|start| start > lost.start.max(1));
+        let repeats = is_another && !has_later_start && stream.config.keeps_what_is_settled();
+        repeats.then(|| Harm {
+            kind: HarmKind::Replay,
+            mark: lost.created.unwrap_or(0).to_string(),
+            seen: format!(
+                "durable {} has existed before, so the new durable would send the old messages again",
+                settings.consumer.durable
+            ),
+            remedy: format!(
+                "start after the last message that the destination has got, with:\n  {}",
+                settings.location.start_setting("N")
+            ),
+        })
+    }
+
+    async fn repeated_effects(&self, neighbours: &[Neighbour]) -> Option<Harm> {
+        let mut earlier = Vec::new();
+        if self
+            .settings
+            .location
+            .derives(&self.settings.consumer.durable)
+        {
+            earlier = derived_durables(neighbours, self.settings.sink.name());
+        }
+        if earlier.is_empty() {
+            earlier = self.predecessors_with_same_condition(neighbours);
+        }
+        self.replay_of(earlier, "send").await
+    }
+
+    /// A ledger belongs to one pipeline, so a new one does not know what the table has got. A key makes
+    /// that harmless.
+    async fn second_ledger(&mut self, neighbours: &[Neighbour]) -> Option<Harm> {
+        if self.settings.sink.chosen().record_key().is_some() {
             return None;
         }
+        let earlier = self.predecessors_with_same_condition(neighbours);
+        let harm = self.replay_of(earlier, "apply").await?;
+        self.destination().await?.is_missing.then_some(harm)
+    }
+
+    /// Different conditions can divide the messages among the pipelines of one destination.
+    fn predecessors_with_same_condition<'n>(&self, all: &'n [Neighbour]) -> Vec<&'n Neighbour> {
+        let filter = &self.current.filter;
+        let mut earlier = self.predecessors(all);
+        earlier.retain(|other| filter.is_none() || other.record.filter == *filter);
+        earlier
+    }
+
+    /// The harm, if the new durable would get messages that one of the `candidates` has settled.
+    async fn replay_of(&self, candidates: Vec<&Neighbour>, verb: &str) -> Option<Harm> {
+        let mut earlier = Vec::new();
+        for other in candidates {
+            if self.starts_before_end_of(&other.durable).await {
+                earlier.push(other);
+            }
+        }
         let seen = format!(
-            "the new durable {} has the destination of durable {}, but not its protection ({losses})",
-            settings.consumer.durable, other.name
+            "this pipeline has a new durable, so it would {verb} messages again that {} {} delivered",
+            counted(earlier.len(), "earlier durable"),
+            if earlier.len() == 1 { "has" } else { "have" }
         );
-        let remedy = "if that is a mistake, repeat the rules and settings of that pipeline";
-        Some(Finding::warning(Code::PipelineChanged, seen, remedy))
-    })
+        (!earlier.is_empty()).then(|| Harm {
+            kind: HarmKind::Replay,
+            mark: mark_of(&earlier, self.settings),
+            seen,
+            remedy: continuations(&earlier, self.settings),
+        })
+    }
+
+    async fn starts_before_end_of(&self, other: &ConsumerInfo) -> bool {
+        let consumer = &self.settings.consumer;
+        let end = other.ack_floor.stream_seq;
+        if end < self.first_unsettled_sequence() {
+            return false;
+        }
+        let Some(start) = consumer.start_time.filter(|_| self.durable.is_none()) else {
+            return true;
+        };
+        let last = StreamReader::new(self.connection, &consumer.stream)
+            .get(end)
+            .await;
+        last.ok().is_none_or(|last| last.stored_at >= start)
+    }
 }
 
-async fn repeated_effects(
-    reader: &FactsReader,
-    settings: &Settings,
-    stream: Option<&StreamInfo>,
-    consumers: &[ConsumerInfo],
-) -> Option<Finding> {
-    let consumer = &settings.consumer;
-    if let Some(stream) = stream
-        && has_existed(reader, settings, stream).await
-    {
-        return Some(lost_durable(settings));
-    }
-    let mut earlier = Vec::new();
-    if settings.location.derives(&consumer.durable) {
-        earlier = earlier_durables(consumers, settings.sink.name(), &consumer.filter_subjects);
-    }
-    // `--durable` asks for a second job, and a condition can divide the messages among pipelines.
-    let is_second_job = match &settings.location.flags {
-        Some(flags) => !flags.derives_durable,
-        None => settings.gate.transform.can_skip(),
+/// The derived durables of this sink that have settled messages.
+pub(super) fn derived_durables<'n>(neighbours: &'n [Neighbour], sink: &str) -> Vec<&'n Neighbour> {
+    let is_earlier = |other: &&Neighbour| {
+        let name = &other.durable.name;
+        is_derived(name) && name.starts_with(&format!("{sink}-")) && other.durable.has_settled()
     };
-    if earlier.is_empty() && !is_second_job {
-        let others = predecessors(settings, consumers).map(|(other, _)| other);
-        earlier.extend(others.filter(|other| other.delivered.consumer_seq > 0));
-    }
-    if let Some(start) = consumer.start_sequence {
-        earlier.retain(|consumer| consumer.ack_floor.stream_seq >= start);
-    }
-    (!earlier.is_empty()).then(|| changed_line(&earlier, settings))
+    neighbours.iter().filter(is_earlier).collect()
 }
 
-/// Whether the durable has existed on a stream that can still have its messages.
-async fn has_existed(reader: &FactsReader, settings: &Settings, stream: &StreamInfo) -> bool {
-    let consumer = &settings.consumer;
-    let may_repeat = stream.config.keeps_what_is_settled()
-        && stream.state.messages > 0
-        && consumer.start_sequence.is_none();
-    let Some(letters) = settings.dead_letter.as_ref().filter(|_| may_repeat) else {
-        return false;
-    };
-    let advisories = letters.advisories.stream.as_deref();
-    let advisory_reader = reader
-        .advisory_reader(advisories, (&consumer.stream, &consumer.durable))
-        .await;
-    advisory_reader.is_some_and(|(_, reader)| is_marked_for(&reader, stream))
-}
-
-fn lost_durable(settings: &Settings) -> Finding {
-    let seen = format!(
-        "durable {} has existed before, and is gone, so the new durable sends the old messages again",
-        settings.consumer.durable
-    );
-    let remedy = format!(
-        "unless you want that replay, start after the last message that the destination has got, with:\n  {}",
-        settings.location.start_setting("N")
-    );
-    Finding::warning(Code::EffectsRepeated, seen, remedy)
-}
-
-/// Returns the derived durables of this sink that can have delivered messages of these subjects,
-/// the most advanced first.
-pub(super) fn earlier_durables<'a>(
-    consumers: &'a [ConsumerInfo],
-    sink: &str,
-    subjects: &[String],
-) -> Vec<&'a ConsumerInfo> {
-    let is_earlier = |consumer: &&ConsumerInfo| {
-        is_derived(&consumer.name)
-            && consumer.name.starts_with(&format!("{sink}-"))
-            && consumer.delivered.consumer_seq > 0
-            && filters_overlap(&consumer.config.filters(), subjects)
-    };
-    let mut earlier: Vec<_> = consumers.iter().filter(is_earlier).collect();
-    earlier.sort_by_key(|consumer| std::cmp::Reverse(consumer.delivered.stream_seq));
-    earlier
-}
-
-fn changed_line(earlier: &[&ConsumerInfo], settings: &Settings) -> Finding {
-    let seen = format!(
-        "this pipeline gets a new durable, so it sends messages again that {} of the same kind {} delivered",
-        counted(earlier.len(), "durable"),
-        if earlier.len() == 1 { "has" } else { "have" }
-    );
-    Finding::warning(
-        Code::EffectsRepeated,
-        seen,
-        continuations(earlier, settings),
-    )
+/// Identifies a replay by the durables that it repeats.
+pub(super) fn mark_of(earlier: &[&Neighbour], settings: &Settings) -> String {
+    let names = earlier.iter().map(|other| other.durable.name.as_str());
+    let mut names: Vec<_> = names
+        .map(|name| without_partition_number(name, &settings.consumer))
+        .collect();
+    names.sort_unstable();
+    names.join("\n")
 }
 
 /// How to continue after each of these durables.
-pub(super) fn continuations(earlier: &[&ConsumerInfo], settings: &Settings) -> String {
+pub(super) fn continuations(earlier: &[&Neighbour], settings: &Settings) -> String {
     let mut remedy =
-        "if it replaces an earlier pipeline, continue at the old position instead, with:\n"
+        "if it replaces a pipeline that no longer runs, continue at the old position, with:"
             .to_owned();
-    for consumer in earlier.iter().take(MAX_NAMED) {
-        remedy.push_str(&format!("  {}\n", continuation(consumer, settings)));
+    for other in earlier.iter().take(MAX_NAMED) {
+        remedy.push_str(&format!("\n  {}", continuation(other, settings)));
     }
-    remedy.push_str(
-        "Do not share a durable with a pipeline that still runs: each would get only some messages",
-    );
     remedy
 }
 
 /// The setting that continues after an earlier durable, with a comment.
-fn continuation(earlier: &ConsumerInfo, settings: &Settings) -> String {
+fn continuation(other: &Neighbour, settings: &Settings) -> String {
     let (subjects, location) = (&settings.consumer.filter_subjects, &settings.location);
+    let earlier = &other.durable;
     let (name, filters) = (&earlier.name, earlier.config.filters());
-    let destination = PipelineRecord::read(earlier).and_then(|record| record.destination);
-    let destination = destination.map(|text| format!(", writing {}", on_one_line(&text)));
+    let destination = other.record.target.destination.as_deref();
+    let destination = destination.map(|text| format!(", writing {}", on_one_line(text)));
     let destination = destination.unwrap_or_default();
     // A durable keeps its subjects.
     if filters.len() != subjects.len() || filters.iter().any(|filter| !subjects.contains(filter)) {
@@ -232,14 +272,9 @@ fn continuation(earlier: &ConsumerInfo, settings: &Settings) -> String {
             location.start_setting(next)
         );
     }
-    let suffix = settings
-        .consumer
-        .partition
-        .map(|number| format!("-{number}"));
-    let shared_name = suffix.and_then(|suffix| name.strip_suffix(&suffix));
     format!(
         "{}  # created {}, at sequence {}{destination}",
-        location.durable_setting(shared_name.unwrap_or(name)),
+        location.durable_setting(without_partition_number(name, &settings.consumer)),
         Timestamp(nanoseconds(&earlier.created)).rfc3339_seconds(),
         earlier.delivered.stream_seq
     )
@@ -250,33 +285,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_derived_durable_of_the_same_sink_with_a_common_subject_that_has_delivered_counts() {
-        let consumer = |name: &str, filter: &str, deliveries| {
-            let mut consumer = ConsumerInfo::default();
-            name.clone_into(&mut consumer.name);
-            filter.clone_into(&mut consumer.config.filter_subject);
-            consumer.delivered.consumer_seq = deliveries;
-            consumer.delivered.stream_seq = deliveries;
-            consumer
+    fn only_a_derived_durable_of_the_same_sink_that_has_settled_messages_counts() {
+        let neighbour = |name: &str, settled| {
+            let mut durable = ConsumerInfo::default();
+            name.clone_into(&mut durable.name);
+            durable.ack_floor.consumer_seq = settled;
+            Neighbour {
+                durable,
+                record: PipelineRecord::default(),
+            }
         };
-        let consumers = [
-            consumer("http-00000000000a", "a", 1),
-            consumer("http-00000000000b", "a", 9),
-            consumer("http-00000000000c", "a", 0),
-            consumer("http-00000000000d", "b", 1),
-            consumer("http-00000000000e", "", 1),
-            consumer("exec-00000000000f", "a", 1),
-            consumer("http-billing", "a", 1),
+        let neighbours = [
+            neighbour("http-00000000000a", 1),
+            neighbour("http-00000000000c", 0),
+            neighbour("exec-00000000000f", 1),
+            neighbour("http-billing", 1),
         ];
-        let earlier = earlier_durables(&consumers, "http", &["a".to_owned()]);
-        let names = Vec::from_iter(earlier.iter().map(|consumer| consumer.name.as_str()));
-        assert_eq!(
-            names,
-            [
-                "http-00000000000b",
-                "http-00000000000a",
-                "http-00000000000e"
-            ]
-        );
+        let earlier = derived_durables(&neighbours, "http");
+        let names = Vec::from_iter(earlier.iter().map(|other| other.durable.name.as_str()));
+        assert_eq!(names, ["http-00000000000a"]);
     }
 }

@@ -5,19 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::losses::Losses;
-use crate::base::text::{digested_name, short_digest};
-use crate::config::{Location, Settings};
+use super::destination::DestinationRecord;
+use crate::base::text::{digested_name, names_match, short_digest};
+use crate::config::Settings;
 use crate::jetstream::api::{ConsumerInfo, RECORD_KEY};
 use crate::sinks::LateMessageRisk;
 use crate::stages::protection::Protection;
-use crate::stages::watch::ReachableSubjects;
 
 /// A longer record has digests in place of names, since every `CONSUMER.INFO` carries it.
 const MAX_BYTES_WITH_NAMES: usize = 2048;
 const SOURCE_DIGEST_BYTES: usize = 3;
-/// An address can have a secret. So short a digest notices a change, but confirms no guess.
-const ADDRESS_DIGEST_BYTES: usize = 2;
 
 /// What a changed set-up could lose.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +22,12 @@ const ADDRESS_DIGEST_BYTES: usize = 2;
 pub(crate) struct PipelineRecord {
     #[serde(flatten)]
     pub(crate) protection: Protection,
+    /// The fingerprint of the key of `hash`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) hash_key: Option<String>,
+    /// A digest of `where` and `keep`, by which pipelines can divide the messages of one subject.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) filter: Option<String>,
     /// Each configured column, with a digest of its source.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) columns: BTreeMap<String, String>,
@@ -39,57 +42,37 @@ pub(crate) struct PipelineRecord {
     /// The settings of the sink that decide what a message does there, such as `delete_when`.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) sink_settings: BTreeSet<String>,
-    /// As the log shows it. `None` if each daemon has its own.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) destination: Option<String>,
-    /// A digest of the whole address. `None` if each daemon has its own.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) address: Option<String>,
-    /// A digest of a command's variables, which can choose its destination.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) environment: Option<String>,
-    /// The working directory of a command that has a relative path as an argument.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) directory: Option<String>,
+    /// The names in a command's `pass_environment` that were set.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) variables: BTreeSet<String>,
+    #[serde(flatten)]
+    pub(crate) target: DestinationRecord,
     /// Whether only flags have described the pipeline so far.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) flags: bool,
     /// Alone no sign of a change: a file can move, and another file can take its path.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) file: Option<String>,
-}
-
-/// How far a description of a pipeline may replace a record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Authority {
-    /// A file, standard input or variables, which a person has written.
-    Deliberate,
-    /// Flags or a fresh proposal, from which something is easily missing. They erase neither
-    /// safeguards nor the columns of a configuration.
-    Provisional,
-}
-
-impl Authority {
-    pub(super) const fn of(location: &Location) -> Self {
-        if location.flags.is_some() || location.is_fresh_proposal {
-            Self::Provisional
-        } else {
-            Self::Deliberate
-        }
-    }
+    /// The names in `pass_environment` that this process lacks.
+    #[serde(skip)]
+    pub(super) unset_variables: BTreeSet<String>,
+    /// Whether this process has observed its variables, its directory and its disk.
+    #[serde(skip)]
+    is_of_writer: bool,
 }
 
 impl PipelineRecord {
+    /// What the settings alone say. It reads the hash key.
     pub(crate) fn of(settings: &Settings) -> Self {
         let (sink, location) = (&settings.sink, &settings.location);
+        let transform = &settings.gate.transform;
         let outline = sink.chosen().table_outline().unwrap_or_default();
         let columns = outline.values.iter();
-        // An MQTT sink names its instance in the client id, which is not part of the destination.
-        let is_shared = !settings.has_sink_per_instance || sink.as_mqtt_publisher().is_some();
-        let address = is_shared.then(|| sink.secret_address()).flatten();
-        let variables = sink.command_variables().filter(|_| is_shared);
+        let filter = || short_digest(&transform.filter_hash(), SOURCE_DIGEST_BYTES);
         Self {
             protection: Protection::of(&settings.gate),
+            hash_key: transform.hash_key_fingerprint(),
+            filter: transform.has_filter().then(filter),
             columns: columns
                 .map(|(name, source)| (name.clone(), source_digest(&source.to_string())))
                 .collect(),
@@ -97,29 +80,31 @@ impl PipelineRecord {
             late_messages: outline.late_message_risk(),
             last_write_wins: sink.chosen().last_write_wins().is_some(),
             sink_settings: BTreeSet::from_iter(sink.decisive_settings()),
-            destination: is_shared.then(|| sink.chosen().destination()),
-            address: address.map(|address| short_digest(&address, ADDRESS_DIGEST_BYTES)),
-            environment: variables.map(|text| short_digest(&text, ADDRESS_DIGEST_BYTES)),
-            directory: None,
+            target: DestinationRecord::of(settings),
             flags: location.flags.is_some(),
             file: location.file().map(|file| file.display().to_string()),
+            ..Self::default()
         }
     }
 
-    /// The record of a process that writes. A check often runs in another directory than the daemon,
-    /// so only such a process has the working directory.
+    /// The record of a process that writes. A check often runs on another machine than the daemon,
+    /// so only a writer's surroundings count.
     pub(super) fn of_writer(settings: &Settings) -> Self {
-        let directory = settings.sink.command_directory();
-        let directory = directory.filter(|_| !settings.has_sink_per_instance);
+        let passed = settings.sink.passed_variables().iter().cloned();
+        let (variables, unset_variables) =
+            passed.partition(|name| std::env::var_os(name).is_some());
         Self {
-            directory: directory.map(|directory| directory.display().to_string()),
+            variables,
+            unset_variables,
+            target: DestinationRecord::of_writer(settings),
+            is_of_writer: true,
             ..Self::of(settings)
         }
     }
 
-    /// `None` if the durable has no record that this release can read.
-    pub(crate) fn read(durable: &ConsumerInfo) -> Option<Self> {
-        serde_json::from_str(durable.config.metadata.get(RECORD_KEY)?).ok()
+    /// `None` if the consumer has no record that this release can read.
+    pub(crate) fn read(consumer: &ConsumerInfo) -> Option<Self> {
+        serde_json::from_str(consumer.config.metadata.get(RECORD_KEY)?).ok()
     }
 
     pub(super) fn encode(&self) -> String {
@@ -136,37 +121,35 @@ impl PipelineRecord {
         serde_json::to_string(&short).unwrap_or_default()
     }
 
-    /// The text with which this pipeline replaces the durable's record. `None` if that record stays.
-    pub(super) fn replacement_for(
-        mut self,
-        durable: &ConsumerInfo,
-        authority: Authority,
-        reach: &ReachableSubjects,
-    ) -> Option<String> {
-        if let Some(recorded) = Self::read(durable) {
-            if recorded.outlasts(&Losses::between(&recorded, &self, reach), authority) {
-                return None;
-            }
-            if self.directory.is_none() && self.address == recorded.address {
-                self.directory = recorded.directory;
-            }
-            if self.flags {
-                // The columns of a configuration remain its columns, whoever repeats them.
-                (self.flags, self.file) = (recorded.flags, recorded.file);
-            }
+    /// This record as the successor of `recorded`, whose facts stay where this process has none.
+    pub(super) fn succeeding(mut self, recorded: &Self) -> Self {
+        // The destination keeps its hashes, also while no rule makes any.
+        self.hash_key = self.hash_key.or_else(|| recorded.hash_key.clone());
+        if !self.is_of_writer {
+            self.variables.clone_from(&recorded.variables);
+            self.target.take_surroundings(&recorded.target);
         }
-        Some(self.encode()).filter(|text| durable.config.metadata.get(RECORD_KEY) != Some(text))
+        self.target.take_history(&recorded.target);
+        if self.flags && self.lacking_columns(recorded).is_empty() {
+            // The columns of a file remain its columns, whoever repeats them.
+            self.flags = recorded.flags;
+            self.file.clone_from(&recorded.file);
+        }
+        self
     }
 
-    pub(super) fn has_destination_of(&self, other: &Self) -> bool {
-        self.address.is_some()
-            && (&self.address, &self.destination) == (&other.address, &other.destination)
-    }
-
-    /// Whether this record stays when a pipeline with these `losses` runs.
-    pub(super) fn outlasts(&self, losses: &Losses, authority: Authority) -> bool {
-        authority == Authority::Provisional
-            && (losses.has_safeguards() || (losses.has_columns() && !self.flags))
+    /// The `recorded` columns that this pipeline does not write, or takes from another source.
+    pub(super) fn lacking_columns(&self, recorded: &Self) -> Vec<String> {
+        let is_lacking = |name: &String, source: &String| {
+            let mut own = self.columns.iter();
+            match own.find(|(own, _)| names_match(name, own)) {
+                Some((_, own_source)) => own_source != source,
+                None => !self.follows_source,
+            }
+        };
+        let columns = recorded.columns.iter();
+        let lacking = columns.filter(|(name, source)| is_lacking(name, source));
+        lacking.map(|(name, _)| name.clone()).collect()
     }
 }
 

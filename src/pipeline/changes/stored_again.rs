@@ -1,100 +1,124 @@
-//! Warns before a new durable stores messages that its directory or bucket has already, but in a
-//! form that the sink would not recognize.
+//! Keeps a new durable from storing messages that its directory or bucket has already, in a form that
+//! the sink would not recognize, and from skipping those that it has only in another format.
 
-use super::new_durable::{continuations, earlier_durables};
+use super::harm::{Harm, HarmKind};
+use super::new_durable::{Neighbour, continuations, derived_durables, mark_of};
+use super::review::Review;
 use crate::base::clock::Timestamp;
 use crate::config::Settings;
-use crate::diagnostics::{Code, Finding};
-use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
+use crate::jetstream::api::nanoseconds;
 use crate::message::envelope::SourceNames;
 use crate::sinks::UnrecognizedContents;
 
-/// The warning, if there is one, for a durable that is missing.
-pub(super) async fn stored_again(
-    settings: &Settings,
-    stream: &StreamInfo,
-    consumers: &[ConsumerInfo],
-) -> Option<Finding> {
-    let consumer = &settings.consumer;
-    if !stream.config.keeps_what_is_settled() || stream.state.messages == 0 {
-        return None;
-    }
-    let source = SourceNames::shared(&consumer.stream, &consumer.durable);
-    // A mirror has the times of its origin.
-    let first_time = nanoseconds(&stream.state.first_ts);
-    let since = Timestamp(stream.exists_since().min(first_time));
-    let since = consumer.start_time.map_or(since, |start| start.max(since));
-    let destination = settings.sink.chosen().destination();
-    let created = Timestamp(nanoseconds(&stream.created));
-    match settings
-        .sink
-        .unrecognized_contents(source, created, since)
-        .await?
-    {
-        UnrecognizedContents::ForeignFiles { example } => {
-            // A start of the user's choice may well be the one that this warning asks for.
-            let is_start_named = consumer.start_sequence.is_some() || consumer.start_time.is_some();
-            (!is_start_named).then(|| foreign_files(&destination, &example))
+impl Review<'_> {
+    pub(super) async fn stored_again(&self, neighbours: &[Neighbour]) -> Option<Harm> {
+        let (settings, stream) = (self.settings, self.stream.as_ref()?);
+        let consumer = &settings.consumer;
+        if let Some(harm) = self.second_format(neighbours) {
+            return Some(harm);
         }
-        UnrecognizedContents::Collected { stream, durable } => {
-            let seen = format!(
-                "the new durable writes {destination}, an empty directory of durable {durable} of stream {stream}, \
-                 so it locks that pipeline out, and can write collected messages again"
-            );
-            let remedy = format!(
-                "if that is a mistake, choose another directory, or repeat the settings of that pipeline, with:\n  {}",
-                settings.location.durable_setting(&durable)
-            );
-            Some(Finding::warning(Code::EffectsRepeated, seen, remedy))
+        if !stream.config.keeps_what_is_settled() {
+            return None;
         }
-        UnrecognizedContents::Segments {
-            last_named,
-            last_stored,
-        } => {
-            let start = consumer.start_sequence.unwrap_or(0);
-            if last_stored.unwrap_or(last_named) < start.max(stream.state.first_seq) {
-                return None;
+        let source = SourceNames::shared(&consumer.stream, &consumer.durable);
+        // A mirror has the times of its origin.
+        let first_time = nanoseconds(&stream.state.first_ts);
+        let since = Timestamp(stream.exists_since().min(first_time));
+        let since = consumer.start_time.map_or(since, |start| start.max(since));
+        let created = Timestamp(nanoseconds(&stream.created));
+        let destination = settings.sink.chosen().destination();
+        // A start of the user's choice may well be the one that a remedy asks for.
+        let is_start_named = consumer.start_sequence.is_some() || consumer.start_time.is_some();
+        let contents = settings.sink.unrecognized_contents(source, created, since);
+        match contents.await? {
+            UnrecognizedContents::Segments {
+                last_named,
+                last_stored,
+            } => {
+                let last = last_stored.unwrap_or(last_named);
+                (last >= self.first_unsettled_sequence()).then(|| Harm {
+                    kind: HarmKind::SegmentsUnindexed,
+                    mark: String::new(),
+                    seen: format!(
+                        "the segments {destination} have messages of stream {}, but no index in .jetsink, so the \
+                         new durable {} would store those messages again",
+                        consumer.stream, consumer.durable
+                    ),
+                    remedy: ways_to_continue(settings, neighbours, last_named, last_stored),
+                })
             }
-            let seen = format!(
-                "the segments {destination} have messages of stream {}, but no index in .jetsink, so the new \
-                 durable {} stores those messages again",
-                consumer.stream, consumer.durable
-            );
-            let remedy = ways_to_continue(settings, consumers, last_named, last_stored);
-            Some(Finding::warning(Code::SegmentsUnindexed, seen, remedy))
+            _ if is_start_named => None,
+            UnrecognizedContents::OtherFormat { example } => Some(other_format(
+                &destination,
+                &format!("objects such as {example} have"),
+            )),
+            // Unrelated files are common, so they alone prove nothing.
+            UnrecognizedContents::ForeignFiles { example } => {
+                let earlier = self.predecessors(neighbours);
+                (!earlier.is_empty()).then(|| Harm {
+                    kind: HarmKind::ForeignFiles,
+                    mark: mark_of(&earlier, settings),
+                    seen: format!(
+                        "the new durable writes {destination}, where jetsink cannot recognize the messages of files \
+                         such as {example}, as after a compaction or a change of partition, so it would store them again"
+                    ),
+                    remedy: continuations(&earlier, settings),
+                })
+            }
+            UnrecognizedContents::Collected { stream, durable } => Some(Harm {
+                kind: HarmKind::Replay,
+                seen: format!(
+                    "the new durable writes {destination}, an empty directory of durable {durable} of stream {stream}, \
+                     so it would lock that pipeline out, and can write collected messages again"
+                ),
+                remedy: format!(
+                    "choose another directory, or repeat the settings of that pipeline, with:\n  {}",
+                    settings.location.durable_setting(&durable)
+                ),
+                mark: durable,
+            }),
         }
+    }
+
+    /// Another durable writes another format to the same place, perhaps with its first object to come.
+    fn second_format(&self, neighbours: &[Neighbour]) -> Option<Harm> {
+        let (sink, own) = (&self.settings.sink, &self.current.target);
+        let has_other_format = |other: &&Neighbour| {
+            let (durable, target) = (&other.durable, &other.record.target);
+            let has_more = durable.open() > 0 || durable.num_waiting > 0;
+            has_more && own.looks_like(target) && own.has_other_address(target)
+        };
+        let other = neighbours.iter().find(has_other_format)?;
+        let owner = format!("durable {} writes", other.durable.name);
+        sink.is_bucket()
+            .then(|| other_format(&sink.chosen().destination(), &owner))
     }
 }
 
-/// Unrelated files are common, so this is no warning of `jetsink check`.
-fn foreign_files(destination: &str, example: &str) -> Finding {
-    let seen = format!(
-        "the new durable writes {destination}, where there are data files with other names or directories than its own, such as {example}"
-    );
-    Finding {
-        remedy: "jetsink cannot recognize messages in such files. If they have this stream's messages, as after a \
-                 compaction or a change of partition, keep the earlier durable, or those messages are stored twice"
-            .to_owned(),
-        ..Finding::info(Code::ForeignFiles, seen)
+fn other_format(destination: &str, owner: &str) -> Harm {
+    Harm {
+        kind: HarmKind::OtherFormat,
+        mark: String::new(),
+        seen: format!(
+            "the new durable writes {destination}, where {owner} its messages in another format, so it would \
+             acknowledge them without writing"
+        ),
+        remedy: "give this pipeline its own sink.object_store.url".to_owned(),
     }
 }
 
 /// The durables that can have written the segments, or else the sequence after their last record.
 fn ways_to_continue(
     settings: &Settings,
-    consumers: &[ConsumerInfo],
+    neighbours: &[Neighbour],
     last_named: u64,
     last_stored: Option<u64>,
 ) -> String {
-    let mut earlier = earlier_durables(
-        consumers,
-        settings.sink.name(),
-        &settings.consumer.filter_subjects,
-    );
-    earlier.retain(|durable| match last_stored {
+    let mut earlier = derived_durables(neighbours, settings.sink.name());
+    earlier.retain(|other| match last_stored {
         // A durable that is further on has messages that the segments lack.
-        Some(last) => durable.ack_floor.stream_seq == last,
-        None => durable.delivered.stream_seq >= last_named,
+        Some(last) => other.durable.ack_floor.stream_seq == last,
+        None => other.durable.delivered.stream_seq >= last_named,
     });
     if !earlier.is_empty() {
         return continuations(&earlier, settings);

@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::backfill::{Backfill, BackfillEnd};
+use super::barrier::{Barrier, FindBarred};
 use super::batch_log;
 use super::context::{RunnerContext, Unstored};
 use super::dead_letters::{DeadLetters, PublishQueue};
@@ -66,6 +67,7 @@ pub struct Runner {
     probation_turn: ProbationTurn,
     /// The range of messages after which the run ends. `None`: the run continues until a stop.
     backfill: Option<Box<Backfill>>,
+    barrier: Option<Barrier>,
     /// The inputs of the background tasks, until the first binding starts them.
     unstarted: Option<Box<(PublishQueue, Arc<dyn Sink>)>>,
     /// Tasks that never end.
@@ -96,6 +98,7 @@ impl Runner {
             flow_control,
             probation_turn: ProbationTurn::default(),
             backfill: None,
+            barrier: None,
             unstarted: Some(Box::new((parts.publish_queue, ports.sink))),
             background: JoinSet::new(),
             context: parts.context,
@@ -134,12 +137,20 @@ impl Runner {
         self.output.has_given_up()
     }
 
-    /// Gives back the later messages, those beyond the backfill's range, and returns their number.
-    /// Call this after the stop, when no open pull can get them again.
-    pub(crate) async fn give_back_beyond_range(&mut self) -> usize {
+    /// Lets no message pass from the first one that `find` names.
+    pub(crate) fn bar(&mut self, find: FindBarred) {
+        self.barrier = Some(Barrier::new(find));
+    }
+
+    /// Gives back the barred messages and those beyond the backfill's range, and returns the number of
+    /// the latter. Call this after the stop, when no open pull can get them again.
+    pub(crate) async fn give_back_unwritten(&mut self) -> usize {
+        let barrier = self.barrier.as_mut();
+        let mut naks = barrier.map(Barrier::take_naks).unwrap_or_default();
         let backfill = self.backfill.as_deref_mut();
-        let naks = backfill.map(Backfill::take_naks).unwrap_or_default();
-        let count = naks.len();
+        let later = backfill.map(Backfill::take_naks).unwrap_or_default();
+        let count = later.len();
+        naks.extend(later);
         self.settler.release(naks).await;
         count
     }
@@ -410,6 +421,10 @@ impl Runner {
         // A backfill keeps the messages beyond its range, and returns the others.
         let deliveries = match &mut self.backfill {
             Some(backfill) => backfill.select(deliveries, now),
+            None => deliveries,
+        };
+        let deliveries = match &mut self.barrier {
+            Some(barrier) => barrier.select(deliveries),
             None => deliveries,
         };
         self.intake.accept(deliveries, &mut self.output, now);

@@ -21,9 +21,7 @@ use crate::message::record::RecordContent;
 use crate::sinks::DestinationCheck;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
-const NEW_DESTINATION: DestinationHistory = DestinationHistory::New {
-    empty_directory: None,
-};
+const NEW_DESTINATION: DestinationHistory = DestinationHistory::New;
 
 pub(super) async fn check(settings: &ElasticsearchSettings, stream: &str) -> DestinationCheck {
     let detail = match timeout(TIMEOUT, inspect(settings, stream)).await {

@@ -50,9 +50,7 @@ async fn check_table(
         }
     };
     if metadata.is_none_or(|metadata| metadata.current_snapshot().is_none()) {
-        check.past = DestinationHistory::New {
-            empty_directory: None,
-        };
+        check.past = DestinationHistory::New;
     }
     let Some(location) = location else {
         return Ok(check);

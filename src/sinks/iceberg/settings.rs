@@ -140,6 +140,13 @@ impl IcebergSettings {
     }
 }
 
+impl IcebergSettings {
+    /// The file of a local catalog.
+    pub(in crate::sinks) fn catalog_file(&self) -> Option<&std::path::Path> {
+        self.catalog.file()
+    }
+}
+
 impl SinkSettings for IcebergSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
         self.catalog.check(checks);

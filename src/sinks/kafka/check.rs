@@ -17,6 +17,7 @@ use super::limits::TopicConfig;
 use super::producer::Producer;
 use super::settings::{KafkaSettings, RecordTimestamp};
 use crate::diagnostics::{Code, Finding};
+use crate::jetstream::preflight::DestinationHistory;
 use crate::message::envelope::{SourceNames, bucket_of};
 use crate::sinks::DestinationCheck;
 
@@ -68,7 +69,9 @@ impl Inspection {
             self.reach_brokers(&producer)?;
             let config = self.read(&topic, replicas);
             self.assess_topic(&topic, &config);
+            self.check.only_appends = !config.is_compacted();
             if producer.is_new(&topic) {
+                self.check.past = DestinationHistory::New;
                 self.check.to_be_created.push(format!("topic {topic}"));
             }
         } else {

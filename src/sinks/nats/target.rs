@@ -44,9 +44,8 @@ pub(super) fn check(
             }
             check.remembers_for = Some(Duration::from_nanos(config.duplicate_window));
             if stream.state.last_seq == 0 {
-                check.past = DestinationHistory::New {
-                    empty_directory: None,
-                };
+                check.past = DestinationHistory::New;
+                check.to_be_created.push(format!("stream {name}"));
             }
         }
         Err(ApiError::StreamNotFound) => {

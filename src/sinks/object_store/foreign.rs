@@ -30,20 +30,26 @@ impl ObjectStoreSettings {
         let mut listed = store.client().list(Some(&store.root)).take(PAGE_SIZE);
         let stream = StreamTag::of(&source.stream, stream_created.0);
         let own_depth = store.root.parts().count() + self.partition.depth() + 1;
+        let extension = self.extension();
         let search = async {
+            let mut foreign = None;
             while let Some(object) = listed.next().await {
                 let path = object.ok()?.location;
+                let example = on_one_line(path.as_ref());
                 let file_name = path.filename().unwrap_or_default();
-                let is_elsewhere = path.parts().count() != own_depth
-                    && Name::parse(file_name).is_some_and(|name| name.stream() == stream);
-                if is_elsewhere || is_foreign(file_name, self.record) {
-                    return Some(on_one_line(path.as_ref()));
+                let is_own = Name::parse(file_name).is_some_and(|name| name.stream() == stream);
+                let is_elsewhere = path.parts().count() != own_depth;
+                let found = file_name.split_once('.').map(|(_, found)| found);
+                if is_own && !is_elsewhere && found != Some(&extension) {
+                    return Some(UnrecognizedContents::OtherFormat { example });
+                }
+                if (is_own && is_elsewhere) || is_foreign(file_name, self.record) {
+                    foreign.get_or_insert(UnrecognizedContents::ForeignFiles { example });
                 }
             }
-            None
+            foreign
         };
-        let example = timeout(LISTING_TIMEOUT, search).await.ok()??;
-        Some(UnrecognizedContents::ForeignFiles { example })
+        timeout(LISTING_TIMEOUT, search).await.ok()?
     }
 }
 

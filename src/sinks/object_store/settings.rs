@@ -514,9 +514,7 @@ impl SinkSettings for ObjectStoreSettings {
                 let access = Access::test_access(&store).await?;
                 let is_new = access == Access::ReadAndWrite && is_new(&store).await?;
                 let past = if is_new {
-                    DestinationHistory::New {
-                        empty_directory: None,
-                    }
+                    DestinationHistory::New
                 } else {
                     DestinationHistory::Unknown
                 };

@@ -47,11 +47,6 @@ pub enum EncryptionError {
         /// What is wrong with it.
         source: EncryptionKeyError,
     },
-    /// A reload has brought a rule whose bodies the running sink needs in plain text.
-    #[error(
-        "the running sink reads payloads for {0}, which encryption would hide from it; a change of the sink needs a restart"
-    )]
-    SinkReadsBody(String),
 }
 
 /// The random generator or a cipher has failed.

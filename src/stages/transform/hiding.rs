@@ -2,7 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::settings::{FieldAssignment, RedactionMethod, RuleSettings, TransformSettings};
+use super::settings::{
+    FieldAssignment, Redaction, RedactionMethod, RuleSettings, TransformSettings,
+};
 use super::target::EditTarget;
 use crate::base::subject::SubjectPattern;
 use crate::base::text::{digested_name, names_match};
@@ -22,6 +24,10 @@ pub(in crate::stages) struct HidingRule {
     /// The fields whose own value `set` replaces, as it does to shorten a card number.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     replaced: Vec<String>,
+    /// The fields that `set` only converts, which hides nothing. A stored record can list them as
+    /// `replaced`.
+    #[serde(skip)]
+    converted: Vec<String>,
     /// The fields that `only` keeps, with those of `set`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     only: Vec<String>,
@@ -50,31 +56,47 @@ impl TransformSettings {
         let stores_or_decides = |rule: &&RuleSettings| !(rule.skips_all() && rule.when.is_some());
         let rules = self.rules.iter().filter(stores_or_decides);
         let rules: Vec<_> = rules.map(HidingRule::of).collect();
-        let hides = |rule: &HidingRule| rule.skips || rule.hidden().next().is_some();
+        let hides = |rule: &HidingRule| {
+            rule.skips || rule.hidden().next().is_some() || !rule.converted.is_empty()
+        };
         if rules.iter().any(hides) {
             rules
         } else {
             Vec::new()
         }
     }
+
+    /// The subjects of the rules that have `hash`, `mask` or `remove`.
+    pub(in crate::stages) fn redacted_subjects(&self) -> impl Iterator<Item = &SubjectPattern> {
+        let rules = self.rules.iter();
+        let redacting = rules.filter(|rule| hiding_redactions(rule).next().is_some());
+        redacting.map(|rule| &rule.subject)
+    }
+}
+
+/// The redactions of a rule, without a `remove` that only completes a rename.
+fn hiding_redactions(rule: &RuleSettings) -> impl Iterator<Item = &Redaction> {
+    let renamed: Vec<_> = rule
+        .set
+        .iter()
+        .filter(|assignment| rule.renames(assignment))
+        .filter_map(|assignment| assignment.value.as_path())
+        .filter_map(|path| EditTarget::parse(&path.to_string()).ok())
+        .collect();
+    rule.redactions.iter().filter(move |redaction| {
+        redaction.method != RedactionMethod::Remove || !renamed.contains(&redaction.target)
+    })
 }
 
 impl HidingRule {
     fn of(rule: &RuleSettings) -> Self {
-        let renamed: Vec<_> = rule
-            .set
-            .iter()
-            .filter(|assignment| rule.renames(assignment))
-            .filter_map(|assignment| assignment.value.as_path())
-            .filter_map(|path| EditTarget::parse(&path.to_string()).ok())
-            .collect();
-        let redactions = rule.redactions.iter().filter(|redaction| {
-            redaction.method != RedactionMethod::Remove || !renamed.contains(&redaction.target)
-        });
         let replacements = rule.set.iter().filter(|field| reads_own_field(field));
         let (constants, replacements): (Vec<_>, Vec<_>) =
             replacements.partition(|field| !field.value.reads_body());
-        let paths = redactions.map(|redaction| redaction.path.clone());
+        let (conversions, replacements): (Vec<_>, Vec<_>) = replacements
+            .into_iter()
+            .partition(|field| field.value.only_converts());
+        let paths = hiding_redactions(rule).map(|redaction| redaction.path.clone());
         let only = rule.only.iter().flat_map(|only| {
             let assigned = rule.set.iter().map(path_of_field);
             only.paths.iter().cloned().chain(assigned)
@@ -86,6 +108,7 @@ impl HidingRule {
                 .chain(constants.into_iter().map(path_of_field))
                 .collect(),
             replaced: replacements.into_iter().map(path_of_field).collect(),
+            converted: conversions.into_iter().map(path_of_field).collect(),
             only: only.collect(),
             selects: rule
                 .payload
@@ -102,6 +125,7 @@ impl HidingRule {
             conditional: false,
             paths: Vec::new(),
             replaced: Vec::new(),
+            converted: Vec::new(),
             only: Vec::new(),
             selects: false,
             skips: false,
@@ -122,7 +146,9 @@ impl HidingRule {
             || match value {
                 HiddenValue::Path(path) => self.hides_path(path),
                 HiddenValue::Original(path) => {
-                    self.hides_path(path) || covers(&self.replaced, path)
+                    self.hides_path(path)
+                        || covers(&self.replaced, path)
+                        || covers(&self.converted, path)
                 }
                 HiddenValue::UnlistedFields => self.keeps_some_fields(),
             }

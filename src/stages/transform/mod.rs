@@ -69,9 +69,6 @@ pub enum TransformError {
         "the transform has keep or where, and the stream deletes settled messages or cannot be read: a skipped message would be lost; set transform.allow_skip_loss = true if that is intended"
     )]
     SkipLoss,
-    /// A reload has brought the first rule that makes deletes.
-    #[error("a rule now deletes rows, which the running sink was not set up for; restart jetsink")]
-    NewDeletes,
 }
 
 /// The transform rules, with their schemas and the hash key loaded.

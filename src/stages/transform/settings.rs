@@ -13,6 +13,7 @@ use super::changes::Otherwise;
 use super::decode::{DecodeSettings, Encoding, ProtobufSettings, ReplicaEvents};
 use super::edit::EditStep;
 use super::filter::WHERE_KEY;
+use super::hash::HashKey;
 use super::headers::HeaderAssignment;
 use super::selection::KeptFields;
 use super::target::{EditTarget, field_names};
@@ -477,23 +478,10 @@ impl TransformSettings {
         self.rules.iter().map(|rule| &rule.subject)
     }
 
-    /// The subjects of the rules that have no `when`.
-    pub(crate) fn unconditional_subjects(&self) -> impl Iterator<Item = &SubjectPattern> {
-        self.rules
-            .iter()
-            .filter(|rule| rule.when.is_none())
-            .map(|rule| &rule.subject)
-    }
-
     pub(crate) fn has_condition(&self, index: usize) -> bool {
         self.rules
             .get(index)
             .is_some_and(|rule| rule.when.is_some())
-    }
-
-    /// Whether a rule has `hash`, `mask` or `remove`.
-    pub(crate) fn hides_values(&self) -> bool {
-        self.rules.iter().any(|rule| !rule.redactions.is_empty())
     }
 
     /// Warns if a rule stores values that a later rule for overlapping subjects hides. It is easy
@@ -528,13 +516,22 @@ impl TransformSettings {
         })
     }
 
+    /// Tells one key of `hash` from another, and is too short to confirm a guess. `None` if no rule needs
+    /// the key, or if it cannot be read.
+    pub(crate) fn hash_key_fingerprint(&self) -> Option<String> {
+        let key = HashKey::read(self.needed_key()?).ok()?;
+        let mut fingerprint = key.of_bytes(b"jetsink.pipeline");
+        fingerprint.truncate(6);
+        Some(fingerprint)
+    }
+
     /// Returns whether the transform can skip messages: by `keep` or `where`, or as Debezium
     /// tombstones.
     pub(crate) fn can_skip(&self) -> bool {
         self.has_filter() || self.rules.iter().any(RuleSettings::decodes_debezium)
     }
 
-    fn has_filter(&self) -> bool {
+    pub(crate) fn has_filter(&self) -> bool {
         self.filter.is_some() || self.rules.iter().any(|rule| rule.keep.is_some())
     }
 

@@ -62,7 +62,7 @@ impl RuleContext {
         self.inherited_sections.push(section);
     }
 
-    pub(super) fn is_inherited(&self, section: &str) -> bool {
+    pub(in crate::stages) fn is_inherited(&self, section: &str) -> bool {
         self.inherited_sections.iter().any(|name| name == section)
     }
 }

@@ -128,27 +128,6 @@ impl ReachableSubjects {
         }
     }
 
-    /// Returns the reachable subject patterns that no single pattern in `rules` covers.
-    pub(crate) fn outside(&self, rules: &[&SubjectPattern]) -> Vec<String> {
-        let everything = [SubjectPattern::everything()];
-        let lists = [&self.filters[..], &self.captured[..], &everything[..]];
-        let mut uncovered = lists
-            .into_iter()
-            .filter(|list| !list.is_empty())
-            .map(|list| {
-                let is_uncovered =
-                    |pattern: &&SubjectPattern| !rules.iter().any(|rule| rule.covers(pattern));
-                let patterns = list.iter().filter(is_uncovered);
-                patterns.map(ToString::to_string).collect::<Vec<_>>()
-            });
-        let narrowest = uncovered.next().unwrap_or_default();
-        // A message must match every list, so rules that cover one list cover all messages.
-        if uncovered.any(|list| list.is_empty()) {
-            return Vec::new();
-        }
-        narrowest
-    }
-
     /// The patterns that together match every reachable subject, and no other.
     pub(crate) fn patterns(&self) -> BTreeSet<SubjectPattern> {
         let set = |list: &[SubjectPattern]| match list {

@@ -7,9 +7,11 @@ use super::{ActiveCondition, Health};
 use crate::diagnostics::NotReady;
 
 /// The reasons for which a try waits instead of ending.
-const LASTING: [NotReady; 4] = [
+const LASTING: [NotReady; 6] = [
     NotReady::ConsumerUnbound,
     NotReady::Disconnected,
+    NotReady::DurableAhead,
+    NotReady::Held,
     NotReady::SinkDown,
     NotReady::SinkLocked,
 ];

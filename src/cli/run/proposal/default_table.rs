@@ -11,12 +11,11 @@ use crate::base::input::Input;
 use crate::base::text::shell_word;
 use crate::cli::columns::{self, extend_table};
 use crate::cli::flags::{Draft, SavedFile, Survey};
-use crate::cli::{EXIT_CONFIG, fail, output, with_connection};
-use crate::config::Settings;
+use crate::cli::{EXIT_CONFIG, fail, output};
+use crate::config::{Location, Settings};
 use crate::operations::columns::{
     AdditionPlan, ConfigEdit, DEFAULT_SAMPLE_SIZE, has_builtin_columns,
 };
-use crate::pipeline::changes::find_change;
 
 const NO_FIELDS: &str = "the table exists and keeps each payload as JSON, and no message in the stream shows a field for a \
     column. Save the flags with jetsink init, and name the fields, as in: jetsink columns --add id:integer=payload.id";
@@ -98,23 +97,12 @@ fn show_plan(request: &ProposalFlags, settings: &Settings) -> Result<AdditionPla
         return Err(fail(EXIT_CONFIG, NO_FIELDS));
     }
     extend_table::require_no_daemon(settings)?;
-    refuse_exposure(settings)?;
+    extend_table::refuse_changes(settings)?;
     output::to_stderr(
         "The table has each payload as JSON, so jetsink extends it with the steps of jetsink columns --add.\n",
     );
     extend_table::show(&plan, settings, request.will_ask())?;
     Ok(plan)
-}
-
-/// The fill reads the original messages, so flags without the pipeline's masks would expose them.
-fn refuse_exposure(settings: &Settings) -> Result<(), ExitCode> {
-    let change = with_connection(settings, "columns", async |connection| {
-        find_change(connection, settings).await
-    })?;
-    match change.filter(|change| change.losses.has_protection()) {
-        Some(change) => Err(fail(EXIT_CONFIG, &change.refusal())),
-        None => Ok(()),
-    }
 }
 
 fn add_columns(
@@ -135,9 +123,11 @@ fn add_columns(
         ConfigEdit::prepare(Input::File(path), sink, &plan.new_lines).map_err(cannot_edit)?;
     let mut text = draft.for_run();
     text.set_columns(sink, &plan.new_lines);
-    let extended = text.load()?.settings;
+    let mut extended = text.load()?.settings;
     extend_table::alter_table(plan, &extended)?;
     // A value that its column refuses has been reported, and stays in the payload.
     extend_table::fill_rows(plan, &extended)?;
-    edit.save().map_err(cannot_edit)
+    edit.save().map_err(cannot_edit)?;
+    extended.location = Location::of_saved_file(path);
+    extend_table::record_columns(&extended)
 }

@@ -12,10 +12,11 @@ use crate::cli::flags::Draft;
 use crate::cli::run::Arguments;
 use crate::pipeline::Until;
 
-/// Returns only if that fails, which has been reported.
+/// `tokens` are those that the flags accept. Returns only if that fails, which has been reported.
 pub(super) fn run_file(
     path: &Path,
     is_fresh: bool,
+    tokens: &[String],
     draft: &Draft,
     until: Option<Until>,
     arguments: &Arguments,
@@ -35,6 +36,9 @@ pub(super) fn run_file(
                     Some(secret) => command.env(name, secret.expose()),
                     None => command.env_remove(name),
                 };
+            }
+            if !tokens.is_empty() {
+                command.env("JETSINK_CONSUMER__ACCEPT", tokens.join(","));
             }
             command.exec()
         }

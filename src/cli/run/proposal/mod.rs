@@ -28,7 +28,7 @@ use crate::cli::init::{ExistingRowFlag, missing_exports};
 use crate::cli::{ConfigFile, DEFAULT_CONFIG, Done, EXIT_CONFIG, columns, fail, output, report};
 use crate::config::{self, Environment};
 use crate::pipeline::Until;
-use crate::pipeline::changes::Losses;
+use crate::pipeline::changes::lost_protection;
 
 #[derive(Debug, Args)]
 pub(super) struct ProposalFlags {
@@ -90,7 +90,10 @@ pub(super) fn run(arguments: &Arguments, until: Option<Until>) -> Done {
         continue_with_saved_file(request, &mut draft)?;
         false
     };
-    Err(launch::run_file(path, is_fresh, &draft, until, arguments))
+    let tokens = draft.for_run().load()?.settings.consumer.accept;
+    Err(launch::run_file(
+        path, is_fresh, &tokens, &draft, until, arguments,
+    ))
 }
 
 /// Refuses the file if it is that of another job. Otherwise says that the file decides.
@@ -130,6 +133,7 @@ fn continue_with_saved_file(request: &ProposalFlags, draft: &mut Draft) -> Resul
     }
     let mut overruled = saved.overruled_keys(&command);
     overruled.retain(|key| key != "consumer.start_time" || !draft.has_moving_start());
+    overruled.retain(|key| key != "consumer.accept");
     if !overruled.is_empty() {
         columns::note(&format!(
             "the file wins over the flags in {}; to change such a setting, edit the file",
@@ -151,7 +155,7 @@ fn require_protection(path: &Path, draft: &Draft) -> Result<(), ExitCode> {
         report(&error);
         ExitCode::from(EXIT_CONFIG)
     })?;
-    let Some(exposed) = Losses::of_protection(&flags, &file.settings) else {
+    let Some(exposed) = lost_protection(&flags, &file.settings) else {
         return Ok(());
     };
     let name = shell_word(&path.to_string_lossy());

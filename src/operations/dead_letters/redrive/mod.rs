@@ -247,7 +247,9 @@ impl RedrivePlan {
             {
                 continue;
             }
-            self.pipeline_warnings.check(session, &letter.summary).await;
+            self.pipeline_warnings
+                .check(session, &letter.summary)
+                .await?;
             durables.add(&letter.summary);
             inspected.insert(&letter);
         }
@@ -464,7 +466,7 @@ impl RedriveRequest {
             pass.safety = Safety::Safe;
             pass.pipeline_warnings
                 .check(pass.session, &letter.summary)
-                .await;
+                .await?;
             let destination = match sender.redrive(pass, (letter.clone(), message)).await {
                 Err(DlqError::Stalled(cause)) => {
                     let unsent = count_unsent(pass.session, letters, self.limit - sent).await?;

@@ -18,6 +18,7 @@ use crate::config::Settings;
 use crate::dead_letter::{Recovered, Summary};
 use crate::delivery::Rejection;
 use crate::message::envelope::{Envelope, Identity, SourceNames};
+use crate::nats::NatsError;
 use crate::nats::replayed;
 use crate::operations::dead_letters::letter::FoundLetter;
 use crate::operations::dead_letters::original::{OriginalFinder, original_in_letter};
@@ -28,6 +29,7 @@ use crate::operations::preview::{
     PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
 };
 use crate::operations::replay::{OpenReplay, ReplayError, ReplayPurpose};
+use crate::pipeline::changes::check_writer;
 use crate::runner::{Added, Flushed};
 use crate::stages::Gate;
 
@@ -419,6 +421,9 @@ async fn open(session: &DlqSession, pipeline: &KnownPipeline) -> Result<OpenRepl
     let settings = pipeline.settings();
     let gate =
         Gate::open(settings.gate.clone()).map_err(|error| DlqError::refused(chain(&error)))?;
+    // Opening a sink can create its directory or its table.
+    let review = Box::pin(check_writer(&session.connection, settings)).await;
+    review.map_err(NatsError::from)?;
     let opened = OpenReplay::open(
         &session.connection,
         settings,

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use crate::base::text::on_one_line;
 use crate::dead_letter::Summary;
-use crate::nats::FactsReader;
+use crate::nats::{FactsReader, NatsError};
 use crate::operations::dead_letters::session::DlqSession;
 use crate::operations::replay::{describe_late_messages, order_warning};
-use crate::pipeline::changes::{PipelineRecord, find_change};
+use crate::pipeline::changes::{PipelineRecord, check_writer};
 
 /// Anybody who may publish a dead letter can make up durables, and each costs a request.
 const MAX_READ_RECORDS: usize = 1000;
@@ -34,12 +34,20 @@ impl PipelineWarnings {
     }
 
     /// Call this before the message of a letter is sent.
-    pub(super) async fn check(&mut self, session: &DlqSession, letter: &Summary) {
+    ///
+    /// # Errors
+    /// The redrive would write with settings that lose something of the pipeline's record.
+    pub(super) async fn check(
+        &mut self,
+        session: &DlqSession,
+        letter: &Summary,
+    ) -> Result<(), NatsError> {
         let Ok((index, pipeline)) = session.pipelines.of_letter(letter) else {
-            return self.check_record(session, letter).await;
+            self.check_record(session, letter).await;
+            return Ok(());
         };
         if !self.checked.insert(index) {
-            return;
+            return Ok(());
         }
         let command = match &pipeline.name {
             Some(name) => format!("a redrive for pipeline {name}"),
@@ -48,12 +56,10 @@ impl PipelineWarnings {
         if let Some(warning) = order_warning(pipeline.settings(), &command) {
             session.reporter.warn(&warning);
         }
-        if self.is_through_pipeline
-            && let Some(change) =
-                Box::pin(find_change(&session.connection, pipeline.settings())).await
-        {
-            session.reporter.warn(&change.to_string());
+        if self.is_through_pipeline {
+            Box::pin(check_writer(&session.connection, pipeline.settings())).await?;
         }
+        Ok(())
     }
 
     /// Without the pipeline's file, its durable tells whether the order matters.

@@ -92,6 +92,11 @@ impl CatalogSettings {
         TableName::parse(&self.table).map_or_else(|| self.table.clone(), |name| name.to_string())
     }
 
+    /// `None` for a REST catalog.
+    pub(in crate::sinks::iceberg) fn file(&self) -> Option<&Path> {
+        sqlite_file(&self.catalog)
+    }
+
     pub(in crate::sinks::iceberg) fn destination(&self) -> String {
         let catalog = &self.catalog;
         format!("into the Iceberg table {} of {catalog}", self.table_name())

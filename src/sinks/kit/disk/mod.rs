@@ -37,7 +37,7 @@ pub(in crate::sinks) use fsync_pool::{FileJob, FsyncPool, parallel_map};
 pub(in crate::sinks) use handle::{DirectoryHandle, temporary_name, with_parents};
 pub(in crate::sinks) use lock::{Lock, holds_objects, owner_of_collected, stream_of_objects};
 pub(in crate::sinks) use name::{first_of_segment, message_file, stem, stream_prefix};
-pub(in crate::sinks) use origin::stream_created_at;
+pub(in crate::sinks) use origin::{is_unused, stream_created_at};
 pub(in crate::sinks) use outcome::CommitResults;
 pub use partition::Partition;
 pub(in crate::sinks) use sink::{DiskSink, LockedDirectory, Store, check_directory, open};

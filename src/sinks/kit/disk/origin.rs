@@ -38,13 +38,12 @@ pub(in crate::sinks) fn stream_created_at(directory: &Path) -> Option<i64> {
     text.trim().parse().ok()
 }
 
-/// Whether no durable has fed this directory, and it contains no visible file.
+/// Whether no durable has fed this directory, and it is missing or contains no visible file.
 #[must_use]
 pub(in crate::sinks) fn is_unused(directory: &Path) -> bool {
     let is_hidden = |name: &OsStr| name.as_encoded_bytes().starts_with(b".");
-    stream_created_at(directory).is_none()
-        && std::fs::read_dir(directory)
-            .is_ok_and(|entries| entries.flatten().all(|entry| is_hidden(&entry.file_name())))
+    let mut entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    stream_created_at(directory).is_none() && entries.all(|entry| is_hidden(&entry.file_name()))
 }
 
 /// Saves when the stream was created, and syncs the file. Blocks. Only the process with the lock is

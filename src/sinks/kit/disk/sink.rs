@@ -17,7 +17,7 @@ use super::failure_probe::looks_writable;
 use super::handle::DirectoryHandle;
 use super::lock::{Lock, Owner};
 use super::name::STATE_DIRECTORY;
-use super::origin::{is_unused, note_stream, stream_created_at};
+use super::origin::{note_stream, stream_created_at};
 use super::outcome::CommitResults;
 use crate::base::clock::Timestamp;
 use crate::delivery::{
@@ -133,14 +133,9 @@ pub(in crate::sinks) fn check_directory(
 
 /// As [`check_directory`], for any pipeline that wants to own the directory.
 pub(in crate::sinks) fn check_directory_for(path: &Path, owner: &Owner) -> DestinationCheck {
-    let past = match stream_created_at(path) {
-        Some(_) if owner.would_take_over(path) => DestinationHistory::New {
-            empty_directory: Some(path.to_owned()),
-        },
+    let past = match stream_created_at(path).filter(|_| !owner.would_take_over(path)) {
         Some(stream_created) => DestinationHistory::FedBy { stream_created },
-        None => DestinationHistory::New {
-            empty_directory: is_unused(path).then(|| path.to_owned()),
-        },
+        None => DestinationHistory::New,
     };
     let refused = owner.conflict_at(path);
     let findings = refused.map(|error| Finding::refusal(Code::CannotStart, error.to_string(), ""));

@@ -135,9 +135,7 @@ async fn compare(
     let layout = database.layout();
     let mut check = DestinationCheck {
         findings: database.warnings().await?,
-        past: DestinationHistory::New {
-            empty_directory: None,
-        },
+        past: DestinationHistory::New,
         ..DestinationCheck::default()
     };
     let deletes = dialect.delete_findings(&name, database.table(), &layout);

@@ -175,6 +175,7 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
             names_sql_table: !self.table().has_sql(),
             supports_ledger: self.dialect().ledger.is_some()
                 && self.table().mapping.tables.is_empty(),
+            ledger: self.table().ledger().map(ToString::to_string),
             follows_source: self.table().follows_source(),
             has_delete_condition: self.table().mapping.delete_when.is_some(),
             adds_columns: self.table().add_columns,
@@ -350,15 +351,16 @@ impl<S: SqlSettings + Clone> SqlSink for S {
                 Some(ledger) => vec![ledger.check(source).await],
                 None => check_each_table(self, source).await,
             };
-            let met_connection_limit = results
-                .iter()
-                .any(|result| result.as_ref().is_err_and(SqlFailure::is_connection_limit));
+            let mut failures = results.iter().filter_map(|result| result.as_ref().err());
+            let first = failures.clone().next();
+            let failure = failures.find(|failure| failure.is_connection_limit());
+            let cause = failure.or(first).map(|failure| failure.cause.clone());
             let checks = results.into_iter().map(|result| {
                 result.unwrap_or_else(|failure| DestinationCheck::down(failure.detail()))
             });
             SinkCheck {
                 destination: join_checks(checks),
-                met_connection_limit,
+                cause,
             }
         })
     }

@@ -13,11 +13,11 @@ use super::entries::{Entries, EntryId};
 use super::session::{LedgerContext, LedgerSession};
 use crate::base::clock::Timestamp;
 use crate::delivery::{SinkNotice, SinkNotices};
-use crate::diagnostics::describe_lost_commits;
+use crate::diagnostics::{LEDGER_BEHIND, advise_on_lost_commits};
 use crate::disposition::Fault;
 use crate::sinks::kit::table::RowVersion;
 
-/// Remembers the last commit of this process, and collects the warnings about lost commits.
+/// Remembers the last commit of this process, and collects the notices of lost commits.
 #[derive(Debug, Default)]
 pub(super) struct CommitWatch {
     last: Mutex<Option<LastCommit>>,
@@ -79,8 +79,8 @@ impl LastCommit {
 }
 
 impl LedgerSession {
-    /// Warns the operator, once, if the `stored` entries show that the last commit is lost. The
-    /// warning names the range of sequences that may be affected.
+    /// Fails if the `stored` entries show that the last commit is lost, since a later commit would hide
+    /// the gap. The error names the range of sequences that may be affected.
     pub(super) async fn compare_with_last_commit(
         &mut self,
         context: &LedgerContext,
@@ -108,10 +108,11 @@ impl LedgerSession {
             .map_or(lowest, |newest| newest + 1);
         let settings = context.settings.table();
         let can_set_rows_back = settings.can_set_rows_back(context.dialect.grammar);
-        let detail = describe_lost_commits(first, highest, can_set_rows_back);
-        watch.notices.add(SinkNotice::NeedsAttention { detail });
-        *watch.last.lock() = None;
-        Ok(())
+        let advice = advise_on_lost_commits(first, highest, can_set_rows_back);
+        let detail = format!("{LEDGER_BEHIND}; {}", advice.replace("\n  ", " "));
+        let fault = Fault::sink_down(detail.clone());
+        watch.notices.add(SinkNotice::LostCommits { detail });
+        Err(fault)
     }
 }
 

@@ -167,9 +167,7 @@ impl LedgerSession {
         }
         let lacks = |suffix: &str| missing.contains(&format!("{}{suffix}", tables.name));
         if lacks("") {
-            check.past = DestinationHistory::New {
-                empty_directory: None,
-            };
+            check.past = DestinationHistory::New;
             check.to_be_created.push(format!("ledger {}", tables.name));
         } else if lacks(MERGE_SUFFIX) {
             // The ledger's entries stay, so the destination is not new.

@@ -1,31 +1,71 @@
-//! Warns before the MQTT sink doubles its source stream through the gateway of the stream's own server.
-//! The pipeline still runs, because such a set-up can be deliberate.
+//! Refuses a sink that feeds its own source stream: the nats sink, or the MQTT sink through the gateway
+//! of the stream's own server.
 
 use std::time::Duration;
 
 use tokio::time::timeout;
 
+use super::changes::{Harm, HarmKind, Refusal};
 use crate::base::subject::SubjectPattern;
 use crate::base::text::shell_word;
 use crate::config::Settings;
-use crate::diagnostics::{Code, Finding};
+use crate::diagnostics::Finding;
+use crate::jetstream::api::{ConsumerInfo, StreamInfo};
 use crate::message::envelope::SourceNames;
 use crate::nats::Connection;
+use crate::sinks::CopyRoute;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The warning, if there is one. Connects to the broker only if the topics map into the stream.
-pub(crate) async fn review_gateway(
+/// The findings about the way of the sink's messages. `copies` and `may_be_gateway` are what the sink
+/// has seen at its destination.
+pub(crate) async fn review_loops(
     connection: &Connection,
     settings: &Settings,
-) -> Option<Finding> {
+    (stream, durable): (Option<&StreamInfo>, Option<&ConsumerInfo>),
+    copies: Option<&CopyRoute>,
+    may_be_gateway: bool,
+) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let mut harms = Vec::new();
+    if let Some(copies) = copies {
+        let filters = super::filters_in_effect(settings, durable);
+        findings.extend(copies.uncaptured(stream, &filters));
+        harms.extend(copies.feedback(stream, &filters).map(copy_loop));
+    }
+    if let Some(stream) = stream.filter(|_| may_be_gateway) {
+        harms.extend(gateway_loop(connection, settings, stream).await);
+    }
+    if let Err(refusal) = Refusal::unless_accepted(harms, settings) {
+        findings.extend(refusal.findings());
+    }
+    findings
+}
+
+fn copy_loop(seen: String) -> Harm {
+    Harm {
+        kind: HarmKind::CopyLoop,
+        mark: String::new(),
+        seen,
+        remedy:
+            "name another server in sink.nats.servers, or exclude the subjects of the copies with \
+                 consumer.filter_subjects"
+                .to_owned(),
+    }
+}
+
+/// Connects to the broker only if the topics map into the stream.
+async fn gateway_loop(
+    connection: &Connection,
+    settings: &Settings,
+    stream: &StreamInfo,
+) -> Option<Harm> {
     let (consumer, publisher) = (&settings.consumer, settings.sink.as_mqtt_publisher()?);
-    let stream = connection.stream(&consumer.stream).await.ok()?;
     let captured = stream.config.subjects.iter();
     let captured: Vec<_> = captured
         .filter_map(|subject| SubjectPattern::parse(subject).ok())
         .collect();
-    let reachable = super::reach(settings, Some(&stream), None).patterns();
+    let reachable = super::reach(settings, Some(stream), None).patterns();
     let mut subjects = reachable
         .iter()
         .flat_map(|pattern| publisher.gateway_subjects(pattern));
@@ -34,14 +74,14 @@ pub(crate) async fn review_gateway(
     }
     let source = SourceNames::shared(&consumer.stream, &consumer.durable);
     let is_own_gateway = timeout(PROBE_TIMEOUT, publisher.is_gateway_of(connection, &source));
-    (is_own_gateway.await == Ok(true)).then(|| finding(settings, &captured))
+    (is_own_gateway.await == Ok(true)).then(|| describe_gateway(settings, &captured))
 }
 
-fn finding(settings: &Settings, captured: &[SubjectPattern]) -> Finding {
+fn describe_gateway(settings: &Settings, captured: &[SubjectPattern]) -> Harm {
     let consumer = &settings.consumer;
     let seen = format!(
         "the mqtt sink writes {}, the gateway of this NATS server, with topics that lead back into stream {}, so that \
-         stream and its other consumers get each message at least twice",
+         stream and its other consumers would get each message at least twice",
         settings.sink.chosen().destination(),
         consumer.stream
     );
@@ -72,5 +112,10 @@ fn finding(settings: &Settings, captured: &[SubjectPattern]) -> Finding {
     let remedy = format!(
         "choose topics outside the subjects of the stream, and keep the durable, as with:\n  {setting}"
     );
-    Finding::warning(Code::GatewayLoop, seen, remedy)
+    Harm {
+        kind: HarmKind::GatewayLoop,
+        mark: String::new(),
+        seen,
+        remedy,
+    }
 }

@@ -1,0 +1,237 @@
+//! The part of a record that identifies the destination, and when a pipeline has left it.
+
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+use super::harm::{Harm, HarmKind};
+use super::record::PipelineRecord;
+use crate::base::mount::mount_point_of;
+use crate::base::text::{on_one_line, short_digest};
+use crate::config::Settings;
+
+/// An address can have a secret. So short a digest notices a change, but confirms no guess.
+const DIGEST_BYTES: usize = 2;
+
+/// Where a pipeline writes. If each daemon has its own destination, it has only the mount point.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct DestinationRecord {
+    /// As the log shows it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) destination: Option<String>,
+    /// A digest of the whole address.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    address: Option<String>,
+    /// A digest of the address without the host and the port of its URL.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    route: Option<String>,
+    /// A digest of the URL's host, unless that is an IP address or `localhost`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    host: Option<String>,
+    /// A digest of the URL, if the file has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    url: Option<String>,
+    /// Digests of a relative path, as it is written and as it resolves.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    relative: Option<[String; 2]>,
+    /// A digest of a command's variables, which can choose its destination.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    environment: Option<String>,
+    /// The working directory of a command that has a relative path as an argument.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    directory: Option<String>,
+    /// The mount point of a local destination, unless that is the root.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) mount: Option<String>,
+    /// A digest that the ledgers which jetsink proposes for one table have in common.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ledgers: Option<String>,
+    /// A digest of a destination that has one record for each key, or of a ledger.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    keyed: Option<String>,
+    /// Whether that destination has got a message.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    filled: bool,
+    /// How often another or an empty destination was accepted. Each token serves only once.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub(super) moves: u32,
+}
+
+impl DestinationRecord {
+    pub(super) fn of(settings: &Settings) -> Self {
+        let sink = &settings.sink;
+        // An MQTT sink names its instance in the client id, which is not part of the destination.
+        if settings.has_sink_per_instance && sink.as_mqtt_publisher().is_none() {
+            return Self::default();
+        }
+        let digest = |text: Option<String>| Some(short_digest(&text?, DIGEST_BYTES));
+        let is_url_in_file = settings.has_written_url && settings.location.flags.is_none();
+        Self {
+            destination: Some(sink.chosen().destination()),
+            address: digest(sink.secret_address()),
+            route: digest(sink.secret_route()),
+            host: digest(sink.host_name()),
+            url: digest(sink.secret_url().filter(|_| is_url_in_file)),
+            relative: sink.local_path().and_then(digests_of_relative),
+            environment: digest(sink.command_variables()),
+            ledgers: digest(sink.address_of_ledgers()),
+            keyed: digest(sink.keyed_address()),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn of_writer(settings: &Settings) -> Self {
+        let directory = settings.sink.command_directory();
+        let directory = directory.filter(|_| !settings.has_sink_per_instance);
+        let mount = settings.sink.local_path().and_then(mount_point_of);
+        Self {
+            directory: directory.map(|directory| directory.display().to_string()),
+            mount: mount.map(|mount| mount.display().to_string()),
+            ..Self::of(settings)
+        }
+    }
+
+    /// Keeps what only a writer can observe.
+    pub(super) fn take_surroundings(&mut self, recorded: &Self) {
+        if self.address == recorded.address {
+            self.directory.clone_from(&recorded.directory);
+            self.mount.clone_from(&recorded.mount);
+        }
+    }
+
+    pub(super) fn take_history(&mut self, recorded: &Self) {
+        self.moves = self.moves.max(recorded.moves);
+        self.filled |= self.has_filled(recorded);
+    }
+
+    pub(super) const fn note_write(&mut self) {
+        self.filled = self.keyed.is_some();
+    }
+
+    /// Whether the `recorded` pipeline has written to this keyed destination.
+    pub(super) fn has_filled(&self, recorded: &Self) -> bool {
+        recorded.filled && self.keyed == recorded.keyed
+    }
+
+    pub(super) fn has_other_address(&self, other: &Self) -> bool {
+        differ(&self.address, &other.address)
+    }
+
+    /// Whether both pipelines write to one destination. Two bytes alone are too few to tell.
+    pub(super) fn is_shared_with(&self, other: &Self) -> bool {
+        let has_same_address = self.address.is_some()
+            && (&self.address, &self.destination) == (&other.address, &other.destination);
+        has_same_address || (self.ledgers.is_some() && self.ledgers == other.ledgers)
+    }
+
+    /// Whether both write below one URL, and so differ at most in a query or a format.
+    pub(super) fn looks_like(&self, other: &Self) -> bool {
+        self.destination.is_some() && self.destination == other.destination
+    }
+}
+
+/// The harm, if the pipeline has another destination that nobody seems to have chosen for its
+/// durable. It is harmless if that destination has the pipeline's data.
+pub(super) fn other_destination(
+    recorded: &PipelineRecord,
+    current: &PipelineRecord,
+    settings: &Settings,
+) -> Option<Harm> {
+    let (earlier, present) = (&recorded.target, &current.target);
+    let location = &settings.location;
+    // Whoever names a durable has chosen its position for the new destination, unless the name has
+    // come with a copy of a file.
+    let is_borrowed =
+        location.derives(&settings.consumer.durable) || differ(&recorded.file, &current.file);
+    // A URL from outside the file can have the address of the node on which a pod runs.
+    let has_other_address = match (&present.url, &present.route) {
+        (None, Some(_)) => differ(&earlier.route, &present.route),
+        _ => {
+            earlier.has_other_address(present) || differ(&earlier.environment, &present.environment)
+        }
+    };
+    let is_elsewhere = match (&earlier.relative, &present.relative) {
+        (Some([written, resolved]), Some([same, other])) => written == same && resolved != other,
+        _ => false,
+    };
+    let (seen, remedy) = if is_elsewhere {
+        let path = settings.sink.local_path()?.display();
+        let seen = format!("the relative path {path} leads elsewhere from this working directory");
+        let remedy = "start jetsink in the earlier directory, or write an absolute path";
+        (seen, remedy.to_owned())
+    } else if (is_borrowed && has_other_address)
+        || differ(&earlier.url, &present.url)
+        || differ(&earlier.host, &present.host)
+    {
+        let setting = match location.flags {
+            Some(_) => "--durable",
+            None => "consumer.durable",
+        };
+        let remedy =
+            format!("correct the destination, or give a second pipeline its own {setting}");
+        (describe_move(recorded, present), remedy)
+    } else {
+        return None;
+    };
+    Some(Harm {
+        kind: HarmKind::DestinationChanged,
+        mark: earlier.moves.to_string(),
+        seen: format!(
+            "{seen}, so each of two destinations would get only some messages of durable {}",
+            settings.consumer.durable
+        ),
+        remedy,
+    })
+}
+
+fn describe_move(recorded: &PipelineRecord, present: &DestinationRecord) -> String {
+    // Whoever may change the durable can write its record.
+    let earlier = on_one_line(recorded.target.destination.as_deref().unwrap_or_default());
+    let origin = recorded.file.as_deref().map(on_one_line);
+    let origin = origin.unwrap_or_else(|| "the last run".to_owned());
+    let present = present.destination.as_deref().unwrap_or_default();
+    if earlier == present {
+        return format!(
+            "the pipeline writes {present}, but with another server, path, query, topic, format, argument or \
+             variable than {origin}"
+        );
+    }
+    format!("the pipeline writes {present}, but {origin} wrote {earlier}")
+}
+
+/// The harm, if a command with a relative file as its argument runs in another directory.
+pub(super) fn other_directory(
+    recorded: &DestinationRecord,
+    current: &DestinationRecord,
+) -> Option<Harm> {
+    let (earlier, present) = recorded
+        .directory
+        .as_ref()
+        .zip(current.directory.as_ref())?;
+    (earlier != present).then(|| Harm {
+        kind: HarmKind::DirectoryChanged,
+        mark: recorded.moves.to_string(),
+        seen: format!(
+            "the command's relative paths would name files in {present}, and no longer in {}",
+            on_one_line(earlier)
+        ),
+        remedy: "start jetsink in the earlier directory".to_owned(),
+    })
+}
+
+fn digests_of_relative(path: &Path) -> Option<[String; 2]> {
+    let resolved = std::path::absolute(path).ok()?;
+    let digest = |path: &Path| short_digest(&path.to_string_lossy(), DIGEST_BYTES);
+    path.is_relative()
+        .then(|| [digest(path), digest(&resolved)])
+}
+
+/// Whether both records have a value, and the values differ.
+pub(super) fn differ<T: PartialEq>(earlier: &Option<T>, present: &Option<T>) -> bool {
+    earlier.is_some() && present.is_some() && earlier != present
+}
+
+const fn is_zero(count: &u32) -> bool {
+    *count == 0
+}

@@ -1,0 +1,126 @@
+//! What has gone from outside: a disk, a destination, commits of a database, or messages of the
+//! stream. No setting is wrong, so the pipeline holds until somebody repairs it.
+
+use std::path::Path;
+
+use super::harm::{Harm, HarmKind};
+use super::mark;
+use super::review::Review;
+use crate::base::mount::is_mount_point;
+use crate::base::subject::without_partition;
+use crate::base::text::on_one_line;
+use crate::config::Settings;
+use crate::delivery::BoxFuture;
+use crate::jetstream::api::{ConsumerInfo, StreamInfo};
+use crate::nats::{Connection, ConsumerSettings};
+
+/// Finds out whether a ledger lacks acknowledged messages. The daemon supplies it, since audits
+/// belong to a higher layer.
+pub(crate) type LedgerAudit = for<'a> fn(
+    &'a Settings,
+    &'a Connection,
+    &'a StreamInfo,
+    &'a ConsumerInfo,
+) -> BoxFuture<'a, Option<Harm>>;
+
+impl Review<'_> {
+    /// What is gone of the destination. Each check needs what the one before it has found in place.
+    pub(super) async fn lost_data(&mut self, audit: Option<LedgerAudit>) -> Option<Harm> {
+        if let Some(harm) = self.missing_disk() {
+            return Some(harm);
+        }
+        if let Some(harm) = self.vanished_destination().await {
+            return Some(harm);
+        }
+        let audit = audit.filter(|_| self.settings.sink.chosen().has_ledger() && !self.is_new())?;
+        self.destination().await.filter(|state| !state.is_missing)?;
+        let (stream, durable) = self.stream.as_ref().zip(self.durable.as_ref())?;
+        audit(self.settings, self.connection, stream, durable).await
+    }
+
+    /// Files that are written below a mount point are hidden as soon as the disk is there.
+    pub(super) fn missing_disk(&self) -> Option<Harm> {
+        let recorded = self.recorded()?.target;
+        let mount = Path::new(recorded.mount.as_ref()?);
+        let path = std::path::absolute(self.settings.sink.local_path()?).ok()?;
+        // A link can lead there from a path that does not show the mount point.
+        let is_below = path.starts_with(mount) || self.current.target.is_shared_with(&recorded);
+        let is_gone = is_below && !is_mount_point(mount) && self.settings.sink.is_unused_path();
+        is_gone.then(|| Harm {
+            kind: HarmKind::DiskMissing,
+            mark: recorded.moves.to_string(),
+            seen: format!(
+                "nothing is mounted at {} any more, and {} has none of the stored messages",
+                on_one_line(&mount.to_string_lossy()),
+                path.display()
+            ),
+            remedy: "mount the disk".to_owned(),
+        })
+    }
+
+    async fn vanished_destination(&mut self) -> Option<Harm> {
+        let recorded = self.recorded()?.target;
+        if !self.current.target.has_filled(&recorded) {
+            return None;
+        }
+        let state = self.destination().await?;
+        // One of several tables can be missing because it is new.
+        let is_gone = state.is_missing && state.is_new() && !state.only_appends;
+        is_gone.then(|| Harm {
+            kind: HarmKind::DestinationGone,
+            mark: recorded.moves.to_string(),
+            seen: format!(
+                "the pipeline has written {}, which is gone, and durable {} does not deliver those messages again",
+                self.settings.sink.chosen().destination(),
+                self.settings.consumer.durable
+            ),
+            remedy: "restore the destination, or fill it again with a new durable".to_owned(),
+        })
+    }
+
+    /// The position at which the durable is, or has been, ahead of its stream. A stream that has grown
+    /// since then has given the skipped sequences to new messages. `noticed`: by this process.
+    pub(super) async fn position_ahead(&self, noticed: Option<u64>) -> Option<u64> {
+        let (stream, durable) = self.stream.as_ref().zip(self.durable.as_ref())?;
+        let position = durable.delivered.stream_seq;
+        let known = [noticed, self.holder().and_then(mark::ahead_at)];
+        if known.contains(&Some(position)) && !self.is_new() {
+            return Some(position);
+        }
+        let behind = self.connection.stream_behind(durable, stream).await;
+        behind.found().map(|_| position)
+    }
+
+    /// The message at which a gap of the rules has stopped the pipeline. Reading it, unlike pulling it,
+    /// raises no delivery count. `noticed` is the subject of such a message that this process has seen.
+    pub(super) async fn unprotected_message(&self, noticed: Option<&str>) -> Vec<Harm> {
+        let durable = self.durable.as_ref();
+        if self.gaps.is_empty() || durable.is_none_or(|durable| durable.num_ack_pending == 0) {
+            return Vec::new();
+        }
+        let partition = self.settings.consumer.partition;
+        let first = self.first_unsettled_message().await;
+        let first = first.map(|message| without_partition(message.subject, partition));
+        let subject = noticed.or(first.as_deref());
+        subject.map_or_else(Vec::new, |subject| {
+            self.gaps.of_subject(subject, || self.reach())
+        })
+    }
+}
+
+pub(super) fn durable_ahead(consumer: &ConsumerSettings, position: u64) -> Harm {
+    let ConsumerSettings {
+        stream, durable, ..
+    } = consumer;
+    Harm {
+        kind: HarmKind::DurableAhead,
+        mark: position.to_string(),
+        seen: format!(
+            "stream {stream} has lost messages that durable {durable} had passed, so the server skips new \
+             messages with sequences up to {position}"
+        ),
+        remedy: "create the durable again with a start time before the loss \
+                 (docs/guides/troubleshooting.md#the-durable-is-ahead-of-its-stream)"
+            .to_owned(),
+    }
+}

@@ -1,0 +1,202 @@
+//! What a start would harm, and the tokens with which `consumer.accept` permits it.
+//!
+//! Users keep tokens in their files, so the inputs of a token must never change.
+
+use std::fmt;
+
+use crate::base::text::short_digest;
+use crate::config::Settings;
+use crate::diagnostics::{Code, Finding};
+use crate::nats::{ConsumerSettings, NatsError};
+
+const TOKEN_DIGEST_BYTES: usize = 3;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum HarmKind {
+    MaskLost,
+    EncryptionLost,
+    SignaturesLost,
+    PolicyLost,
+    SettingLost,
+    HashKeyChanged,
+    ColumnsLost,
+    VariableUnset,
+    DestinationChanged,
+    DirectoryChanged,
+    SharedRuleLost,
+    MaskSkipped,
+    SubjectsUnmasked,
+    SubjectsUnencrypted,
+    ExpiryUnmarked,
+    GatewayLoop,
+    CopyLoop,
+    Replay,
+    SegmentsUnindexed,
+    ForeignFiles,
+    OtherFormat,
+    RestoredMessages,
+    DiskMissing,
+    DestinationGone,
+    LedgerBehind,
+    DurableAhead,
+}
+
+impl HarmKind {
+    /// The first part of the token, and the code of the finding.
+    const fn names(self) -> (&'static str, Code) {
+        match self {
+            Self::MaskLost => ("mask_lost", Code::PipelineChanged),
+            Self::EncryptionLost => ("encryption_lost", Code::PipelineChanged),
+            Self::SignaturesLost => ("signatures_lost", Code::PipelineChanged),
+            Self::PolicyLost => ("policy_lost", Code::PipelineChanged),
+            Self::SettingLost => ("setting_lost", Code::PipelineChanged),
+            Self::HashKeyChanged => ("hash_key_changed", Code::PipelineChanged),
+            Self::ColumnsLost => ("columns_lost", Code::PipelineChanged),
+            Self::VariableUnset => ("variable_unset", Code::PipelineChanged),
+            Self::DestinationChanged => ("destination_changed", Code::PipelineChanged),
+            Self::DirectoryChanged => ("directory_changed", Code::PipelineChanged),
+            Self::SharedRuleLost => ("shared_rule_lost", Code::PipelineChanged),
+            Self::MaskSkipped => ("mask_skipped", Code::PipelineChanged),
+            Self::SubjectsUnmasked => ("subjects_unmasked", Code::SubjectUnmasked),
+            Self::SubjectsUnencrypted => ("subjects_unencrypted", Code::SubjectUnencrypted),
+            Self::ExpiryUnmarked => ("expiry_unmarked", Code::SinkTable),
+            Self::GatewayLoop => ("loop", Code::GatewayLoop),
+            Self::CopyLoop => ("loop", Code::SinkStream),
+            Self::Replay => ("replay", Code::EffectsRepeated),
+            Self::SegmentsUnindexed => ("replay", Code::SegmentsUnindexed),
+            Self::ForeignFiles => ("replay", Code::ForeignFiles),
+            Self::OtherFormat => ("other_format", Code::ForeignFiles),
+            Self::RestoredMessages => ("replay", Code::RestoredMessages),
+            Self::DiskMissing => ("disk_missing", Code::DirectoryUnused),
+            Self::DestinationGone => ("destination_gone", Code::DestinationNew),
+            Self::LedgerBehind => ("ledger_behind", Code::LedgerBehind),
+            Self::DurableAhead => ("durable_ahead", Code::DurableAhead),
+        }
+    }
+}
+
+/// Something that the pipeline would lose, repeat or expose.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Harm {
+    pub(crate) kind: HarmKind,
+    /// Tells this harm from others of its kind. It has no path, host or moving position, so that
+    /// each machine finds the same token.
+    pub(crate) mark: String,
+    pub(crate) seen: String,
+    pub(crate) remedy: String,
+}
+
+impl Harm {
+    pub(super) fn token(&self, consumer: &ConsumerSettings) -> String {
+        let (name, _) = self.kind.names();
+        let durable = without_partition_number(&consumer.durable, consumer);
+        let text = [&consumer.stream, durable, name, &self.mark].join("\n");
+        format!("{name}:{}", short_digest(&text, TOKEN_DIGEST_BYTES))
+    }
+
+    pub(super) fn is_accepted(&self, consumer: &ConsumerSettings) -> bool {
+        consumer.accept.contains(&self.token(consumer))
+    }
+}
+
+/// The name that all partitions share, so that one token serves them all.
+pub(super) fn without_partition_number<'a>(
+    durable: &'a str,
+    consumer: &ConsumerSettings,
+) -> &'a str {
+    let suffix = consumer.partition.map(|number| format!("-{number}"));
+    let shared = suffix.and_then(|suffix| durable.strip_suffix(&suffix));
+    shared.unwrap_or(durable)
+}
+
+/// The harms that the settings do not accept. There is at least one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Refusal {
+    harms: Vec<Harm>,
+    /// Sentences about the messages that wait in the stream.
+    notes: Vec<String>,
+    /// The setting that accepts all these harms.
+    acceptance: String,
+}
+
+impl Refusal {
+    /// # Errors
+    /// `consumer.accept` lacks the token of one of the `harms`.
+    pub(crate) fn unless_accepted(mut harms: Vec<Harm>, settings: &Settings) -> Result<(), Self> {
+        let consumer = &settings.consumer;
+        harms.retain(|harm| !harm.is_accepted(consumer));
+        if harms.is_empty() {
+            return Ok(());
+        }
+        let mut tokens = consumer.accept.clone();
+        tokens.extend(harms.iter().map(|harm| harm.token(consumer)));
+        Err(Self {
+            harms,
+            notes: Vec::new(),
+            acceptance: settings.location.accept_setting(&tokens),
+        })
+    }
+
+    pub(super) fn with_notes(mut self, notes: impl IntoIterator<Item = String>) -> Self {
+        self.notes.extend(notes);
+        self
+    }
+
+    pub(super) fn has(&self, kind: HarmKind) -> bool {
+        self.harms.iter().any(|harm| harm.kind == kind)
+    }
+
+    /// The code of the first harm.
+    pub(crate) fn code(&self) -> Code {
+        let first = self.harms.first();
+        first.map_or(Code::PipelineChanged, |harm| harm.kind.names().1)
+    }
+
+    pub(crate) fn findings(&self) -> Vec<Finding> {
+        let finding = |harm: &Harm| {
+            let (_, code) = harm.kind.names();
+            let remedy = format!("{}\nor accept this with: {}", harm.remedy, self.acceptance);
+            Finding::refusal(code, &harm.seen, remedy)
+        };
+        self.harms.iter().map(finding).collect()
+    }
+
+    /// For a log or a status, which have one line for each event.
+    pub(crate) fn on_one_line(&self) -> String {
+        let text = self.to_string();
+        text.replace(":\n  ", ": ")
+            .replace("\n  ", "; ")
+            .replace('\n', " ")
+    }
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for Harm { seen, remedy, .. } in &self.harms {
+            // A full stop would be copied with a command that ends the remedy.
+            let ends_with_command = remedy
+                .lines()
+                .last()
+                .is_some_and(|line| line.starts_with(' '));
+            let end = if ends_with_command { "" } else { "." };
+            writeln!(formatter, "{seen}; {remedy}{end}")?;
+        }
+        for note in &self.notes {
+            writeln!(formatter, "{note}")?;
+        }
+        write!(
+            formatter,
+            "To go on regardless, accept this with:\n  {}",
+            self.acceptance
+        )
+    }
+}
+
+impl std::error::Error for Refusal {}
+
+/// Each command already ends with 78 for wrong settings.
+impl From<Refusal> for NatsError {
+    fn from(refusal: Refusal) -> Self {
+        Self::Settings(refusal.to_string())
+    }
+}

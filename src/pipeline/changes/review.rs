@@ -1,0 +1,271 @@
+//! Reads what the server and the destination know of a pipeline, and finds the harms of a start.
+
+use std::time::Duration;
+
+use futures_util::future::join;
+
+use super::destination::other_destination;
+use super::gaps::Gaps;
+use super::harm::{Harm, HarmKind};
+use super::losses;
+use super::record::PipelineRecord;
+use crate::base::clock::Timestamp;
+use crate::config::Settings;
+use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
+use crate::jetstream::preflight::DestinationHistory;
+use crate::message::envelope::bucket_of;
+use crate::nats::{ApiError, Connection, FactsReader, NatsError, StreamMessage, StreamReader};
+use crate::pipeline::check_sink;
+use crate::sinks::DestinationCheck;
+use crate::sinks::sql_sink::OpenFailure;
+use crate::stages::watch::ReachableSubjects;
+
+/// For the requests that only add evidence.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What a sink has seen at its destination, before it has created anything.
+#[derive(Clone, Debug)]
+pub(crate) struct DestinationState {
+    pub(super) past: DestinationHistory,
+    /// The sink would create it, or it has never had a record.
+    pub(super) is_missing: bool,
+    pub(super) only_appends: bool,
+}
+
+impl DestinationState {
+    /// `None` if the destination is down.
+    pub(crate) fn of(check: &DestinationCheck) -> Option<Self> {
+        check.outage.is_none().then(|| Self {
+            past: check.past.clone(),
+            is_missing: !check.to_be_created.is_empty(),
+            only_appends: check.only_appends,
+        })
+    }
+
+    pub(super) fn is_new(&self) -> bool {
+        self.past == DestinationHistory::New
+    }
+}
+
+/// One look at one pipeline. It changes nothing.
+pub(super) struct Review<'a> {
+    pub(super) connection: &'a Connection,
+    pub(super) settings: &'a Settings,
+    pub(super) current: PipelineRecord,
+    pub(super) gaps: Gaps,
+    /// `None` also if it cannot be read.
+    pub(super) stream: Option<StreamInfo>,
+    pub(super) durable: Option<ConsumerInfo>,
+    /// jetsink's reader of this durable's advisories. It is read only if it can have a record or a mark.
+    pub(super) advisory_reader: Option<ConsumerInfo>,
+    /// The destination is looked at only if a decision needs that. The inner `None`: it is down.
+    pub(super) destination: Option<Option<DestinationState>>,
+    /// Why a decision had to be left open.
+    pub(super) outage: Option<OpenFailure>,
+}
+
+impl<'a> Review<'a> {
+    /// # Errors
+    /// The server does not say whether the durable exists.
+    pub(super) async fn read(
+        connection: &'a Connection,
+        settings: &'a Settings,
+        current: PipelineRecord,
+        gaps: Gaps,
+    ) -> Result<Self, NatsError> {
+        let consumer = &settings.consumer;
+        let durable = connection.durable_info(&consumer.stream, &consumer.durable);
+        let reader = FactsReader::new(connection, settings.connection.request_timeout);
+        let (stream, durable) = join(reader.stream(&consumer.stream), durable).await;
+        let durable = match durable {
+            Ok(durable) => Some(durable),
+            Err(ApiError::ConsumerNotFound | ApiError::StreamNotFound) => None,
+            Err(error) => return Err(error.into()),
+        };
+        let mut review = Self {
+            connection,
+            settings,
+            current,
+            gaps,
+            stream: stream.found().cloned(),
+            durable,
+            advisory_reader: None,
+            destination: None,
+            outage: None,
+        };
+        if review.has_foreign_durable() || settings.sink.has_lasting_effects() {
+            let found = Box::pin(find_advisory_reader(connection, settings)).await;
+            review.advisory_reader = found.map(|(_, reader)| reader);
+        }
+        Ok(review)
+    }
+
+    pub(super) fn facts(&self) -> FactsReader {
+        FactsReader::new(self.connection, REQUEST_TIMEOUT)
+    }
+
+    pub(super) fn reach(&self) -> ReachableSubjects {
+        crate::pipeline::reach(self.settings, self.stream.as_ref(), self.durable.as_ref())
+    }
+
+    fn has_foreign_durable(&self) -> bool {
+        let durable = self.durable.as_ref();
+        durable.is_some_and(|durable| !durable.config.is_of_pipeline())
+    }
+
+    /// A durable is new until it has delivered.
+    pub(super) fn is_new(&self) -> bool {
+        match &self.durable {
+            Some(durable) => durable.delivered.consumer_seq == 0,
+            None => self.settings.consumer.may_create(),
+        }
+    }
+
+    /// The consumer that has the record: the durable, unless another tool has made it.
+    pub(super) fn holder(&self) -> Option<&ConsumerInfo> {
+        if self.has_foreign_durable() {
+            return self.advisory_reader.as_ref();
+        }
+        self.durable.as_ref()
+    }
+
+    /// The record that binds the pipeline. A durable gets one when it is created, but nothing is at
+    /// stake before it has delivered.
+    pub(super) fn recorded(&self) -> Option<PipelineRecord> {
+        let is_binding = self.has_foreign_durable() || !self.is_new();
+        PipelineRecord::read(self.holder().filter(|_| is_binding)?)
+    }
+
+    /// `None` if the destination is down.
+    pub(super) async fn destination(&mut self) -> Option<DestinationState> {
+        if self.destination.is_none() {
+            let check = Box::pin(check_sink(self.settings)).await;
+            self.destination = Some(DestinationState::of(&check.destination));
+            self.outage = check.into_failure();
+        }
+        self.destination.clone().flatten()
+    }
+
+    /// What any write with these settings would lose of the record, or of a shared file.
+    pub(super) async fn losses(&mut self) -> Vec<Harm> {
+        let mut harms = losses::of_shared_rules(self.settings);
+        let Some(recorded) = self.recorded() else {
+            return harms;
+        };
+        let reach = self.reach();
+        harms.extend(losses::of_record(
+            &recorded,
+            &self.current,
+            self.settings,
+            &reach,
+        ));
+        // A mistyped destination, which has taken no message, may be corrected.
+        let has_settled = self.durable.as_ref().is_some_and(ConsumerInfo::has_settled);
+        if let Some(harm) = other_destination(&recorded, &self.current, self.settings)
+            && has_settled
+            && self.lacks_data(&recorded).await
+        {
+            harms.push(harm);
+        }
+        harms
+    }
+
+    /// Whether the destination is known to lack what the `recorded` pipeline has written.
+    async fn lacks_data(&mut self, recorded: &PipelineRecord) -> bool {
+        let sink = &self.settings.sink;
+        let has_other_format = sink.is_bucket()
+            && self.current.target.looks_like(&recorded.target)
+            && self.current.target.has_other_address(&recorded.target);
+        if sink.has_lasting_effects() || sink.chosen().writes_to_stdout() || has_other_format {
+            return true;
+        }
+        self.destination().await.is_some_and(|state| state.is_new())
+    }
+
+    /// The subjects without a rule. Only the stream can prove that there are any.
+    pub(super) fn open_gaps(&self) -> Vec<Harm> {
+        match self.stream {
+            Some(_) => self.gaps.within(&self.reach()),
+            None => Vec::new(),
+        }
+    }
+
+    /// A key-value bucket whose keys can expire without a marker, so that its mirror keeps them.
+    pub(super) fn unmarked_expiry(&self) -> Option<Harm> {
+        let config = &self.stream.as_ref()?.config;
+        let bucket = bucket_of(&config.name)?;
+        let expires = config.max_age > 0 || config.allow_msg_ttl;
+        let is_mirror = self.settings.sink.chosen().takes_markers(&config.name);
+        (is_mirror && expires && config.subject_delete_marker_ttl == 0).then(|| Harm {
+            kind: HarmKind::ExpiryUnmarked,
+            mark: String::new(),
+            seen: format!(
+                "keys of bucket {bucket} can expire, but the bucket stores no markers for them, so the sink would keep \
+                 the last value of an expired key"
+            ),
+            remedy: format!(
+                "set subject_delete_marker_ttl of stream {} (NATS 2.11) to longer than jetsink can be down",
+                config.name
+            ),
+        })
+    }
+
+    /// The lowest sequence that the pipeline can still get.
+    pub(super) fn first_unsettled_sequence(&self) -> u64 {
+        let start = match &self.durable {
+            Some(durable) => durable.done_up_to() + 1,
+            None => self.settings.consumer.start_sequence.unwrap_or(0),
+        };
+        let oldest = self.stream.as_ref().map(|stream| stream.state.first_seq);
+        start.max(oldest.unwrap_or(0))
+    }
+
+    /// `None` if there is no such message, or if it cannot be read.
+    pub(super) async fn first_unsettled_message(&self) -> Option<StreamMessage> {
+        let mut filters = match &self.durable {
+            Some(durable) => durable.config.filters(),
+            None => self.settings.consumer.filter_subjects.clone(),
+        };
+        if filters.is_empty() {
+            filters.push(">".to_owned());
+        }
+        let reader = StreamReader::new(self.connection, &self.settings.consumer.stream);
+        let first = self.first_unsettled_sequence();
+        let reads = filters.iter().map(|filter| reader.next(first, filter));
+        let messages = futures_util::future::join_all(reads).await.into_iter();
+        messages.flatten().min_by_key(|message| message.sequence)
+    }
+
+    /// Says how long the messages can wait, if the stream has a `max_age`.
+    pub(super) async fn expiry_note(&self) -> Option<String> {
+        let stream = self.stream.as_ref()?;
+        let max_age = i64::try_from(stream.config.max_age).ok()?;
+        let is_drained = self
+            .durable
+            .as_ref()
+            .is_some_and(|durable| durable.open() == 0);
+        if max_age == 0 || stream.state.messages == 0 || is_drained {
+            return None;
+        }
+        let (stored_at, when) = match self.first_unsettled_message().await {
+            Some(message) => (message.stored_at.0, "at"),
+            None => (nanoseconds(&stream.state.first_ts), "no earlier than"),
+        };
+        let expiry = Timestamp(stored_at.saturating_add(max_age)).rfc3339_seconds();
+        Some(format!(
+            "The oldest unread message expires {when} {expiry}."
+        ))
+    }
+}
+
+/// jetsink's reader of the pipeline's advisories, after the name of its stream.
+pub(super) async fn find_advisory_reader(
+    connection: &Connection,
+    settings: &Settings,
+) -> Option<(String, ConsumerInfo)> {
+    let (consumer, letters) = (&settings.consumer, settings.dead_letter.as_ref()?);
+    let names = (consumer.stream.as_str(), consumer.durable.as_str());
+    FactsReader::new(connection, REQUEST_TIMEOUT)
+        .advisory_reader(letters.advisories.stream.as_deref(), names)
+        .await
+}

@@ -1,0 +1,145 @@
+//! Decides whether a pipeline may open its sink, which can create a directory or a table.
+
+use super::gone::{LedgerAudit, durable_ahead};
+use super::harm::{Harm, HarmKind, Refusal};
+use super::keeper::RecordKeeper;
+use super::mark;
+use super::review::Review;
+use super::update::{annotate_holder, note_failure};
+use crate::base::text::shell_word;
+use crate::diagnostics::NotReady;
+use crate::nats::{Connection, ConsumerNotes, NatsError};
+use crate::pipeline::create_durable;
+use crate::sinks::sql_sink::OpenFailure;
+
+/// A token for one of these harms is spent when the record is replaced.
+const MOVES: [HarmKind; 4] = [
+    HarmKind::DestinationChanged,
+    HarmKind::DirectoryChanged,
+    HarmKind::DiskMissing,
+    HarmKind::DestinationGone,
+];
+
+#[derive(Debug)]
+pub(in crate::pipeline) enum Verdict {
+    Start {
+        /// The record has another address, so a new table or topic is no surprise.
+        expects_new_destination: bool,
+    },
+    /// Somebody must change the configuration.
+    Refuse(Refusal),
+    /// Something outside the configuration must be repaired.
+    Hold(NotReady, Refusal),
+    /// The decision needs the destination, which is down.
+    Wait(OpenFailure),
+}
+
+impl RecordKeeper {
+    /// `is_first`: the process has not run this pipeline yet. A pipeline that has run is never refused.
+    ///
+    /// # Errors
+    /// The server does not say whether the durable exists.
+    pub(in crate::pipeline) async fn review_start(
+        &self,
+        connection: &Connection,
+        audit: Option<LedgerAudit>,
+        is_first: bool,
+    ) -> Result<Verdict, NatsError> {
+        let (settings, current, gaps) = self.in_effect();
+        let mut review = Review::read(connection, &settings, current, gaps).await?;
+        let mut changes = Vec::new();
+        if is_first {
+            changes = Box::pin(review.changes()).await;
+            if let Err(refusal) = Refusal::unless_accepted(changes.clone(), &settings) {
+                let notes = [review.keep_interest().await, review.expiry_note().await];
+                return Ok(Verdict::Refuse(
+                    refusal.with_notes(notes.into_iter().flatten()),
+                ));
+            }
+        }
+
+        let (held_subject, noticed_ahead) = self.noticed();
+        let mut obstacles = review.unprotected_message(held_subject.as_deref()).await;
+        if let Some(position) = review.position_ahead(noticed_ahead).await {
+            self.note_ahead(position);
+            review.remember_ahead(position).await;
+            obstacles.push(durable_ahead(&settings.consumer, position));
+        }
+        obstacles.extend(Box::pin(review.lost_data(audit)).await);
+        let is_move = |harm: &Harm| MOVES.contains(&harm.kind);
+        let has_moved = changes.iter().chain(&obstacles).any(is_move);
+        if let Err(refusal) = Refusal::unless_accepted(obstacles, &settings) {
+            let reason = if refusal.has(HarmKind::DurableAhead) {
+                NotReady::DurableAhead
+            } else {
+                NotReady::Held
+            };
+            return Ok(Verdict::Hold(
+                reason,
+                refusal.with_notes(review.expiry_note().await),
+            ));
+        }
+        if let Some(outage) = review.outage.take() {
+            return Ok(Verdict::Wait(outage));
+        }
+        self.note_review(&review, has_moved);
+        let has_other_address = review
+            .recorded()
+            .is_some_and(|recorded| recorded.target.has_other_address(&review.current.target));
+        Ok(Verdict::Start {
+            expects_new_destination: has_moved || has_other_address,
+        })
+    }
+}
+
+impl Review<'_> {
+    /// Everything for which a start is refused. A durable that has delivered can have a gap in its rules
+    /// until a message falls into it.
+    pub(super) async fn changes(&mut self) -> Vec<Harm> {
+        let mut harms = self.losses().await;
+        harms.extend(self.unmarked_expiry());
+        harms.extend(Box::pin(self.of_new_durable()).await);
+        if self.is_new() {
+            harms.extend(self.open_gaps());
+        }
+        harms
+    }
+
+    /// Creates the missing durable of an interest stream, which would otherwise drop each message until
+    /// the refusal is resolved. Returns a sentence about it.
+    async fn keep_interest(&self) -> Option<String> {
+        let stream = &self.stream.as_ref()?.config;
+        if stream.retention != "interest" || !self.is_new() {
+            return None;
+        }
+        if self.durable.is_none() {
+            let created = Box::pin(create_durable(self.connection, self.settings)).await;
+            if let Err(error) = created {
+                return Some(format!(
+                    "The stream keeps no message for this pipeline, because its durable cannot be created: {error}."
+                ));
+            }
+        }
+        let durable = &self.settings.consumer.durable;
+        Some(format!(
+            "The interest stream keeps messages for durable {durable} meanwhile. If you will not use that durable, \
+             delete it with:\n  nats consumer rm {} {}",
+            shell_word(&stream.name),
+            shell_word(durable)
+        ))
+    }
+
+    /// Lets the hold outlast this process, and a stream that grows.
+    async fn remember_ahead(&self, position: u64) {
+        let is_known = self.holder().and_then(mark::ahead_at) == Some(position);
+        let Some(durable) = self.durable.as_ref().filter(|_| !is_known) else {
+            return;
+        };
+        let notes_for = |holder: &_| ConsumerNotes {
+            metadata: Vec::new(),
+            description: Some(mark::describe_ahead(holder, position)),
+        };
+        let update = annotate_holder(self.connection, self.settings, durable, notes_for);
+        Box::pin(update).await.unwrap_or_else(note_failure);
+    }
+}
