@@ -276,19 +276,6 @@ fn check_batches(sections: &Sections, checks: &mut Checks<'_>) {
             format!("lower delivery.batch_size to {pending} or less, raise consumer.max_ack_pending, or remove the linger"),
         );
     }
-    // The warning is not for jetsink's own choice: a sink's default, or the line that a proposal writes
-    // beside a ledger.
-    if delivery.strict
-        && checks.is_written("delivery.strict")
-        && !sections.sink.chosen().has_ledger()
-        && consumer.max_ack_pending != Some(1)
-        && consumer.priority_group.is_none()
-    {
-        checks.warn(
-            "delivery.strict keeps the order only if one jetsink pulls: run one on this durable, pin the durable, or set \
-             consumer.max_ack_pending = 1",
-        );
-    }
     let limit = delivery.crash_limit;
     let deliveries = consumer
         .max_deliver
@@ -529,10 +516,11 @@ fn warn_of_originals(
     checks: &mut Checks<'_>,
 ) {
     let record = &letters.record;
-    if record.include_payload && !are_encrypted && transform.redacts_body() {
+    let is_chosen = checks.is_written("dead_letter.include_payload");
+    if !is_chosen && !are_encrypted && transform.redacts_body() {
         checks.warn(
-            "dead letters have the original payload, with the values that transform hides: restrict who reads \
-             their stream, or set dead_letter.include_payload = false",
+            "dead letters have the original payload, with the values that transform hides: set \
+             dead_letter.include_payload to false, or to true if only the right people can read their stream",
         );
     }
     let mut hidden = transform.redacted_headers();

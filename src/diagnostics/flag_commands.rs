@@ -1,5 +1,7 @@
 //! What advice can offer to a pipeline without a file.
 
+use std::path::PathBuf;
+
 /// The commands for a shell that follow from the flags of `jetsink run`. They have no secrets.
 #[derive(Clone, Debug)]
 pub(crate) struct FlagCommands {
@@ -16,6 +18,8 @@ pub(crate) struct FlagCommands {
 pub(crate) struct FlagOrigin {
     /// Whether the name of the durable follows from the flags.
     pub(crate) derives_durable: bool,
+    /// The path in `--to`, if it is relative. The settings have it as an absolute path.
+    pub(crate) relative_path: Option<PathBuf>,
     /// The `jetsink init` that saves the flags as `file`.
     pub(crate) init: String,
     /// A name that no file has yet.

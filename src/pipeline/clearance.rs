@@ -140,6 +140,9 @@ impl Clearance<'_> {
         let code = refusal.code().as_str();
         error!(code, "jetsink refuses to go on: {}", self.for_log(refusal));
         self.health.note_fatal(refusal.on_one_line());
+        if let Some(backfill) = self.backfill {
+            backfill.note_refusal();
+        }
         PipelineError::Configuration
     }
 

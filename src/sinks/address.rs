@@ -93,9 +93,9 @@ impl SinkTable {
         let sink = self.chosen();
         let ledger = sink.table_outline().and_then(|outline| outline.ledger);
         // A URL or a retained topic has a last value too, but cannot be seen to vanish.
-        let has_log = self.url().is_none() && !self.is(SinkType::exec);
+        let has_log = self.url().is_none();
         let is_keyed = sink.record_key().is_some() || (has_log && sink.last_write_wins().is_some());
-        let address = self.secret_route().or_else(|| self.secret_address())?;
+        let address = self.secret_address()?;
         (is_keyed || ledger.is_some()).then(|| address + &ledger.unwrap_or_default())
     }
 

@@ -286,6 +286,13 @@ impl<'a> Address<'a> {
         self.path().ok().filter(|_| is_path)
     }
 
+    /// The path as it is written, if the address names a local one that is relative.
+    pub(crate) fn relative_path(&self) -> Option<PathBuf> {
+        let is_local = ["", "file", "sqlite", "iceberg"].contains(&self.scheme());
+        let path = expand_home(Path::new(self.rest()));
+        (is_local && !self.rest().contains("://") && path.is_relative()).then(|| path.into_owned())
+    }
+
     /// The text without its scheme, and without the two slashes after it.
     #[must_use]
     pub fn rest(&self) -> &str {

@@ -251,6 +251,7 @@ impl CommandLine {
         }
         FlagOrigin {
             derives_durable: draft.is_durable_derived,
+            relative_path: draft.relative_path.clone(),
             init: init.to_string(),
             file,
             instruction: self.instruction(),

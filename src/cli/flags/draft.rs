@@ -1,6 +1,7 @@
 //! The configuration that the flags stand for.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use sha2::{Digest as _, Sha256};
@@ -41,6 +42,8 @@ pub(in crate::cli) struct Draft {
     pub(in crate::cli) may_lack_columns: bool,
     /// The name of the sink, and its destination. `None` for a watcher.
     sink: Option<(&'static str, Destination)>,
+    /// The path in `--to`, if it is relative.
+    pub(super) relative_path: Option<PathBuf>,
     /// The value of `--format`.
     pub(super) format: Option<String>,
     dead_letter: String,
@@ -63,7 +66,8 @@ impl Draft {
         let table = flags.table.as_deref().unwrap_or(table);
         let refuse =
             |InvalidValue { what, remedy }| fail(EXIT_CONFIG, &format!("--to: {what}; {remedy}"));
-        let (sink, destination) = Address::new(to.expose(), table)
+        let address = Address::new(to.expose(), table);
+        let (sink, destination) = address
             .resolve_for(flags.format.as_deref())
             .map_err(refuse)?;
         if flags.table.is_some() && !destination.keys().iter().any(|(key, _)| *key == "table") {
@@ -93,6 +97,7 @@ impl Draft {
             may_lack_columns: false,
             assignments,
             sink: Some((sink, destination)),
+            relative_path: address.relative_path(),
             format: flags.format.clone(),
             dead_letter: dead_letter_subject(flags, stream),
             admin: flags.admin.clone(),
@@ -124,6 +129,7 @@ impl Draft {
             is_backfill: false,
             may_lack_columns: false,
             sink: None,
+            relative_path: None,
             format: None,
             dead_letter: dead_letter_subject(flags, stream),
             admin: flags.admin.clone(),

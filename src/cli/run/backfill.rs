@@ -183,6 +183,10 @@ pub(super) fn why_incomplete(backfill: &Backfill, has_file: bool) -> Option<[Str
             "The backfill stopped early.",
             "Run the same command to continue.",
         ],
+        Outcome::Refused => [
+            "The backfill stopped before a harm, which the error above names.",
+            "Remove its cause, and run the command again.",
+        ],
         Outcome::OnlyRejectedLeft => [
             "Only rejected messages are left, and there is no dead-letter stream.",
             add_stream,

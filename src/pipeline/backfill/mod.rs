@@ -38,6 +38,8 @@ pub(crate) enum Outcome {
     /// Messages of the range are not settled.
     #[default]
     Incomplete,
+    /// Going on would lose or expose data.
+    Refused,
     /// Only rejected messages are left, since there is no place for dead letters.
     OnlyRejectedLeft,
     /// Such messages have kept it from reading the rest of its range.
@@ -200,6 +202,10 @@ impl Backfill {
             BackfillEnd::BlockedByRejected => Outcome::BlockedByRejected,
         };
         shared.given_back = given_back;
+    }
+
+    pub(super) fn note_refusal(&self) {
+        self.shared.lock().outcome = Outcome::Refused;
     }
 
     /// See [`Report::has_given_up`].

@@ -73,7 +73,7 @@ impl DestinationRecord {
             route: digest(sink.secret_route()),
             host: digest(sink.host_name()),
             url: digest(sink.secret_url().filter(|_| is_url_in_file)),
-            relative: sink.local_path().and_then(digests_of_relative),
+            relative: written_path(settings).and_then(digests_of_relative),
             environment: digest(sink.command_variables()),
             ledgers: digest(sink.address_of_ledgers()),
             keyed: digest(sink.keyed_address()),
@@ -156,7 +156,7 @@ pub(super) fn other_destination(
         _ => false,
     };
     let (seen, remedy) = if is_elsewhere {
-        let path = settings.sink.local_path()?.display();
+        let path = written_path(settings)?.display();
         let seen = format!("the relative path {path} leads elsewhere from this working directory");
         let remedy = "start jetsink in the earlier directory, or write an absolute path";
         (seen, remedy.to_owned())
@@ -218,6 +218,13 @@ pub(super) fn other_directory(
         ),
         remedy: "start jetsink in the earlier directory".to_owned(),
     })
+}
+
+/// The local path as the user has written it.
+fn written_path(settings: &Settings) -> Option<&Path> {
+    let flags = settings.location.flags.as_deref();
+    let of_flags = flags.and_then(|flags| flags.relative_path.as_deref());
+    of_flags.or_else(|| settings.sink.local_path())
 }
 
 fn digests_of_relative(path: &Path) -> Option<[String; 2]> {

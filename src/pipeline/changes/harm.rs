@@ -164,9 +164,8 @@ impl Refusal {
     /// For a log or a status, which have one line for each event.
     pub(crate) fn on_one_line(&self) -> String {
         let text = self.to_string();
-        text.replace(":\n  ", ": ")
-            .replace("\n  ", "; ")
-            .replace('\n', " ")
+        let text = text.replace(":\n  ", ": ").replace(".\n", ". ");
+        text.replace("\n  ", "; ").replace('\n', "; ")
     }
 }
 

@@ -19,11 +19,11 @@ use crate::base::activity::QuietSleep;
 use crate::config::Settings;
 use crate::delivery::Received;
 use crate::jetstream::api::ConsumerInfo;
-use crate::nats::{BoundConsumer, ConsumerNotes};
+use crate::nats::{BoundConsumer, ConsumerNotes, MetadataError};
 use crate::stages::Gate;
 use crate::telemetry::{Health, Metrics};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The record of one pipeline, over all its bindings and reloads.
 #[derive(Debug)]
@@ -43,6 +43,8 @@ struct State {
     gaps: Gaps,
     /// What a reload must not lose. `None` until the durable has been read.
     confirmed: Option<PipelineRecord>,
+    /// What the server has, as far as this process knows.
+    at_server: Option<PipelineRecord>,
     /// The count of stored messages when `current` took effect. `None` once it is recorded.
     pending_since: Option<u64>,
     /// The durable is new, so its record need not wait for a message.
@@ -67,6 +69,7 @@ impl RecordKeeper {
             current: PipelineRecord::of_writer(settings),
             gaps: Gaps::of(settings),
             confirmed: None,
+            at_server: None,
             pending_since: Some(metrics.messages_committed.value()),
             is_new: false,
             needs_mark: false,
@@ -102,6 +105,10 @@ impl RecordKeeper {
             state.current.target.moves = recorded.target.moves.saturating_add(1);
         }
         state.confirmed = Some(recorded.unwrap_or_else(|| state.current.clone()));
+        state.at_server = match review.durable {
+            Some(_) => review.holder().and_then(PipelineRecord::read),
+            None => Some(state.current.clone()),
+        };
         state.is_new = review.durable.is_some() && review.is_new();
         let used = review.advisory_reader.as_ref().zip(review.stream.as_ref());
         let used = used.and_then(|(reader, stream)| UsedDurable::read(reader, stream));
@@ -214,37 +221,52 @@ impl RecordKeeper {
         }
     }
 
+    /// Does what a stored message, or a durable that is new, has made due.
     pub(in crate::pipeline) async fn update_if_due(&self, bound: &BoundConsumer) {
         let stored = self.metrics.messages_committed.value();
-        let (settings, mut current, _) = self.in_effect();
         let (pending_since, is_new, needs_mark) = {
             let state = self.state.lock();
             (state.pending_since, state.is_new, state.needs_mark)
         };
         let has_stored = pending_since.is_some_and(|since| stored > since);
+        if needs_mark && (has_stored || bound.info.has_settled()) {
+            let (settings, ..) = self.in_effect();
+            mark_use(bound, &settings).await;
+            self.state.lock().needs_mark = false;
+        }
+        let is_due = has_stored || (is_new && bound.info.config.is_of_pipeline());
+        if is_due && self.store(bound, has_stored).await {
+            let mut state = self.state.lock();
+            state.is_new = false;
+            // A reload can have come meanwhile.
+            if has_stored && state.pending_since == pending_since {
+                state.pending_since = None;
+            }
+        }
+    }
+
+    /// Returns false if a later try can do better.
+    async fn store(&self, bound: &BoundConsumer, has_stored: bool) -> bool {
+        let (settings, mut current, _) = self.in_effect();
         if has_stored {
             self.state.lock().confirmed = Some(current.clone());
             current.target.note_write();
         }
-        if needs_mark && (has_stored || bound.info.has_settled()) {
-            mark_use(bound, &settings).await;
-            self.state.lock().needs_mark = false;
-        }
+        let is_at_server = self.state.lock().at_server.as_ref().is_some_and(|recorded| {
+            current.clone().succeeding(recorded).encode() == recorded.encode()
+        });
         // An update of the durable needs the same permission as its creation.
-        let may_update = if bound.info.config.is_of_pipeline() {
-            settings.consumer.may_create() && (has_stored || is_new)
-        } else {
-            has_stored
-        };
-        if may_update && bound.stream.is_some() {
-            let update = store_record(bound.connection(), &settings, &current, &bound.info);
-            Box::pin(update).await.unwrap_or_else(note_failure);
+        let is_forbidden = bound.info.config.is_of_pipeline() && !settings.consumer.may_create();
+        if is_at_server || is_forbidden || bound.stream.is_none() {
+            return true;
         }
-        let mut state = self.state.lock();
-        state.is_new = false;
-        if has_stored && state.pending_since == pending_since {
-            state.pending_since = None;
+        let update = store_record(bound.connection(), &settings, &current, &bound.info);
+        match Box::pin(update).await {
+            Ok(()) => self.state.lock().at_server = Some(current),
+            Err(MetadataError::Api(error)) if error.is_transient() => return false,
+            Err(error) => note_failure(error),
         }
+        true
     }
 }
 

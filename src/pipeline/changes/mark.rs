@@ -1,6 +1,7 @@
 //! Marks on a pipeline's consumers that outlast its processes.
 
-use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
+use crate::base::clock::Timestamp;
+use crate::jetstream::api::{ConsumerConfig, ConsumerInfo, StreamInfo, nanoseconds};
 
 const STREAM_KEY: &str = "jetsink.stream_created";
 const DURABLE_KEY: &str = "jetsink.durable_created";
@@ -14,12 +15,22 @@ const AHEAD: &str = "; ahead of its stream at ";
 /// The entries by which a reader of advisories proves that `durable` has stored messages. The reader
 /// alone proves nothing, because `dlq init` creates it beforehand.
 pub(super) fn of_use(stream: &StreamInfo, durable: &ConsumerInfo) -> Vec<(&'static str, String)> {
-    let start = durable.config.opt_start_seq.unwrap_or(0);
     vec![
         (STREAM_KEY, stream.created_at().to_string()),
         (DURABLE_KEY, nanoseconds(&durable.created).to_string()),
-        (START_KEY, start.to_string()),
+        (START_KEY, start_of(&durable.config).to_string()),
     ]
+}
+
+/// A durable's start as one number: its start sequence, its start time in nanoseconds, or 0.
+pub(super) fn start_mark(sequence: Option<u64>, time: Option<Timestamp>) -> u64 {
+    let time = time.map(|time| time.0.unsigned_abs());
+    sequence.or(time).unwrap_or(0)
+}
+
+pub(super) fn start_of(config: &ConsumerConfig) -> u64 {
+    let time = config.opt_start_time.as_deref().map(nanoseconds);
+    start_mark(config.opt_start_seq, time.map(Timestamp))
 }
 
 /// A durable that is known only from the marks on its reader of advisories.
@@ -27,7 +38,7 @@ pub(super) fn of_use(stream: &StreamInfo, durable: &ConsumerInfo) -> Vec<(&'stat
 pub(super) struct UsedDurable {
     /// `None` if the marks do not have it.
     pub(super) created: Option<i64>,
-    /// Its start sequence, or 0.
+    /// See [`start_mark`].
     pub(super) start: u64,
 }
 

@@ -4,7 +4,7 @@
 
 use super::harm::{Harm, HarmKind, without_partition_number};
 use super::losses::of_safeguards;
-use super::mark::UsedDurable;
+use super::mark::{UsedDurable, start_mark, start_of};
 use super::record::PipelineRecord;
 use super::review::Review;
 use crate::base::clock::Timestamp;
@@ -131,22 +131,20 @@ impl Review<'_> {
     fn lost_durable(&self) -> Option<Harm> {
         let (settings, stream) = (self.settings, self.stream.as_ref()?);
         let lost = UsedDurable::read(self.advisory_reader.as_ref()?, stream)?;
+        let consumer = &settings.consumer;
         let (is_another, start) = match &self.durable {
-            Some(durable) => (
-                lost.is(durable) == Some(false),
-                durable.config.opt_start_seq,
-            ),
-            None => (true, settings.consumer.start_sequence),
+            Some(durable) => (lost.is(durable) == Some(false), start_of(&durable.config)),
+            None => (true, start_mark(consumer.start_sequence, consumer.start_time)),
         };
-        // Whoever has moved the start has followed the remedy.
-        let has_later_start = start.is_some_and(|start| start > lost.start.max(1));
-        let repeats = is_another && !has_later_start && stream.config.keeps_what_is_settled();
+        // Whoever has named another start has followed the remedy.
+        let has_other_start = start > 1 && start != lost.start;
+        let repeats = is_another && !has_other_start && stream.config.keeps_what_is_settled();
         repeats.then(|| Harm {
             kind: HarmKind::Replay,
             mark: lost.created.unwrap_or(0).to_string(),
             seen: format!(
                 "durable {} has existed before, so the new durable would send the old messages again",
-                settings.consumer.durable
+                consumer.durable
             ),
             remedy: format!(
                 "start after the last message that the destination has got, with:\n  {}",
@@ -248,7 +246,8 @@ pub(super) fn mark_of(earlier: &[&Neighbour], settings: &Settings) -> String {
 /// How to continue after each of these durables.
 pub(super) fn continuations(earlier: &[&Neighbour], settings: &Settings) -> String {
     let mut remedy =
-        "if it replaces a pipeline that no longer runs, continue at the old position, with:"
+        "that is right for a second job. If this one replaces a pipeline that no longer runs, continue at the old \
+         position, with:"
             .to_owned();
     for other in earlier.iter().take(MAX_NAMED) {
         remedy.push_str(&format!("\n  {}", continuation(other, settings)));

@@ -21,6 +21,7 @@ fn settings(text: &str) -> Settings {
 fn as_flags(mut settings: Settings, derives_durable: bool) -> Settings {
     settings.location.flags = Some(Box::new(FlagOrigin {
         derives_durable,
+        relative_path: None,
         init: "INIT".into(),
         file: "a.toml".into(),
         instruction: "run".into(),
