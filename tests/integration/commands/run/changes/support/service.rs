@@ -1,0 +1,89 @@
+//! A daemon in the directory of a shell, with an admin listener.
+
+use rustix::process::Signal;
+
+use super::refusal::{find_token, token};
+use crate::support::shell::{Job, Shell};
+use crate::support::{DEADLINE, ensure, eventually, free_port, request};
+
+const RELOADED: &str = "the configuration was reloaded";
+const KEPT: &str = "everything stays as it was";
+
+pub(crate) struct Service {
+    job: Job,
+    port: u16,
+}
+
+impl Service {
+    /// Starts `jetsink run` with these arguments.
+    pub(crate) fn start(shell: &Shell, arguments: &str) -> Self {
+        let port = free_port();
+        let line = format!("JETSINK_ADMIN__LISTEN=127.0.0.1:{port} exec jetsink run {arguments}");
+        let job = shell.start(&line);
+        Self { job, port }
+    }
+
+    pub(crate) fn log(&self) -> String {
+        self.job.log()
+    }
+
+    async fn responds(&self, path: &str, wanted: u16, word: &str) {
+        eventually(&format!("{path} responds with {wanted}"), async || {
+            let response = request(self.port, &format!("GET {path}"), "", DEADLINE).await;
+            let (status, body) = response.map_err(|error| format!("{error}\n{}", self.log()))?;
+            let fits = status == wanted && body.contains(word);
+            ensure(fits, format!("{status} {body}\n{}", self.log()))
+        })
+        .await;
+    }
+
+    pub(crate) async fn ready(&self) {
+        self.responds("/readyz", 200, "").await;
+    }
+
+    /// Waits until the log has a token of this name.
+    pub(crate) async fn prints(&self, name: &str) -> String {
+        eventually(&format!("the log has a token {name}"), async || {
+            find_token(&self.log(), name).ok_or_else(|| self.log())
+        })
+        .await
+    }
+
+    /// Waits until the daemon is alive but not ready, with a token of this name in log and status.
+    pub(crate) async fn holds(&self, name: &str) -> String {
+        let token = self.prints(name).await;
+        self.responds("/readyz?verbose", 503, &token).await;
+        self.responds("/livez", 200, "").await;
+        token
+    }
+
+    pub(crate) fn signal_reload(&self) {
+        self.job.signal(Signal::HUP);
+    }
+
+    async fn reload_until(&self, outcome: &str) {
+        let before = self.log().matches(outcome).count();
+        self.signal_reload();
+        eventually(outcome, async || {
+            let log = self.log();
+            ensure(log.matches(outcome).count() > before, log)
+        })
+        .await;
+    }
+
+    pub(crate) async fn reloads(&self) {
+        self.reload_until(RELOADED).await;
+    }
+
+    /// Sends a reload that must be refused. Returns its token of this name.
+    pub(crate) async fn refuses_reload(&self, name: &str) -> String {
+        self.reload_until(KEPT).await;
+        token(&self.log(), name)
+    }
+
+    /// Returns the log of the daemon, which must exit with 0.
+    pub(crate) async fn stop(self) -> String {
+        self.job.signal(Signal::TERM);
+        self.job.ends().await.assert_success().err
+    }
+}
