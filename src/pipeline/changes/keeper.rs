@@ -252,9 +252,14 @@ impl RecordKeeper {
             self.state.lock().confirmed = Some(current.clone());
             current.target.note_write();
         }
-        let is_at_server = self.state.lock().at_server.as_ref().is_some_and(|recorded| {
-            current.clone().succeeding(recorded).encode() == recorded.encode()
-        });
+        let is_at_server = self
+            .state
+            .lock()
+            .at_server
+            .as_ref()
+            .is_some_and(|recorded| {
+                current.clone().succeeding(recorded).encode() == recorded.encode()
+            });
         // An update of the durable needs the same permission as its creation.
         let is_forbidden = bound.info.config.is_of_pipeline() && !settings.consumer.may_create();
         if is_at_server || is_forbidden || bound.stream.is_none() {

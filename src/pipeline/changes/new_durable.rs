@@ -134,7 +134,10 @@ impl Review<'_> {
         let consumer = &settings.consumer;
         let (is_another, start) = match &self.durable {
             Some(durable) => (lost.is(durable) == Some(false), start_of(&durable.config)),
-            None => (true, start_mark(consumer.start_sequence, consumer.start_time)),
+            None => (
+                true,
+                start_mark(consumer.start_sequence, consumer.start_time),
+            ),
         };
         // Whoever has named another start has followed the remedy.
         let has_other_start = start > 1 && start != lost.start;

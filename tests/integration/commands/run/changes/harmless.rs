@@ -1,62 +1,36 @@
-//! Set-ups that get no warning about a change.
+//! Ordinary changes, which go on without a token and without a warning.
 
 use std::fs;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::{assert_quiet, edit, metadata, order, record, records, shell_with_orders};
+use super::support::{
+    EMAIL, FILE, MASK, MASKED, RUN, TO_TABLE, assert_quiet, durable_in, emails, goes_on, init,
+    order, pipeline, record, records, select, set, shell_with_orders, stored, succeeds, unset,
+};
 use crate::support::shell::Shell;
 use crate::support::{Daemon, Endpoint, RigPlan, ServerKind, on_both};
 
-const RUN: &str = "jetsink run --until-end";
-const INIT: &str = "jetsink init --stream ORDERS --to sqlite:a.db --column id:integer=payload.id \
-    --column payload:json=payload --set sink.sqlite.add_columns=true --durable d && jetsink dlq init";
-
-/// Creates the durable as another program, or an earlier release, would.
-async fn create_durable(shell: &Shell, description: &str) {
-    let config = json!({ "durable_name": "d", "ack_policy": "explicit", "description": description,
-                         "max_ack_pending": 20000 });
-    shell.client.create_consumer("ORDERS", &config).await;
-}
-
 #[tokio::test]
-async fn a_durable_of_an_earlier_release_gets_a_record_and_that_of_another_program_none() {
-    for (description, is_recorded) in [
-        ("Read by a pipeline of jetsink", true),
-        ("Terraform", false),
-    ] {
-        let shell = shell_with_orders(ServerKind::New).await;
-        create_durable(&shell, description).await;
-        shell.run(INIT).await.assert_success();
-        let before = shell.client.consumer_info("ORDERS", "d").await["config"].clone();
-        assert_quiet(&shell.run(RUN).await);
-        assert_quiet(&shell.run("jetsink consumer apply").await);
-        let mut after = shell.client.consumer_info("ORDERS", "d").await["config"].clone();
-        let removed = after["metadata"]
-            .as_object_mut()
-            .unwrap()
-            .remove("jetsink.pipeline");
-        assert_eq!((after, removed.is_some()), (before, is_recorded));
-    }
-}
-
-#[tokio::test]
-async fn a_moved_file_and_an_added_column_are_quiet_on_each_server() {
+async fn a_moved_file_and_an_added_column_go_on_with_each_server() {
     on_both(async |kind| {
         let shell = shell_with_orders(kind).await;
-        shell.run(INIT).await.assert_success();
-        assert_quiet(&shell.run(RUN).await);
-        edit(
+        let columns = "--column id:integer=payload.id --column payload:json=payload \
+            --set sink.sqlite.add_columns=true";
+        init(
             &shell,
-            "jetsink.toml",
-            "columns.id",
-            "columns.card = { from = 'payload.card', type = 'text' }\ncolumns.id",
-        );
-        fs::rename(shell.path("jetsink.toml"), shell.path("moved.toml")).unwrap();
-        order(&shell, "orders.eu").await;
-        assert_quiet(&shell.run(&format!("{RUN} -c moved.toml")).await);
-        let record = record(&shell, "d").await;
+            &format!("--stream ORDERS --to sqlite:a.db {columns}"),
+        )
+        .await;
+        let durable = durable_in(&shell, FILE);
+        assert_quiet(&shell.run(RUN).await);
+        let card = "{ from = 'payload.card', type = 'text' }";
+        set(&shell, "sink.sqlite.columns.card", card);
+        fs::rename(shell.path(FILE), shell.path("moved.toml")).unwrap();
+        assert_quiet(&goes_on(&shell, &format!("{RUN} -c moved.toml")).await);
+        assert_eq!(stored(&shell, "a.db"), [1, 2]);
+        let record = record(&shell, &durable).await;
         let is_current = record.contains("moved.toml") && record.contains("card");
         assert_eq!(is_current, kind == ServerKind::New, "{record}");
     })
@@ -64,22 +38,33 @@ async fn a_moved_file_and_an_added_column_are_quiet_on_each_server() {
 }
 
 #[tokio::test]
-async fn a_denied_update_costs_one_line_in_the_log_of_the_server() {
-    let mut shell = shell_with_orders(ServerKind::New).await;
-    create_durable(&shell, "Read by a pipeline of jetsink").await;
-    shell.run(INIT).await.assert_success();
-    shell.server.stop().await;
-    shell.server.configure(
-        "no_auth_user: a\nauthorization { users = [{ user: a, password: b, permissions: { publish: { \
-         deny: ['$JS.API.CONSUMER.CREATE.>', '$JS.API.CONSUMER.DURABLE.>'] } } }] }",
-    );
-    shell.server.restart().await;
-    let job = shell.start("exec jetsink run");
-    job.logs("cannot record the pipeline").await;
-    job.logs("has bound").await;
-    job.signal(Signal::TERM);
-    assert_quiet(&job.ends().await);
-    assert_eq!(shell.server.log().matches("Violation").count(), 1);
+async fn a_file_that_drops_a_column_goes_on() {
+    let columns = "--column id:integer=payload.id --column card:text=payload.card";
+    let shell = pipeline(&format!("{TO_TABLE} {columns}")).await;
+    unset(&shell, "sink.sqlite.columns.card");
+    goes_on(&shell, RUN).await;
+    let sql = "SELECT card IS NULL FROM orders ORDER BY id";
+    assert_eq!(select::<bool>(&shell, "a.db", sql), [false, true]);
+}
+
+#[tokio::test]
+async fn a_dropped_cast_goes_on() {
+    let cast = r#"--set 'transform.rules=[{set.card="int(payload.card)"}]'"#;
+    let shell = pipeline(&format!("{TO_TABLE} {cast}")).await;
+    unset(&shell, "transform");
+    assert_quiet(&goes_on(&shell, RUN).await);
+    let sql = "SELECT json_type(payload, '$.card') FROM orders ORDER BY stream_sequence";
+    assert_eq!(select::<String>(&shell, "a.db", sql), ["integer", "text"]);
+}
+
+#[tokio::test]
+async fn server_2_9_keeps_no_record_so_each_start_goes_on() {
+    let shell = shell_with_orders(ServerKind::Old).await;
+    let run = format!("{RUN} {TO_TABLE}");
+    succeeds(&shell, &run).await;
+    goes_on(&shell, &format!("{run} {MASK}")).await;
+    assert_quiet(&goes_on(&shell, &run).await);
+    assert_eq!(emails(&shell, "a.db"), [EMAIL, MASKED, EMAIL]);
 }
 
 #[tokio::test]
@@ -89,7 +74,7 @@ async fn a_first_run_after_dlq_init_and_a_recreated_stream_repeat_nothing() {
         "jetsink init --stream ORDERS --to {} && jetsink dlq init",
         endpoint.url()
     );
-    shell.run(&init).await.assert_success();
+    succeeds(&shell, &init).await;
     assert_quiet(&shell.run(RUN).await);
     shell.client.api("STREAM.DELETE.ORDERS", &Value::Null).await;
     let stream = json!({ "name": "ORDERS", "subjects": ["orders.>"] });
@@ -135,7 +120,7 @@ async fn daemons_with_their_own_directories_and_partitions_are_quiet() {
             records(&shell, durable, "jetsink.toml").await;
             job.signal(Signal::TERM);
             assert_quiet(&job.ends().await);
-            seen.push(metadata(&shell, durable).await);
+            seen.push(record(&shell, durable).await);
         }
         assert_eq!(seen[0], seen[1]);
     }

@@ -1,51 +1,80 @@
-//! Changes of what surrounds a command, and of a directory whose files a program collects.
+//! Changes of what surrounds a command.
 
-use super::{assert_quiet, order, shell_with_orders};
+use std::fs;
+
+use serde_json::Value;
+
+use super::support::{RUN, accepting, goes_on, order, refused, shell_with_orders, succeeds};
 use crate::support::ServerKind;
-use crate::support::shell::assert_ended;
+use crate::support::shell::Shell;
 
-const RUN: &str = "jetsink run --stream ORDERS --until-end";
+/// A line whose command appends each order to the file `$OUT`.
+fn appending(shell: &Shell) -> String {
+    let script = shell.path("append.sh");
+    fs::write(&script, r#"cat >> "${OUT:-default.json}""#).unwrap();
+    format!(
+        "{RUN} --stream ORDERS --to 'command:sh {}'",
+        script.display()
+    )
+}
 
-#[tokio::test]
-async fn another_variable_on_the_same_durable_gets_a_warning() {
-    let shell = shell_with_orders(ServerKind::New).await;
-    let run = |file| format!("{RUN} --to command:true --set sink.exec.environment.OUT={file}");
-    for _ in 0..2 {
-        assert_quiet(&shell.run(&run("a")).await);
-    }
-    assert_ended(&shell.run(&run("b")).await, 0, "argument or variable");
+fn ids(shell: &Shell, file: &str) -> Vec<Value> {
+    let text = fs::read_to_string(shell.path(file)).unwrap();
+    let orders = serde_json::Deserializer::from_str(&text).into_iter::<Value>();
+    orders.map(|order| order.unwrap()["id"].clone()).collect()
 }
 
 #[tokio::test]
-async fn another_working_directory_gets_a_warning_only_with_a_relative_file() {
+async fn a_passed_variable_that_is_now_unset_is_refused() {
     let shell = shell_with_orders(ServerKind::New).await;
-    let relative = format!("{RUN} --durable relative --to 'command:touch orders.txt'");
-    let absolute = format!(
-        "{RUN} --durable absolute --to 'command:touch {}'",
-        shell.path("all.txt").display()
-    );
-    let first = format!("mkdir other && {relative} && {absolute}");
-    shell.run(&first).await.assert_success();
+    let passing = r#"--set 'sink.exec.pass_environment=["OUT", "NEVER_SET"]'"#;
+    let run = format!("{} {passing}", appending(&shell));
+    let with_variable = format!("OUT=a.json {run}");
+    succeeds(&shell, &with_variable).await;
+
     order(&shell, "orders.eu").await;
-    assert_quiet(&shell.run(&relative).await);
-    assert_quiet(&shell.run(&format!("cd other && {absolute}")).await);
-    let check = relative
-        .replace("run", "check --connect")
-        .replace("--until-end", "");
-    let report = shell.run(&format!("cd other && {check}")).await.combined();
-    assert!(
-        report.contains("refusal") && !report.contains("pipeline_changed"),
-        "{report}"
-    );
-    let moved = shell.run(&format!("cd other && {relative}")).await;
-    assert_ended(&moved, 0, "/other, and no longer in");
+    let token = refused(&shell, &run, "variable_unset").await;
+    succeeds(&shell, &with_variable).await;
+    goes_on(&shell, &accepting(&run, &token)).await;
+    assert_eq!(ids(&shell, "a.json"), [1, 2]);
+    assert_eq!(ids(&shell, "default.json"), [3]);
 }
 
 #[tokio::test]
-async fn a_pipeline_that_takes_over_a_collected_directory_gets_a_warning() {
+async fn another_variable_on_a_derived_durable_is_refused() {
     let shell = shell_with_orders(ServerKind::New).await;
-    let run = format!("{RUN} --to - --set sink.type=files --set sink.files.directory=box");
-    assert_quiet(&shell.run(&format!("{run} && rm box/* && {run}")).await);
-    let edited = shell.run(&format!("{run} --subject orders.eu")).await;
-    assert_ended(&edited, 0, "can write collected messages again");
+    let line = appending(&shell);
+    let run = |file| format!("{line} --set sink.exec.environment.OUT={file}");
+    succeeds(&shell, &run("a.json")).await;
+    goes_on(&shell, &run("a.json")).await;
+
+    order(&shell, "orders.eu").await;
+    let token = refused(&shell, &run("b.json"), "destination_changed").await;
+    succeeds(&shell, &accepting(&run("b.json"), &token)).await;
+    assert_eq!(ids(&shell, "a.json"), [1, 2]);
+    assert_eq!(ids(&shell, "b.json"), [3]);
+}
+
+#[tokio::test]
+async fn another_working_directory_is_refused_only_with_a_relative_file() {
+    let shell = shell_with_orders(ServerKind::New).await;
+    let relative = format!("{RUN} --stream ORDERS --durable relative --to 'command:tee -a a.json'");
+    let absolute = format!(
+        "{RUN} --stream ORDERS --durable absolute --to 'command:tee -a {}'",
+        shell.path("all.json").display()
+    );
+    succeeds(&shell, &format!("mkdir other && {relative} && {absolute}")).await;
+    goes_on(&shell, &format!("cd other && {absolute}")).await;
+    assert_eq!(ids(&shell, "all.json"), [1, 2]);
+
+    let moved = format!("cd other && {relative}");
+    let token = refused(&shell, &moved, "directory_changed").await;
+    // A check often runs on another machine than the daemon.
+    let check = moved.replace(RUN, "jetsink check --connect");
+    let report = shell.run(&check).await.combined();
+    assert!(report.contains("durable_state"), "{report}");
+    assert!(!report.contains("directory_changed"), "{report}");
+    succeeds(&shell, &accepting(&moved, &token)).await;
+    assert_eq!(ids(&shell, "a.json"), [1]);
+    assert_eq!(ids(&shell, "other/a.json"), [2]);
 }

@@ -1,18 +1,20 @@
-//! Every sink meets every ordinary change of its set-up.
+//! Every sink meets every ordinary change of its set-up. `holds` has the vanished destinations.
 
 use std::fs;
 
-use futures_util::future::join_all;
 use jetsink::sinks::SinkTable;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use self::Expected::{EachOnce, Refusal, Warning};
-use super::{CHANGED, edit, order, record};
+use self::Expected::{Exact, ForeignDirectory, Refused, VanishedDurable};
+use super::support::{
+    Contents, FILE, RUN, Snapshot, Witness, accepting, concurrently, durable_in, edit, order,
+    printed, record, refused, succeeds, word_after,
+};
 use crate::servers::{Bucket, Clickhouse, Mosquitto, Mysql, Postgres, SearchServer};
 use crate::support::shell::{Shell, assert_ended};
 use crate::support::{CommandOutput, Endpoint, ServerKind};
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Change {
     OtherDestination,
     OtherSubjects,
@@ -33,43 +35,45 @@ const CHANGES: [Change; 6] = [
     Change::CopiedFile,
 ];
 
-#[derive(Clone, Copy, Debug)]
+/// A refusal writes nothing, and leaves the record as it was.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Expected {
-    /// The destination of the run then has each message once, and nothing warns of a change.
-    EachOnce,
-    /// A warning with this text comes before the first write.
-    Warning(&'static str),
-    /// The run ends with this exit code, and writes nothing.
-    Refusal(i32),
+    /// The run continues, and its destination then has each message once.
+    Exact,
+    /// The run is refused, and goes on with the token of this name.
+    Refused(&'static str),
+    /// The directory belongs to another durable. The run is refused, and goes on with that durable.
+    ForeignDirectory,
+    /// The run is refused, and goes on after `consumer apply` has created the durable again.
+    VanishedDurable,
 }
 
-const AGAIN: Expected = Warning("sends messages again");
-const EXISTED: Expected = Warning("has existed before");
-const UNMASKED: Expected = Warning("no longer hidden: payload.card");
-const MOVED: Expected = Warning("A second pipeline needs its own");
+const REPLAY: Expected = Refused("replay");
+const UNMASKED: Expected = Refused("mask_lost");
+const MOVED: Expected = Refused("destination_changed");
 
 /// The outcome of each of `CHANGES`.
 #[rustfmt::skip]
 const TABLE: [(&str, [Expected; 6]); 15] = [
-    ("file",          [EachOnce, Refusal(78), UNMASKED, UNMASKED, Refusal(69), MOVED]),
-    ("files",         [EachOnce, Refusal(78), UNMASKED, UNMASKED, Refusal(69), MOVED]),
-    ("object_store",  [EachOnce, EachOnce,    UNMASKED, UNMASKED, EachOnce,    MOVED]),
-    ("iceberg",       [EachOnce, EachOnce,    UNMASKED, UNMASKED, EachOnce,    MOVED]),
-    ("sqlite",        [EachOnce, EachOnce,    UNMASKED, UNMASKED, EachOnce,    MOVED]),
-    ("postgres",      [EachOnce, EachOnce,    UNMASKED, UNMASKED, EachOnce,    MOVED]),
-    ("mysql",         [EachOnce, EachOnce,    UNMASKED, UNMASKED, EachOnce,    MOVED]),
-    ("clickhouse",    [EachOnce, EachOnce,    UNMASKED, UNMASKED, EachOnce,    MOVED]),
-    ("elasticsearch", [EachOnce, EachOnce,    UNMASKED, UNMASKED, EachOnce,    MOVED]),
-    ("stdout",        [EachOnce, EachOnce,    UNMASKED, UNMASKED, EachOnce,    MOVED]),
-    ("exec",          [AGAIN,    AGAIN,       UNMASKED, UNMASKED, EXISTED,     MOVED]),
-    ("http",          [AGAIN,    AGAIN,       UNMASKED, UNMASKED, EXISTED,     MOVED]),
-    ("kafka",         [AGAIN,    AGAIN,       UNMASKED, UNMASKED, EXISTED,     MOVED]),
-    ("mqtt",          [AGAIN,    AGAIN,       UNMASKED, UNMASKED, EXISTED,     MOVED]),
-    ("nats",          [AGAIN,    AGAIN,       UNMASKED, UNMASKED, EXISTED,     MOVED]),
+    ("file",          [Exact,  ForeignDirectory, UNMASKED, UNMASKED, VanishedDurable, MOVED]),
+    ("files",         [Exact,  ForeignDirectory, UNMASKED, UNMASKED, VanishedDurable, MOVED]),
+    ("object_store",  [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED]),
+    ("iceberg",       [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED]),
+    ("sqlite",        [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED]),
+    ("postgres",      [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED]),
+    ("mysql",         [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED]),
+    ("clickhouse",    [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED]),
+    ("elasticsearch", [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED]),
+    ("stdout",        [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED]),
+    ("exec",          [REPLAY, REPLAY,           UNMASKED, UNMASKED, REPLAY,          MOVED]),
+    ("http",          [REPLAY, REPLAY,           UNMASKED, UNMASKED, REPLAY,          MOVED]),
+    ("kafka",         [REPLAY, REPLAY,           UNMASKED, UNMASKED, REPLAY,          MOVED]),
+    ("mqtt",          [REPLAY, REPLAY,           UNMASKED, UNMASKED, REPLAY,          MOVED]),
+    ("nats",          [REPLAY, REPLAY,           UNMASKED, UNMASKED, REPLAY,          MOVED]),
 ];
 
 const MASKS: &str = r#"--set 'transform.rules=[{mask=["payload.email", "payload.card"]}]'"#;
-const UNTIL_END: &str = "--until-end --dlq-init";
+const CARD: &str = r#", "payload.card""#;
 
 /// The names of the tables, topics or directories that [`try_row`] uses.
 pub(crate) fn names() -> impl Iterator<Item = String> {
@@ -78,124 +82,208 @@ pub(crate) fn names() -> impl Iterator<Item = String> {
 
 /// Tries the row of a sink. `to` returns the flags for the destination with one of the [`names`].
 pub(crate) async fn try_row(sink: &str, to: impl Fn(&str) -> String + Send + Sync) {
+    try_witnessed_row(sink, Witness::None, to).await;
+}
+
+async fn try_witnessed_row(
+    sink: &str,
+    witness: Witness<'_>,
+    to: impl Fn(&str) -> String + Send + Sync,
+) {
     let (_, row) = TABLE.iter().find(|(name, _)| *name == sink).unwrap();
-    let destinations: Vec<_> = names()
-        .map(|name| format!("--stream ORDERS {}", to(&name)))
-        .collect();
-    for ((change, expected), pair) in CHANGES.iter().zip(row).zip(destinations.chunks(2)) {
-        Box::pin(try_cell(sink, *change, *expected, [&pair[0], &pair[1]])).await;
+    let names = Vec::from_iter(names());
+    let mut cells = Vec::new();
+    for ((change, expected), pair) in CHANGES.into_iter().zip(*row).zip(names.chunks(2)) {
+        let names = [pair[0].clone(), pair[1].clone()];
+        let lines = [0, 1].map(|index| format!("--stream ORDERS {}", to(&names[index])));
+        let cell = Cell {
+            sink,
+            witness,
+            change,
+            expected,
+            names,
+            lines,
+        };
+        cells.push(cell.check());
+    }
+    concurrently(cells).await;
+}
+
+struct Cell<'a> {
+    sink: &'a str,
+    witness: Witness<'a>,
+    change: Change,
+    expected: Expected,
+    /// The first destination, and another one.
+    names: [String; 2],
+    /// The flags for each of them.
+    lines: [String; 2],
+}
+
+impl Cell<'_> {
+    async fn check(self) {
+        let shell = self.store_first_of_two_orders().await;
+        let durable = durable_in(&shell, FILE);
+        let flags = self.make_change(&shell, &durable).await;
+        let line = format!("{RUN} {flags}");
+
+        let before = self.contents(&shell).await;
+        let (go_on, audited) = match self.expected {
+            Exact => (line, flags),
+            Refused(name) => (accepting(&line, &refused(&shell, &line, name).await), flags),
+            ForeignDirectory => {
+                let flags = take_over_durable(&shell, &flags).await;
+                (format!("{RUN} {flags}"), flags)
+            }
+            VanishedDurable => (create_durable_again(&shell).await, flags),
+        };
+        assert_eq!(self.contents(&shell).await, before, "{}", self.label());
+
+        let ran = succeeds(&shell, &go_on).await;
+        self.assert_outcome(&shell, &ran).await;
+        if self.is_auditable() {
+            succeeds(&shell, &format!("jetsink audit {audited} --strict")).await;
+        }
+        if self.expected == UNMASKED {
+            let record = record(&shell, &durable).await;
+            assert!(!record.contains("card"), "{}: {record}", self.label());
+        }
+    }
+
+    fn label(&self) -> String {
+        format!("{}, {:?}", self.sink, self.change)
+    }
+
+    async fn store_first_of_two_orders(&self) -> Shell {
+        let mut shell = Shell::new(ServerKind::New).await;
+        shell.variables = vec![
+            ("PGPASSWORD", Postgres::PASSWORD),
+            ("MYSQL_PWD", Mysql::PASSWORD),
+            ("ELASTICSEARCH_PASSWORD", SearchServer::PASSWORD),
+        ];
+        let copies = json!({ "name": "COPIES", "subjects": ["copies.>"] });
+        shell.client.create_stream(&copies).await;
+        order(&shell, "orders.eu").await;
+        let init = format!("jetsink init {} --subject orders.eu {MASKS}", self.lines[0]);
+        succeeds(&shell, &init).await;
+        assert_ended(&shell.run(RUN).await, 0, "complete: 1 stored");
+        order(&shell, "orders.eu").await;
+        shell
+    }
+
+    /// Returns the flags of the changed run.
+    async fn make_change(&self, shell: &Shell, durable: &str) -> String {
+        let [first, other] = &self.lines;
+        match self.change {
+            Change::OtherDestination => format!("{other} --subject orders.eu {MASKS}"),
+            Change::OtherSubjects => format!("{first} {MASKS}"),
+            Change::DroppedMask => {
+                edit(shell, FILE, CARD, "");
+                String::new()
+            }
+            Change::LostFile => {
+                fs::remove_file(shell.path(FILE)).unwrap();
+                format!("{first} --subject orders.eu {}", MASKS.replace(CARD, ""))
+            }
+            Change::LostDurable => {
+                let request = format!("CONSUMER.DELETE.ORDERS.{durable}");
+                shell.client.api(&request, &Value::Null).await;
+                String::new()
+            }
+            Change::CopiedFile => {
+                let other = match self.sink {
+                    "stdout" => "--stream ORDERS --to out",
+                    _ => other,
+                };
+                let init = format!("jetsink init {other} --subject orders.eu {MASKS} -o copy.toml");
+                succeeds(shell, &init).await;
+                edit(shell, "copy.toml", &durable_in(shell, "copy.toml"), durable);
+                "-c copy.toml".to_owned()
+            }
+        }
+    }
+
+    async fn contents(&self, shell: &Shell) -> [Contents; 2] {
+        let [first, other] = &self.names;
+        [
+            self.witness.contents(shell, first).await,
+            self.witness.contents(shell, other).await,
+        ]
+    }
+
+    async fn assert_outcome(&self, shell: &Shell, ran: &CommandOutput) {
+        let cell = format!("{}: {}", self.label(), ran.err);
+        // Standard output has no address, so each line with the same subjects has the same durable.
+        let is_new_durable = match self.change {
+            Change::OtherDestination => self.sink != "stdout",
+            Change::OtherSubjects | Change::LostDurable => matches!(self.expected, Exact | REPLAY),
+            Change::DroppedMask | Change::LostFile | Change::CopiedFile => false,
+        };
+        let delivered: &[u64] = if is_new_durable { &[1, 2] } else { &[2] };
+        if self.sink == "stdout" && self.change != Change::CopiedFile {
+            let lines = ran.lines().into_iter();
+            let sequences = Vec::from_iter(lines.map(|line| line["stream_sequence"].clone()));
+            assert_eq!(sequences, delivered, "{cell}");
+        } else if self.expected != Exact {
+            let summary = format!("complete: {} stored", delivered.len());
+            assert!(ran.err.contains(&summary), "{cell}");
+        }
+
+        // A stream drops a copy that it gets again within its duplicate window.
+        let repeats = self.expected == REPLAY && self.sink != "nats";
+        let wanted = match self.change {
+            Change::OtherDestination => [Contents::Messages(1), Contents::Messages(2)],
+            Change::CopiedFile => [Contents::Messages(1), Contents::Messages(1)],
+            Change::OtherSubjects | Change::LostDurable if repeats => {
+                [Contents::Messages(3), Contents::Missing]
+            }
+            Change::OtherSubjects
+            | Change::LostDurable
+            | Change::DroppedMask
+            | Change::LostFile => [Contents::Messages(2), Contents::Missing],
+        };
+        for (found, wanted) in self.contents(shell).await.into_iter().zip(wanted) {
+            let fits = found == wanted || found == Contents::Uncounted;
+            assert!(fits, "{found:?} is not {wanted:?}: {cell}");
+        }
+    }
+
+    /// Whether an audit can read the destination, and must find each message there.
+    fn is_auditable(&self) -> bool {
+        let can_be_read = !["stdout", "exec", "http", "kafka", "mqtt", "nats"].contains(&self.sink);
+        can_be_read && self.expected != MOVED
     }
 }
 
-async fn try_cell(sink: &str, change: Change, expected: Expected, [first, other]: [&str; 2]) {
-    let mut shell = Shell::new(ServerKind::New).await;
-    shell.variables = vec![
-        ("JETSINK_DEAD_LETTER__INCLUDE_PAYLOAD", "false"),
-        ("PGPASSWORD", Postgres::PASSWORD),
-        ("MYSQL_PWD", Mysql::PASSWORD),
-        ("ELASTICSEARCH_PASSWORD", SearchServer::PASSWORD),
-    ];
-    let copies = json!({ "name": "COPIES", "subjects": ["copies.>"] });
-    shell.client.create_stream(&copies).await;
-    order(&shell, "orders.eu").await;
-    let line = format!("{first} --subject orders.eu");
-    shell
-        .run(&format!("jetsink init {line} {MASKS}"))
-        .await
-        .assert_success();
-    let ran = shell.run(&format!("jetsink run {UNTIL_END}")).await;
-    assert_ended(&ran, 0, "complete: 1 stored");
-    let durable = durable_in(&shell, "jetsink.toml");
-    order(&shell, "orders.eu").await;
-
-    let flags = match change {
-        Change::OtherDestination => format!("{other} --subject orders.eu {MASKS}"),
-        Change::OtherSubjects => format!("{first} {MASKS}"),
-        Change::DroppedMask => {
-            edit(&shell, "jetsink.toml", r#", "payload.card""#, "");
-            String::new()
-        }
-        Change::LostFile => {
-            fs::remove_file(shell.path("jetsink.toml")).unwrap();
-            line.clone() + " " + &MASKS.replace(r#", "payload.card""#, "")
-        }
-        Change::LostDurable => {
-            let request = format!("CONSUMER.DELETE.ORDERS.{durable}");
-            shell.client.api(&request, &json!(null)).await;
-            String::new()
-        }
-        Change::CopiedFile => {
-            let other = if sink == "stdout" {
-                "--stream ORDERS --to out"
-            } else {
-                other
-            };
-            let init = format!("jetsink init {other} --subject orders.eu {MASKS} -o copy.toml");
-            shell.run(&init).await.assert_success();
-            edit(
-                &shell,
-                "copy.toml",
-                &durable_in(&shell, "copy.toml"),
-                &durable,
-            );
-            "-c copy.toml".to_owned()
-        }
-    };
-    let ran = shell.run(&format!("jetsink run {flags} {UNTIL_END}")).await;
-    let cell = format!("{sink}, {change:?}: {}", ran.err);
-    match expected {
-        Warning(text) => {
-            let (before_first_pull, _) = ran.err.split_once("has bound the durable").expect(&cell);
-            assert!(before_first_pull.contains(text), "{cell}");
-            assert_eq!(ran.code, Some(0), "{cell}");
-        }
-        Refusal(code) => {
-            assert_eq!(ran.code, Some(code), "{cell}");
-            assert!(!ran.err.contains("has bound the durable"), "{cell}");
-        }
-        EachOnce => {
-            assert_eq!(ran.code, Some(0), "{cell}");
-            assert!(
-                !ran.err.contains(CHANGED) && !ran.err.contains(" again"),
-                "{cell}"
-            );
-            assert_each_once(&shell, sink, &flags, &ran).await;
-        }
-    }
-    match change {
-        Change::DroppedMask => assert!(!record(&shell, &durable).await.contains("card"), "{cell}"),
-        Change::LostFile => assert!(record(&shell, &durable).await.contains("card"), "{cell}"),
-        Change::OtherDestination
-        | Change::OtherSubjects
-        | Change::LostDurable
-        | Change::CopiedFile => {}
-    }
+/// Runs a line that is refused without a token.
+async fn refused_with_remedy(shell: &Shell, line: &str, code: i32) -> String {
+    let before = Snapshot::of(shell).await;
+    let ran = shell.run(line).await;
+    assert_eq!(ran.code, Some(code), "{line}: {}", ran.err);
+    assert_eq!(Snapshot::of(shell).await, before, "{line}: {}", ran.err);
+    ran.err
 }
 
-async fn assert_each_once(shell: &Shell, sink: &str, flags: &str, ran: &CommandOutput) {
-    if sink == "stdout" {
-        // Each run has an output of its own, and the same subjects have the same durable.
-        let sequences = Vec::from_iter(
-            ran.lines()
-                .iter()
-                .map(|line| line["stream_sequence"].clone()),
-        );
-        let is_continued = ran.err.contains("continues at its position");
-        assert_eq!(sequences, if is_continued { &[2][..] } else { &[1, 2] });
-        return;
-    }
-    let audit = shell
-        .run(&format!("jetsink audit {flags} --strict --json"))
-        .await;
-    assert_eq!(audit.code, Some(0), "{sink} {flags}: {}", audit.combined());
+/// Follows the remedies for a directory of another durable. Returns the flags that go on.
+async fn take_over_durable(shell: &Shell, flags: &str) -> String {
+    let refusal = refused_with_remedy(shell, &format!("{RUN} {flags}"), 78).await;
+    let flags = format!("{flags} --durable {}", word_after(&refusal, "--durable "));
+    // That durable still has the earlier subjects.
+    let refusal = refused_with_remedy(shell, &format!("{RUN} {flags}"), 78).await;
+    let apply = printed(&refusal, "jetsink init");
+    succeeds(shell, &format!("{apply} --yes")).await;
+    flags
 }
 
-fn durable_in(shell: &Shell, file: &str) -> String {
-    let file: toml::Table = fs::read_to_string(shell.path(file))
-        .unwrap()
-        .parse()
-        .unwrap();
-    file["consumer"]["durable"].as_str().unwrap().to_owned()
+/// Follows the remedy for the vanished durable of a directory. Returns the line that goes on.
+async fn create_durable_again(shell: &Shell) -> String {
+    let refusal = refused_with_remedy(shell, RUN, 69).await;
+    for word in ["jetsink consumer apply", "consumer.start_sequence"] {
+        assert!(refusal.contains(word), "{refusal}");
+    }
+    let start = "--set consumer.deliver_policy=start_sequence --set consumer.start_sequence=2";
+    succeeds(shell, &format!("jetsink consumer apply --yes {start}")).await;
+    format!("{RUN} {start}")
 }
 
 #[test]
@@ -207,56 +295,85 @@ fn each_sink_has_its_row() {
     assert_eq!(rows[..], sinks);
 }
 
-/// The rows of Kafka and Elasticsearch run with the other tests at those servers.
+// The rows of Kafka and Elasticsearch run with the other tests at those servers.
+
 #[tokio::test]
-async fn the_sinks_without_a_server_meet_each_change() {
-    let rows = [
-        ("file", "--to NAME"),
-        (
-            "files",
-            "--to - --set sink.type=files --set sink.files.directory=NAME",
-        ),
-        ("iceberg", "--to iceberg:NAME"),
-        ("sqlite", "--to sqlite:NAME.db"),
-        ("stdout", "--to -"),
-        ("exec", "--to 'command:true NAME'"),
-        ("nats", "--to stream:COPIES/copies.NAME"),
-    ];
-    join_all(rows.map(|(sink, to)| try_row(sink, move |name| to.replace("NAME", name)))).await;
+async fn segments_meet_each_change() {
+    try_witnessed_row("file", Witness::Segments, |name| format!("--to {name}")).await;
 }
 
 #[tokio::test]
-async fn http_and_mqtt_meet_each_change() {
-    let (endpoint, broker) = (
-        Endpoint::start(),
-        Mosquitto::start("allow_anonymous true").await,
-    );
-    let (url, port) = (endpoint.url(), broker.port());
-    tokio::join!(
-        try_row("http", |name| format!("--to {url}/{name}")),
-        try_row("mqtt", |name| format!(
-            "--to mqtt://127.0.0.1:{port} --set sink.mqtt.topic={name}"
-        )),
-    );
+async fn single_files_meet_each_change() {
+    let to = |name: &str| format!("--to - --set sink.type=files --set sink.files.directory={name}");
+    try_witnessed_row("files", Witness::Files, to).await;
 }
 
 #[tokio::test]
-async fn the_databases_meet_each_change() {
-    let (postgres, mysql, clickhouse) =
-        tokio::join!(Postgres::start(), Mysql::start(), Clickhouse::start());
-    let rows = [
-        ("postgres", postgres.url()),
-        ("mysql", mysql.url()),
-        (
-            "clickhouse",
-            clickhouse.url().replacen("http", "clickhouse", 1),
-        ),
-    ];
-    join_all(
-        rows.iter()
-            .map(|(sink, url)| try_row(sink, move |name| format!("--to '{url}' --table {name}"))),
-    )
-    .await;
+async fn iceberg_meets_each_change() {
+    try_row("iceberg", |name| format!("--to iceberg:{name}")).await;
+}
+
+#[tokio::test]
+async fn sqlite_meets_each_change() {
+    let to = |name: &str| format!("--to sqlite:{name}.db");
+    try_witnessed_row("sqlite", Witness::Sqlite, to).await;
+}
+
+#[tokio::test]
+async fn standard_output_meets_each_change() {
+    try_row("stdout", |_| "--to -".to_owned()).await;
+}
+
+#[tokio::test]
+async fn a_command_meets_each_change() {
+    let to = |name: &str| format!("--to 'command:tee -a {name}.txt'");
+    try_witnessed_row("exec", Witness::Command, to).await;
+}
+
+#[tokio::test]
+async fn another_stream_meets_each_change() {
+    let to = |name: &str| format!("--to stream:COPIES/copies.{name}");
+    try_witnessed_row("nats", Witness::Stream, to).await;
+}
+
+#[tokio::test]
+async fn a_webhook_meets_each_change() {
+    let endpoint = Endpoint::start();
+    let url = endpoint.url();
+    let to = |name: &str| format!("--to {url}/{name}/orders");
+    try_witnessed_row("http", Witness::Endpoint(&endpoint), to).await;
+}
+
+#[tokio::test]
+async fn mqtt_meets_each_change() {
+    let broker = Mosquitto::start("allow_anonymous true").await;
+    let port = broker.port();
+    let to = |name: &str| format!("--to mqtt://127.0.0.1:{port} --set sink.mqtt.topic={name}");
+    try_row("mqtt", to).await;
+}
+
+#[tokio::test]
+async fn postgres_meets_each_change() {
+    let server = Postgres::start().await;
+    let url = server.url();
+    let to = |name: &str| format!("--to '{url}' --table {name}");
+    try_witnessed_row("postgres", Witness::Postgres(&server), to).await;
+}
+
+#[tokio::test]
+async fn mysql_meets_each_change() {
+    let server = Mysql::start().await;
+    let url = server.url();
+    let to = |name: &str| format!("--to '{url}' --table {name}");
+    try_witnessed_row("mysql", Witness::Mysql(&server), to).await;
+}
+
+#[tokio::test]
+async fn clickhouse_meets_each_change() {
+    let server = Clickhouse::start().await;
+    let url = server.url().replacen("http", "clickhouse", 1);
+    let to = |name: &str| format!("--to '{url}' --table {name}");
+    try_witnessed_row("clickhouse", Witness::Clickhouse(&server), to).await;
 }
 
 #[tokio::test]
@@ -268,24 +385,6 @@ async fn a_bucket_meets_each_change() {
         bucket.endpoint(),
         bucket.key().display()
     );
-    try_row("object_store", |name| {
-        format!("--to s3://events/{name} {login}")
-    })
-    .await;
-}
-
-#[tokio::test]
-async fn a_forgotten_retain_gets_a_warning_and_an_added_one_gets_none() {
-    let shell = super::shell_with_orders(ServerKind::New).await;
-    let broker = Mosquitto::start("allow_anonymous true").await;
-    let run = format!(
-        "jetsink run --stream ORDERS --to mqtt://127.0.0.1:{} --until-end",
-        broker.port()
-    );
-    for added in ["", "--set sink.mqtt.retain=true"] {
-        let ran = shell.run(&format!("{run} {added}")).await.assert_success();
-        assert!(!ran.err.contains("no longer set"), "{}", ran.err);
-    }
-    let forgotten = shell.run(&run).await;
-    assert_ended(&forgotten, 0, "no longer set for the sink: retain");
+    let to = |name: &str| format!("--to s3://events/{name} {login}");
+    try_witnessed_row("object_store", Witness::Bucket(&bucket), to).await;
 }

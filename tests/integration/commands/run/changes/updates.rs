@@ -4,7 +4,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
-use super::{MASK, assert_quiet, edit, order, record, shell_with_orders};
+use super::support::{MASK, assert_quiet, edit, order, record, shell_with_orders};
 use crate::commands::consumer::cluster::cluster;
 use crate::support::{Daemon, Rig, ServerKind, ensure, eventually, sequences};
 
