@@ -100,13 +100,14 @@ impl SinkTable {
     }
 
     /// What the addresses of all ledgers that jetsink proposes for one table have in common. Their names
-    /// differ in a last part, the checksum of their subjects.
+    /// differ in a last part, the checksum of their subjects and their kind.
     pub(crate) fn address_of_ledgers(&self) -> Option<String> {
         let ledger = self.chosen().table_outline()?.ledger?;
-        let (_, checksum) = ledger.rsplit_once('_')?;
+        let (stem, checksum) = ledger.rsplit_once('_')?;
         let is_checksum = checksum.len() == 8 && u32::from_str_radix(checksum, 16).is_ok();
         let address = self.secret_address().filter(|_| is_checksum)?;
-        Some(address.trim_end_matches(checksum).to_owned())
+        let database = address.strip_suffix(&self.sql_sink()?.table_name())?;
+        Some(format!("{database}{stem}"))
     }
 
     /// The name of the host in the sink's URL. `None` for an IP address and for `localhost`, which say

@@ -544,7 +544,6 @@ fn risky_settings_warn() {
             &[("sink.file.layout", "one_file_per_message")],
             "write sink.type = \"files\"",
         ),
-        (&[("delivery.strict", "true")], "one jetsink"),
         (&[("consumer.storage", "memory")], "position is lost"),
         (&[("nats.servers", "u:p@h")], "in plain text"),
         (

@@ -144,7 +144,7 @@ const DAEMON: &[Row] = &[
     ),
     (
         FeedsWatcher,
-        "{api}.CONSUMER.CREATE.{created_advisories}",
+        "{api}.CONSUMER.CREATE.{advisories}",
         ADVISORIES,
     ),
     (
@@ -392,8 +392,7 @@ fn expand_placeholders(subject: &str, plan: &Plan) -> Option<String> {
             "{advisory_stream}",
             advisories.map(|(stream, _)| stream.clone()),
         ),
-        ("{advisories}", reader.clone()),
-        ("{created_advisories}", reader.filter(|_| plan.may_create)),
+        ("{advisories}", reader),
     ];
     names
         .into_iter()

@@ -122,7 +122,11 @@ impl DestinationRecord {
     pub(super) fn is_shared_with(&self, other: &Self) -> bool {
         let has_same_address = self.address.is_some()
             && (&self.address, &self.destination) == (&other.address, &other.destination);
-        has_same_address || (self.ledgers.is_some() && self.ledgers == other.ledgers)
+        has_same_address || self.has_ledger_for_same_table(other)
+    }
+
+    fn has_ledger_for_same_table(&self, other: &Self) -> bool {
+        self.ledgers.is_some() && self.ledgers == other.ledgers
     }
 
     /// Whether both write below one URL, and so differ at most in a query or a format.
@@ -146,6 +150,7 @@ pub(super) fn other_destination(
         location.derives(&settings.consumer.durable) || differ(&recorded.file, &current.file);
     // A URL from outside the file can have the address of the node on which a pod runs.
     let has_other_address = match (&present.url, &present.route) {
+        _ if earlier.has_ledger_for_same_table(present) => false,
         (None, Some(_)) => differ(&earlier.route, &present.route),
         _ => {
             earlier.has_other_address(present) || differ(&earlier.environment, &present.environment)

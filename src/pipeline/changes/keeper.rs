@@ -49,6 +49,8 @@ struct State {
     pending_since: Option<u64>,
     /// The durable is new, so its record need not wait for a message.
     is_new: bool,
+    /// The server has refused the record. Only a reload tries again, since each denial is logged there.
+    is_rejected: bool,
     /// The reader of advisories lacks the proof that the durable has stored messages.
     needs_mark: bool,
     /// The subject of the message at which a gap of the rules has stopped the pipeline.
@@ -72,6 +74,7 @@ impl RecordKeeper {
             at_server: None,
             pending_since: Some(metrics.messages_committed.value()),
             is_new: false,
+            is_rejected: false,
             needs_mark: false,
             held_subject: None,
             ahead_at: None,
@@ -171,6 +174,7 @@ impl RecordKeeper {
             state.current = current;
             state.pending_since = Some(self.metrics.messages_committed.value());
         }
+        state.is_rejected = false;
         state.gaps = Gaps::of(new);
         state.settings = Arc::new(new.clone());
         self.reloaded.notify_one();
@@ -261,7 +265,8 @@ impl RecordKeeper {
                 current.clone().succeeding(recorded).encode() == recorded.encode()
             });
         // An update of the durable needs the same permission as its creation.
-        let is_forbidden = bound.info.config.is_of_pipeline() && !settings.consumer.may_create();
+        let is_forbidden = (bound.info.config.is_of_pipeline() && !settings.consumer.may_create())
+            || self.state.lock().is_rejected;
         if is_at_server || is_forbidden || bound.stream.is_none() {
             return true;
         }
@@ -269,7 +274,10 @@ impl RecordKeeper {
         match Box::pin(update).await {
             Ok(()) => self.state.lock().at_server = Some(current),
             Err(MetadataError::Api(error)) if error.is_transient() => return false,
-            Err(error) => note_failure(error),
+            Err(error) => {
+                self.state.lock().is_rejected = true;
+                note_failure(error);
+            }
         }
         true
     }

@@ -79,6 +79,10 @@ impl Review<'_> {
     }
 
     fn exposure(&self, neighbours: &[Neighbour]) -> Vec<Harm> {
+        // Nothing shows that two pipelines share their standard output.
+        if self.settings.sink.chosen().writes_to_stdout() {
+            return Vec::new();
+        }
         let reach = self.reach();
         let remedy = "repeat the rules and settings of that pipeline";
         let mut of_each = self.predecessors(neighbours).into_iter().map(|other| {

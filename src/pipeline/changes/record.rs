@@ -143,7 +143,11 @@ impl PipelineRecord {
         let is_lacking = |name: &String, source: &String| {
             let mut own = self.columns.iter();
             match own.find(|(own, _)| names_match(name, own)) {
-                Some((_, own_source)) => own_source != source,
+                Some((own, own_source)) => {
+                    // With `--null-clears`, a second parameter has the value.
+                    let of_value = self.columns.get(&format!("{own}_value"));
+                    own_source != source && of_value != Some(source)
+                }
                 None => !self.follows_source,
             }
         };

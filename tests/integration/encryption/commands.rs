@@ -75,7 +75,7 @@ async fn rules_choose_the_format_and_decrypt_names_each_line_that_does_not_open(
         .text()
         .replace("\">\"", "'src.shared'");
     let rules = format!(
-        "transform.rules = [{{ subject = 'src.masked', mask = ['payload.n'] }}]
+        "transform.rules = [{{ subject = 'src.masked', mask = ['payload.n'] }}, {{}}]
          [[encryption.rules]]\nsubject = 'src.open'\nenabled = false\n{shared}{}",
         keys.rule("src.>", &["a"])
     );

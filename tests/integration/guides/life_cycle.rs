@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::examples::guide;
 use super::{SQLITE, blocks};
+use crate::commands::run::changes::support::{accepting_by_variable, token};
 use crate::support::ServerKind;
 use crate::support::shell::{Shell, assert_ended};
 
@@ -134,9 +135,13 @@ async fn a_changed_and_then_removed_pipeline_leaves_only_its_dead_letters() {
     );
     output(&shell, &start).await;
     let changed = shell.run("jetsink check --connect").await;
-    assert_eq!(changed.code, Some(2));
-    assert!(changed.combined().contains("no longer hidden"));
-    output(&shell, "jetsink consumer apply --yes").await;
+    assert_eq!(changed.code, Some(78));
+    let token = token(&changed.combined(), "mask_lost");
+    output(
+        &shell,
+        &accepting_by_variable("jetsink consumer apply --yes", &token),
+    )
+    .await;
     let accepted = shell.run("jetsink run --until-end").await;
     assert_ended(&accepted, 0, "Backfill complete");
     assert!(!accepted.err.contains("no longer hidden"));

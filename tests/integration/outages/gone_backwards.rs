@@ -2,15 +2,17 @@
 
 use serde_json::Value;
 
+use crate::support::shell::assert_ended;
 use crate::support::{
     Daemon, RigPlan, Sandbox, ServerKind, ensure, eventually, holds_until, records, small,
 };
 
 /// Only the old server leaves the durable ahead.
 #[tokio::test]
-async fn a_durable_ahead_of_its_stream_is_reported_and_the_remedy_stores_the_skipped_messages() {
+async fn a_durable_ahead_of_its_stream_holds_and_the_remedy_stores_the_skipped_messages() {
     const MESSAGES: &str = "jetstream/$G/streams/SRC/msgs";
-    let mut rig = RigPlan::redelivering().on(ServerKind::Old).start().await;
+    let plan = RigPlan::redelivering().durable("description", "Read by a pipeline of jetsink");
+    let mut rig = plan.on(ServerKind::Old).start().await;
     let mut settings = rig.settings_with_usual_limits();
     settings.set("delivery.watch_interval", "1s");
     let mut daemon = Daemon::start(&settings, &[]);
@@ -31,29 +33,23 @@ async fn a_durable_ahead_of_its_stream_is_reported_and_the_remedy_stores_the_ski
     let restarted_at = jiff::Timestamp::now().to_string();
     rig.client.publish_many("src.new", small(3)).await;
 
+    daemon.logs("jetsink holds its messages").await;
     daemon.not_ready_because("durable_ahead").await;
     daemon.stop().await;
     let sink = rig.sink();
     let sandbox = Sandbox::on(rig.server, rig.client);
-    let figures = ["sequence 25", "ended at 8"];
+    let figure = "sequences up to 25";
     let checked = sandbox.check(&settings).await;
-    checked.says("durable_ahead", "warning", &figures);
-    let backfill = sandbox
-        .run(&settings, &["run", "--until-end"])
-        .await
-        .assert_success();
-    assert!(
-        backfill.err.contains("Warning: durable w was at"),
-        "{backfill:?}"
-    );
+    checked.says("durable_ahead", "refusal", &[figure]);
 
-    // The warning outlasts the reason, since the skipped messages are still not stored.
+    // A stream that has grown has given the skipped sequences to new messages.
+    sandbox.client.publish_many("src.new", small(19)).await;
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.not_ready_because("durable_ahead").await;
-    sandbox.client.publish_many("src.new", small(19)).await;
-    daemon.ready().await;
-    daemon.warns("new_messages_skipped", "ended at 8").await;
     daemon.stop().await;
+    let backfill = sandbox.run(&settings, &["run", "--until-end"]).await;
+    assert_ended(&backfill, 78, figure);
+    assert_eq!(records(&sink).len(), 5 + 20);
 
     sandbox
         .client

@@ -117,11 +117,15 @@ async fn a_home_whose_writes_fail_leaves_its_partition_to_the_guest() {
             .set("consumer.priority_timeout", PRIORITY_TIMEOUT)
             .unset("sink.file")
             .set("sink.type", "http")
-            .set("sink.http.url", endpoint.url())
+            .set("sink.http.url_env", "NODE_URL")
             .set("delivery.order", "subject")
             .set("sink.http.record", "full")
             .set("delivery.retry.max", "1s");
-        daemon(&settings, number)
+        let (instance, url) = (format!("test-{number}"), endpoint.url());
+        Daemon::start(
+            &settings,
+            &[("JETSINK_INSTANCE", &instance), ("NODE_URL", &url)],
+        )
     };
     let (mut working, mut failing) = (start(0, &endpoints[0]), start(1, &endpoints[1]));
     working.ready().await;

@@ -40,7 +40,9 @@ async fn a_gap_older_than_the_durable_is_lost_only_if_the_stream_makes_no_gaps()
             shell.publish(name, 3).await;
             shell.client.delete_many(name, &[gap]).await;
             shell
-                .run(&format!("jetsink run {flags} --until-end"))
+                .run(&format!(
+                    "jetsink run {flags} --until-end --fail-on-loss=false"
+                ))
                 .await
                 .assert_success();
         }

@@ -75,7 +75,7 @@ async fn subjects_that_no_masking_rule_covers_are_named() {
     };
     let mut narrow = masking("src.eu");
     let checked = sandbox.check(&narrow).await;
-    checked.says("subject_unmasked", "info", &["src.>", "unmasked"]);
+    checked.says("subject_unmasked", "refusal", &["src.>", "unmasked"]);
 
     narrow.set("consumer.filter_subjects", vec!["src.eu"]);
     let only_filters = with_rules(

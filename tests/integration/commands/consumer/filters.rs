@@ -8,6 +8,7 @@ use tokio::time::timeout;
 
 use super::{answered, command, config, prepared, pull_exactly, standing};
 use crate::commands::check::granted::restricted;
+use crate::support::shell::assert_ended;
 use crate::support::{
     DEADLINE, Daemon, Proxy, Sandbox, ServerKind, Settings, ensure, eventually, on_both, sequences,
     small,
@@ -167,14 +168,10 @@ async fn a_subject_that_a_waiting_daemon_has_passed_is_not_added() {
     sink_holds(&sandbox, &[1]).await;
     daemon.stop().await;
     settings.set("consumer.filter_subjects", vec!["a.a", "a.b"]);
-    sandbox
-        .both_say(
-            &settings,
-            "durable_differs",
-            "refusal",
-            &["message 2 has an added subject"],
-        )
-        .await;
+    let passed = "message 2 has an added subject";
+    let checked = sandbox.check(&settings).await;
+    checked.says("durable_differs", "refusal", &[passed]);
+    assert_ended(&sandbox.run(&settings, &["run"]).await, 78, passed);
     assert_eq!(config(&sandbox).await["filter_subject"], "a.a");
 }
 

@@ -5,6 +5,7 @@ use rusqlite::Connection;
 use serde_json::{Value, json};
 
 use super::{RESTORE, create_target, record, write_archive, write_config};
+use crate::commands::run::changes::support::{accepting_by_variable, refused};
 use crate::support::ServerKind;
 use crate::support::shell::{Shell, assert_ended};
 
@@ -13,6 +14,7 @@ const TABLE: &str = "[sink]\ntype = 'sqlite'\n[sink.sqlite]\npath = 'shop.db'\nt
     columns.id = { from = 'payload.id', type = 'integer' }\n\
     columns.n = { from = 'payload.n', type = 'integer' }\n";
 const DOUBLES: &str = "[[transform.rules]]\nset = { 'payload.n' = 'payload.n * 2' }\n";
+const OTHERS_PLAIN: &str = "[[encryption.rules]]\nenabled = false\n";
 
 /// Stream sequence, `id` and `n` of each row.
 fn rows(shell: &Shell) -> Vec<(i64, i64, i64)> {
@@ -42,8 +44,11 @@ async fn no_record_is_transformed_twice_and_a_rejection_makes_no_dead_letter() {
         "a.ndjson",
         [record(1, 1, &stock(1, 10)), transformed, unfit],
     );
+    // A `set` can hide the value that it replaces.
+    let token = refused(&shell, REBUILD, "mask_skipped").await;
+    let rebuild = accepting_by_variable(REBUILD, &token);
     for _ in 0..2 {
-        assert_ended(&shell.run(REBUILD).await, 1, "message 3 was rejected");
+        assert_ended(&shell.run(&rebuild).await, 1, "message 3 was rejected");
         assert_eq!(rows(&shell), [(1, 1, 20), (2, 2, 10)]);
     }
     assert_eq!(
@@ -59,7 +64,7 @@ async fn no_record_is_transformed_twice_and_a_rejection_makes_no_dead_letter() {
     }
     let export = "jetsink export --stream ORDERS -o orders.parquet";
     shell.run(export).await.assert_success();
-    let rebuild = REBUILD.replace("archive", "orders.parquet");
+    let rebuild = rebuild.replace("archive", "orders.parquet");
     assert_ended(&shell.run(&rebuild).await, 1, "add --transformed");
     for flags in [
         "--sequence 1 --transformed yes",
@@ -176,7 +181,7 @@ async fn a_second_encryption_is_warned_of_and_can_be_avoided() {
     ] {
         let config = format!(
             "sink.file.directory = '{name}'\n[[encryption.rules]]\nsubject = '{subject}'\n\
-             recipients = [{{ key_id = 'a', public_key_file = 'a.pub' }}]\n"
+             recipients = [{{ key_id = 'a', public_key_file = 'a.pub' }}]\n{OTHERS_PLAIN}"
         );
         write_config(&shell, name, &config);
     }
@@ -221,7 +226,7 @@ async fn encrypted_bodies_are_opened_and_need_no_signature() {
     }
     let encrypts = "sink.file.directory = 'archive'\n[[encryption.rules]]\n\
         subject = 'orders.secret'\nrecipients = [{ key_id = 'a', public_key_file = 'a.pub' }]\n";
-    write_config(&shell, "archive", encrypts);
+    write_config(&shell, "archive", &format!("{encrypts}{OTHERS_PLAIN}"));
     shell
         .run("jetsink run -c archive.toml --until-end")
         .await

@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use rustix::process::Signal;
 use serde_json::{Value, json};
 
+use super::changes::support::{accepting, refused};
 use crate::servers::Bucket;
 use crate::support::shell::{Shell, assert_ended, durable};
 use crate::support::{CommandOutput, ServerKind, sequences};
@@ -25,7 +25,7 @@ fn assert_stored_quietly(ran: &CommandOutput, count: u32) {
 }
 
 #[tokio::test]
-async fn moved_segments_get_a_warning_with_the_flag_that_continues() {
+async fn moved_segments_are_refused_with_the_flag_that_continues() {
     for (settings, keeps_durable) in [
         ("", true),
         ("--set sink.file.partition=subject", false),
@@ -48,12 +48,10 @@ async fn moved_segments_get_a_warning_with_the_flag_that_continues() {
         };
 
         let check = format!("jetsink check --connect --stream ORDERS --to new {settings} >&2");
-        assert_ended(&shell.run(&check).await, 2, &flag);
-        let mut terminal = shell.on_terminal(&format!("exec {RUN} --to new {settings}"));
-        terminal.shows("Ctrl-C stops it").await;
-        assert!(terminal.text().contains(&flag), "{}", terminal.text());
-        terminal.signal(Signal::INT);
-        terminal.ends().await;
+        for line in [check, format!("{RUN} --to new {settings}")] {
+            refused(&shell, &line, "replay").await;
+            assert_ended(&shell.run(&line).await, 78, &flag);
+        }
 
         assert_stored_quietly(
             &shell
@@ -66,23 +64,18 @@ async fn moved_segments_get_a_warning_with_the_flag_that_continues() {
 }
 
 #[tokio::test]
-async fn a_daemon_with_a_file_logs_moved_text_segments_once_before_it_binds() {
+async fn a_file_for_moved_text_segments_is_refused_with_the_durable_that_continues() {
     let shell = shell_with_orders().await;
     let old = durable(&shell.run(&format!("{RUN} --to old --format text")).await);
     let init = "mkdir new && mv old/* new && jetsink init --stream ORDERS --to new --format text";
     assert_ended(&shell.run(init).await, 0, UNINDEXED);
-    let ran = shell.run("jetsink run --until-end --dlq-init").await;
-    let (before, after) = ran.err.split_once("has bound the durable").unwrap();
-    assert!(
-        before.contains(UNINDEXED) && before.contains(&old),
-        "{}",
-        ran.err
-    );
-    assert!(!after.contains(UNINDEXED), "{}", ran.err);
+    let run = "jetsink run --until-end --dlq-init";
+    refused(&shell, run, "replay").await;
+    assert_ended(&shell.run(run).await, 78, &old);
 }
 
 #[tokio::test]
-async fn the_segments_of_an_earlier_or_another_stream_get_no_warning() {
+async fn the_segments_of_an_earlier_or_another_stream_are_no_obstacle() {
     let shell = shell_with_orders().await;
     assert_stored_quietly(&shell.run(&format!("{RUN} --to old")).await, 20);
     shell.client.api("STREAM.DELETE.ORDERS", &Value::Null).await;
@@ -173,7 +166,7 @@ fn to_bucket(bucket: &Bucket, prefix: &str, format: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_second_format_at_one_url_gets_a_warning_from_the_check_and_from_the_sink() {
+async fn a_second_format_at_one_url_is_named_by_the_check_and_refused_at_its_start() {
     let (shell, bucket) = tokio::join!(shell_with_orders(), Bucket::start());
     let condition = "--set transform.where=true";
     for (number, (first, prefix, second, is_mixed)) in [
@@ -221,67 +214,42 @@ async fn a_second_format_at_one_url_gets_a_warning_from_the_check_and_from_the_s
     };
     assert_stored_quietly(&run("first", "ndjson").await, 20);
     assert_stored_quietly(&run("again", "ndjson").await, 20);
-    let skipping = run("second", "parquet").await;
-    let warnings = skipping.err.lines().filter(|line| line.contains("WARN"));
-    assert_eq!(
-        warnings
-            .filter(|line| line.contains("another format"))
-            .count(),
-        1,
-        "{}",
-        skipping.err
-    );
+    assert_ended(&run("second", "parquet").await, 78, "other_format:");
     // A pipeline that changes its format continues.
     shell.publish("orders.eu", 5).await;
     assert_stored_quietly(&run("first", "parquet").await, 5);
 }
 
 #[tokio::test]
-async fn only_a_new_durable_warns_of_foreign_data_files() {
+async fn foreign_data_files_refuse_only_a_successor_of_another_durable() {
     let (shell, bucket) = tokio::join!(shell_with_orders(), Bucket::start());
     let to = to_bucket(&bucket, "lake", "parquet");
-    let add = async |name: &str| {
-        let write = |objects: &std::path::Path| {
-            fs::create_dir_all(objects.join("lake")).unwrap();
-            fs::write(objects.join("lake").join(name), "other").unwrap();
-        };
-        bucket.edit(write).await;
+    let write = |objects: &std::path::Path| {
+        fs::create_dir_all(objects.join("lake")).unwrap();
+        fs::write(objects.join("lake/compacted.ndjson"), "other").unwrap();
     };
-    add("README.txt").await;
-    assert_stored_quietly(&shell.run(&format!("{RUN} {to} --durable first")).await, 20);
-    add("compacted.ndjson").await;
-    assert_stored_quietly(&shell.run(&format!("{RUN} {to} --durable first")).await, 0);
+    bucket.edit(write).await;
+    for stored in [20, 0] {
+        let ran = shell.run(&format!("{RUN} {to} --durable first")).await;
+        assert_stored_quietly(&ran, stored);
+    }
 
-    let check = format!("jetsink check --connect --stream ORDERS {to} --durable second >&2");
-    let checked = shell.run(&check).await;
-    assert!(
-        checked.err.contains("info foreign_files"),
-        "{}",
-        checked.err
-    );
-    let ran = shell.run(&format!("{RUN} {to} --durable second")).await;
-    assert_eq!(
-        ran.err.matches("lake/compacted.ndjson").count(),
-        1,
-        "{}",
-        ran.err
-    );
-    assert_ended(&ran, 0, "Warning");
+    let second = format!("{RUN} {to} --durable second");
+    let check = format!("jetsink check --connect --stream ORDERS {to} --durable second");
+    let token = refused(&shell, &check, "replay").await;
+    assert_ended(&shell.run(&second).await, 78, "lake/compacted.ndjson");
+    assert_stored_quietly(&shell.run(&accepting(&second, &token)).await, 20);
 }
 
 #[tokio::test]
-async fn another_layout_or_format_of_a_bucket_gets_a_warning() {
+async fn another_layout_or_format_of_a_bucket_is_refused() {
     let (shell, bucket) = tokio::join!(shell_with_orders(), Bucket::start());
     let to = to_bucket(&bucket, "lake", "parquet");
     assert_stored_quietly(&shell.run(&format!("{RUN} {to}")).await, 20);
     let flat = format!("{RUN} {to} --durable flat --set sink.object_store.partition=none");
-    assert_ended(&shell.run(&flat).await, 0, "a change of partition");
+    assert_ended(&shell.run(&flat).await, 78, "a change of partition");
     let lines = format!("{RUN} {}", to_bucket(&bucket, "lake", "ndjson"));
-    assert_ended(
-        &shell.run(&lines).await,
-        0,
-        "A second job needs its own --durable",
-    );
+    refused(&shell, &lines, "destination_changed").await;
 }
 
 #[tokio::test]

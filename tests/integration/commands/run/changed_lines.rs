@@ -3,7 +3,6 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::support::shell::{Shell, assert_ended, durable};
@@ -22,69 +21,23 @@ async fn durables(shell: &Shell) -> Value {
 }
 
 #[tokio::test]
-async fn a_terminal_waits_before_a_changed_url_and_the_printed_durable_continues() {
+async fn a_second_webhook_needs_its_own_durable_or_other_subjects() {
     let (shell, endpoint) = (shell_with_orders().await, Endpoint::start());
-    let line = |path: &str| format!("{RUN} --to {}/{path}", endpoint.url());
-    let first = shell.run(&line("v1")).await.assert_success();
-    assert!(!first.err.contains("Warning"), "{}", first.err);
-
-    let mut terminal = shell.on_terminal(&format!("exec {}", line("v2")));
-    terminal.shows("Ctrl-C stops it").await;
-    terminal.signal(Signal::INT);
-    terminal.ends().await;
-    assert_eq!(durables(&shell).await, 1);
-
-    shell.publish("orders.new", 1).await;
-    let text = terminal.text();
-    let advice = text.lines().find(|line| line.starts_with("  --durable"));
-    let continued = format!("{} {}", line("v2"), advice.unwrap());
-    assert_ended(&shell.run(&continued).await, 0, "complete: 1 stored");
-    assert_eq!(endpoint.accepted().len(), 4);
-}
-
-#[tokio::test]
-async fn a_script_adds_a_second_webhook_and_is_warned_only_at_its_first_run() {
-    let (shell, endpoint) = (shell_with_orders().await, Endpoint::start());
+    shell.publish("orders.paid", 1).await;
     let line = |rest: &str| format!("{RUN} --to {}/{rest}", endpoint.url());
-    let earlier = durable(&shell.run(&line("a")).await);
-    for (line, is_warned, stored) in [
-        (line("b"), true, 3),
-        (line("b"), false, 0),
-        (line("c --durable own"), false, 3),
-        (line("d --subject orders.new"), true, 3),
-        (format!("{RUN} --to command:true"), false, 3),
+    let earlier = durable(&shell.run(&line("a --subject orders.new")).await);
+    for line in [line("b --subject orders.new"), line("b")] {
+        assert_ended(&shell.run(&line).await, 78, &earlier);
+    }
+    for (line, stored) in [
+        (line("c --durable own"), 4),
+        (line("d --subject orders.paid"), 1),
+        (format!("{RUN} --to command:true"), 4),
     ] {
         let ran = shell.run(&line).await;
         assert_ended(&ran, 0, &format!("complete: {stored} stored"));
-        assert_eq!(ran.err.contains(&earlier), is_warned, "{}", ran.err);
     }
-}
-
-#[tokio::test]
-async fn an_added_subject_continues_at_the_printed_sequence_and_another_subject_gets_no_warning() {
-    let (shell, endpoint) = (shell_with_orders().await, Endpoint::start());
-    let line = |flags: &str| format!("{RUN} --to {} {flags}", endpoint.url());
-    shell
-        .run(&line("--subject orders.new"))
-        .await
-        .assert_success();
-    let unrelated = shell.run(&line("--subject orders.old")).await;
-    assert!(!unrelated.err.contains("Warning"), "{}", unrelated.err);
-
-    let both = line("--subject orders.new --subject orders.paid");
-    let mut terminal = shell.on_terminal(&format!("exec {both}"));
-    terminal.shows("Ctrl-C stops it").await;
-    terminal.signal(Signal::INT);
-    terminal.ends().await;
-    shell.publish("orders.paid", 1).await;
-    let text = terminal.text();
-    let advice = text.lines().find(|line| line.starts_with("  --from"));
-    for stored in [1, 0] {
-        let ran = shell.run(&format!("{both} {}", advice.unwrap())).await;
-        assert_ended(&ran, 0, &format!("complete: {stored} stored"));
-        assert!(!ran.err.contains("Warning"), "{}", ran.err);
-    }
-    assert_eq!(endpoint.accepted().len(), 4);
+    assert_eq!(endpoint.accepted().len(), 8);
 }
 
 #[tokio::test]

@@ -78,7 +78,7 @@ async fn only_a_first_run_and_a_mask_warn_after_a_few_messages() {
         ("mask", r#"mask = ["payload.emial"]"#, true),
         (
             "mask-subject",
-            r#"subject = "orders.nwe", mask = ["payload.total"]"#,
+            r#"subject = "orders.nwe", mask = ["payload.total"] }, {"#,
             true,
         ),
         (

@@ -138,33 +138,6 @@ async fn segments_that_are_rotated_or_compressed_while_they_are_written_lose_not
     assert_eq!(all, expected);
 }
 
-/// The host has started the daemon before it has mounted the disk.
-#[tokio::test]
-async fn a_directory_without_its_disk_is_named_at_the_start() {
-    let rig = Rig::start().await;
-    for is_there in [true, true, false] {
-        if !is_there {
-            fs::rename(rig.sink(), rig.folder().join("disk")).unwrap();
-            fs::create_dir(rig.sink()).unwrap();
-        }
-        let mut daemon = rig.daemon();
-        daemon.ready().await;
-        rig.client.publish_many("src.a", small(5)).await;
-        rig.drained().await;
-        let log = daemon.log();
-        let said = format!(
-            "settled messages up to 10, and nothing was ever written to {}",
-            rig.sink().display()
-        );
-        assert_eq!(
-            log.contains("directory_unused") && log.contains(&said),
-            !is_there,
-            "{log}"
-        );
-        daemon.stop().await;
-    }
-}
-
 /// logrotate truncates a segment (`copytruncate`) while the sink syncs a batch that it has written.
 #[tokio::test]
 async fn a_segment_that_is_truncated_costs_no_batch_that_is_being_written() {

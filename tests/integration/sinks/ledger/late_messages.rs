@@ -225,7 +225,6 @@ async fn rows_survive_a_restored_database_a_killed_repair_and_redrives(
     scenario.publish_round().await;
     let daemon = scenario.shell.start(&scenario.line("run"));
     daemon.logs("--repair ").await;
-    scenario.shell.client.drained("ORDERS", "w").await;
     let log = daemon.log();
     scenario.assert_warns_only_a_counter(&log);
     let advice = log.split_once("--repair ").unwrap().1;

@@ -1,8 +1,9 @@
 //! A database that goes back in time.
 
 use jetsink::delivery::SinkNotice;
+use jetsink::disposition::Fault;
 
-use super::{Database, messages, write};
+use super::{Database, messages, write, write_all};
 use crate::support::audit::lose_next;
 use crate::support::{Rig, jetsink};
 
@@ -24,17 +25,10 @@ async fn go_back_to(database: &Database, table: &str, sequence: u64) {
         .await;
 }
 
-pub(super) async fn a_running_sink_notices_once(database: &Database) {
+pub(super) async fn a_running_sink_writes_nothing_after_the_loss(database: &Database) {
     for (table, key) in [("appended", ""), ("keyed", "key = ['n']")] {
         database.create(&format!("{table} (n int)")).await;
         let sink = database.open(&recipe(table, key), "ORDERS").await;
-        let assert_advice = |advice: &str| {
-            let notices = sink.take_notices();
-            assert!(
-                matches!(&notices[..], [SinkNotice::NeedsAttention { detail }] if detail.ends_with(advice)),
-                "{notices:?}"
-            );
-        };
         sink.take_notices();
         write(&*sink, messages(1, &["1"]), &[]).await;
         write(&*sink, messages(2, &["2", "3"]), &[]).await;
@@ -42,19 +36,23 @@ pub(super) async fn a_running_sink_notices_once(database: &Database) {
         assert_eq!(sink.take_notices(), []);
 
         go_back_to(database, table, 1).await;
-        write(&*sink, messages(4, &["4"]), &[]).await;
-        write(&*sink, messages(5, &["5"]), &[]).await;
-        assert_advice("--repair 2..3");
-
-        go_back_to(database, table, 4).await;
-        sink.probe().await.unwrap();
-        sink.probe().await.unwrap();
-        assert_advice("--repair 5..5");
+        let failed = write_all(&*sink, messages(4, &["4"])).await;
+        assert!(
+            matches!(&failed[..], [(4, Fault::SinkDown { .. })]),
+            "{failed:?}"
+        );
+        let notices = sink.take_notices();
+        assert!(
+            matches!(&notices[..], [SinkNotice::LostCommits { detail }] if detail.ends_with("--repair 2..3")),
+            "{notices:?}"
+        );
+        sink.probe().await.unwrap_err();
+        assert_eq!(database.sql(&format!("SELECT n FROM {table}")).await, ["1"]);
     }
 }
 
 #[tokio::test]
-async fn a_start_warns_only_of_missing_messages_and_its_advice_repairs_them_in_sqlite() {
+async fn a_start_holds_only_for_missing_messages_and_its_advice_repairs_them_in_sqlite() {
     for key in ["", "key = ['n']"] {
         let database = Database::sqlite();
         database.create("paid (n int CHECK (n < 6))").await;
@@ -62,13 +60,14 @@ async fn a_start_warns_only_of_missing_messages_and_its_advice_repairs_them_in_s
         let recipe = recipe("paid", key) + "\n[[transform.rules]]\nkeep = 'int(payload) != 5'";
         let settings = database.pipeline(&rig, &recipe);
         let advice_of_run = async || {
-            let log = jetsink(&settings, &["run", "--until-end"]).await.combined();
-            assert!(
-                log.contains("Backfill complete") && !log.contains("cannot check"),
-                "{log}"
-            );
-            log.split_once("--repair ")
-                .map(|(_, rest)| rest.chars().take(4).collect::<String>())
+            let ran = jetsink(&settings, &["run", "--until-end"]).await;
+            let log = ran.combined();
+            let advice = log.split_once("--repair ");
+            let advice = advice.map(|(_, rest)| rest.chars().take(4).collect::<String>());
+            let code = if advice.is_some() { 78 } else { 0 };
+            assert_eq!(ran.code, Some(code), "{log}");
+            assert!(!log.contains("cannot check"), "{log}");
+            advice
         };
         // Message 5 is skipped, 6 is discarded and 7 has a dead letter.
         for number in 1..=7 {
@@ -103,21 +102,22 @@ async fn a_start_advises_no_repair_while_an_earlier_message_lacks_its_entry_in_s
         database.create("paid (n int)").await;
         let rig = Rig::start().await;
         let settings = database.pipeline(&rig, &recipe("paid", key));
-        let log_of_run = async || {
+        let log_of_run = async |code| {
             let ran = jetsink(&settings, &["run", "--until-end"]).await;
-            ran.assert_success().combined()
+            assert_eq!(ran.code, Some(code), "{}", ran.err);
+            ran.combined()
         };
         for number in 1..=4 {
             rig.client.publish("src.a", number.to_string()).await;
         }
         // Message 1 is from before the ledger, which alone is no cause for a warning.
         lose_next(&rig.client, "SRC").await;
-        log_of_run().await;
-        let log = log_of_run().await;
+        log_of_run(0).await;
+        let log = log_of_run(0).await;
         assert!(!log.contains("the ledger lacks"), "{log}");
 
         go_back_to(&database, "paid", 2).await;
-        let log = log_of_run().await;
+        let log = log_of_run(78).await;
         assert!(
             log.contains("--sequence 3..4") && !log.contains("--repair"),
             "{log}"
@@ -125,7 +125,7 @@ async fn a_start_advises_no_repair_while_an_earlier_message_lacks_its_entry_in_s
 
         // Pruning can have deleted the entry of a message that has left the stream.
         rig.client.delete_many("SRC", &[1]).await;
-        let log = log_of_run().await;
+        let log = log_of_run(78).await;
         assert!(log.contains("--repair 3..4"), "{log}");
     }
 }

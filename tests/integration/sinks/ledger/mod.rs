@@ -133,7 +133,7 @@ async fn run_cases(database: &Database) {
     rules::a_restricted_delete_waits_and_a_cascade_is_explained(database).await;
     rules::a_reused_unique_value_waits_for_the_delete_that_frees_it(database).await;
     replica::a_view_is_refused_and_a_trigger_is_off_or_named(database).await;
-    lost_commits::a_running_sink_notices_once(database).await;
+    lost_commits::a_running_sink_writes_nothing_after_the_loss(database).await;
     format::version_1_is_continued(database).await;
     format::the_writers_of_version_1_are_read_and_written(database).await;
     Box::pin(commands::old_entries_are_pruned_and_their_messages_refused(

@@ -1,11 +1,11 @@
 //! MQTT through the gateway of the source's own server: copies of its messages, and a sink that
 //! publishes back into its stream.
 
-use rustix::process::Signal;
 use serde_json::json;
 
+use crate::commands::run::changes::support::word_after;
 use crate::servers::Mosquitto;
-use crate::support::shell::{Shell, assert_ended, durable};
+use crate::support::shell::{Shell, assert_ended};
 use crate::support::{MqttClient, MqttPublish, ServerKind, free_port};
 
 const LOOP: &str = "lead back into stream ORDERS";
@@ -47,8 +47,7 @@ fn rows(shell: &Shell, file: &str) -> Vec<(u8, Option<String>, Option<u8>)> {
 async fn a_redrive_and_a_restore_give_the_rows_of_the_first_delivery() {
     const COLUMNS: &str = "--column id:integer=payload.id --column topic:text=mqtt.topic --column qos:integer=mqtt.qos";
     const CONDITION: &str = r#"--set 'transform.where=mqtt.topic == "orders/a.b"'"#;
-    const REJECT: &str =
-        "--set pre_sink_policy.enabled=true --set 'pre_sink_policy.rules=[{max_payload_bytes=1}]'";
+    const REJECT: &str = "--set size_policy.max_payload_bytes=1B";
     let (shell, port) = shell_with_gateway(ServerKind::New, "").await;
     publish_as_device(&shell, port).await;
     let expected =
@@ -106,35 +105,20 @@ async fn a_letter_stays_if_the_pipeline_would_skip_its_copy() {
 }
 
 #[tokio::test]
-async fn a_sink_at_its_own_gateway_warns_before_it_publishes_and_the_remedy_keeps_the_durable() {
+async fn a_sink_at_its_own_gateway_is_refused_and_the_remedy_goes_on() {
     for kind in [ServerKind::New, ServerKind::Old] {
         let (shell, port) = shell_with_gateway(kind, "").await;
-        let flags = format!("--stream ORDERS --to mqtt://127.0.0.1:{port}");
-        assert_ended(
-            &shell
-                .run(&format!("jetsink check --connect {flags} >&2"))
-                .await,
-            2,
-            LOOP,
-        );
-        let run = format!("jetsink run {flags} --until-end --dlq-init");
-        let ran = shell.run(&run).await;
-        let remedy = format!(
-            "--set 'sink.mqtt.topic=devices/{{tokens[1]}}' --durable {}",
-            durable(&ran)
-        );
-        assert!(
-            ran.err.contains(LOOP) && ran.err.contains(&remedy),
-            "{}",
-            ran.err
-        );
-
         shell.publish("orders.new", 5).await;
-        let mut terminal = shell.on_terminal(&format!("exec {run}"));
-        terminal.shows("Ctrl-C stops it").await;
-        terminal.signal(Signal::INT);
-        terminal.ends().await;
-        let ran = shell.run(&format!("{run} {remedy}")).await;
+        let flags = format!("--stream ORDERS --to mqtt://127.0.0.1:{port}");
+        let check = format!("jetsink check --connect {flags} >&2");
+        assert_ended(&shell.run(&check).await, 78, LOOP);
+        let run = format!("jetsink run {flags} --until-end --dlq-init");
+        let refused = shell.run(&run).await;
+        assert_ended(&refused, 78, LOOP);
+
+        let topic = "--set 'sink.mqtt.topic=devices/{tokens[1]}' --durable ";
+        let durable = word_after(&refused.err, topic).trim_end_matches([';', '"']);
+        let ran = shell.run(&format!("{run} {topic}{durable}")).await;
         assert_ended(&ran, 0, "complete: 5 stored");
         assert!(!ran.err.to_lowercase().contains("warn"), "{}", ran.err);
         assert_eq!(shell.client.messages("ORDERS").await.len(), 5);

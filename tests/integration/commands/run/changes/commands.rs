@@ -3,8 +3,9 @@
 use serde_json::{Value, json};
 
 use super::support::{
-    EMAIL, MASK, MASKED, RUN, TO_TABLE, accepting, emails, execute, goes_on, init, order, pipeline,
-    printed, record, refused, select, shell_with_orders, stored, succeeds, unset,
+    EMAIL, MASK, MASKED, RUN, TO_TABLE, accepting, accepting_by_variable, emails, execute, goes_on,
+    init, order, pipeline, printed, record, refused, select, shell_with_orders, stored, succeeds,
+    unset,
 };
 use crate::support::ServerKind;
 use crate::support::shell::assert_ended;
@@ -51,7 +52,7 @@ async fn a_redrive_without_the_mask_is_refused_in_spite_of_yes() {
     let redrive = "jetsink dlq redrive --through-pipeline --yes";
     let token = refused(&shell, redrive, LOST).await;
     assert_eq!(shell.client.messages("ORDERS_DLQ").await.len(), 1);
-    succeeds(&shell, &accepting(redrive, &token)).await;
+    succeeds(&shell, &accepting_by_variable(redrive, &token)).await;
     assert_eq!(emails(&shell, "a.db"), [EMAIL]);
 }
 
@@ -64,7 +65,7 @@ async fn a_restore_without_the_mask_is_refused_in_spite_of_yes() {
 
     let restore = "jetsink restore --from archive --through-pipeline --yes";
     let token = refused(&shell, restore, LOST).await;
-    succeeds(&shell, &accepting(restore, &token)).await;
+    succeeds(&shell, &accepting_by_variable(restore, &token)).await;
     assert_eq!(emails(&shell, "a.db"), [EMAIL]);
 }
 
@@ -77,7 +78,7 @@ async fn consumer_apply_needs_the_token_in_spite_of_yes_and_records_the_change()
     for line in ["jetsink consumer plan", apply] {
         assert_eq!(refused(&shell, line, LOST).await, token);
     }
-    succeeds(&shell, &accepting(apply, &token)).await;
+    succeeds(&shell, &accepting_by_variable(apply, &token)).await;
     goes_on(&shell, RUN).await;
     assert_eq!(emails(&shell, "a.db"), [MASKED, EMAIL]);
 }

@@ -13,7 +13,7 @@ mod replays;
 mod rotations;
 mod sink_settings;
 pub(crate) mod sinks;
-mod support;
+pub(crate) mod support;
 mod tokens;
 mod updates;
 mod webhooks;

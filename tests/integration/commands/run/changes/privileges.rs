@@ -58,7 +58,7 @@ async fn least_privileges_go_on_without_a_violation() {
             succeeds(&shell, "jetsink consumer apply --yes").await;
             set(&shell, "consumer.mode", "'bind'");
         } else {
-            unset(&shell, "consumer.mode");
+            set(&shell, "consumer.mode", "'create_if_missing'");
         }
         let permissions = succeeds(&shell, "jetsink permissions").await.text();
         restrict(&mut shell, &permissions).await;

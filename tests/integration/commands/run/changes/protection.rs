@@ -4,10 +4,10 @@ use std::fs;
 
 use super::support::{
     EMAIL, FILE, MASK, MASK_RULES, MASKED, RUN, TO_TABLE, accepting, concurrently, configure, edit,
-    emails, goes_on, init, order, pipeline, refused, select, set, shell_with_orders, stored,
-    succeeds, unset,
+    emails, goes_on, init, order, pipeline, refused, select, set, shell_with_orders, succeeds,
+    unset,
 };
-use crate::support::shell::{Shell, assert_ended};
+use crate::support::shell::Shell;
 use crate::support::{ServerKind, Settings};
 
 const MASKS: &str = "transform.rules = [{ mask = ['payload.email'] }]";
@@ -183,15 +183,11 @@ async fn a_new_durable_needs_the_mask_of_another_with_its_destination() {
 }
 
 #[tokio::test]
-async fn a_replay_with_a_new_mask_warns_only_if_the_destination_has_plain_values() {
+async fn two_pipelines_to_standard_output_need_not_share_their_masks() {
     let shell = shell_with_orders(ServerKind::New).await;
-    let run = format!("{RUN} --stream ORDERS --to sqlite:a.db");
-    succeeds(&shell, &run).await;
-    let masked = format!("{run} {MASK}");
-    let warning = "can keep their plain values";
-    let elsewhere = succeeds(&shell, &masked.replace("a.db", "b.db")).await;
-    assert!(!elsewhere.err.contains(warning), "{}", elsewhere.err);
-    let again = shell.run(&format!("{masked} --durable again")).await;
-    assert_ended(&again, 0, warning);
-    assert_eq!(stored(&shell, "a.db"), [1]);
+    let run = format!("{RUN} --stream ORDERS --to -");
+    let masked = succeeds(&shell, &format!("{run} --durable a {MASK}")).await;
+    assert!(!masked.text().contains(EMAIL));
+    let plain = succeeds(&shell, &format!("{run} --durable b")).await;
+    assert!(plain.text().contains(EMAIL));
 }

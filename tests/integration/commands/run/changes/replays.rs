@@ -1,8 +1,8 @@
 //! A new durable that would repeat what another has delivered is refused.
 
 use super::support::{
-    FILE, RUN, accepting, concurrently, edit, execute, goes_on, order, pipeline, received, refused,
-    select, shell_with_orders, succeeds, token, word_after,
+    FILE, RUN, accepting, concurrently, configure, edit, execute, goes_on, order, pipeline,
+    received, refused, select, shell_with_orders, succeeds, token, word_after,
 };
 use crate::support::audit::files_below;
 use crate::support::shell::assert_ended;
@@ -85,13 +85,19 @@ async fn a_narrower_line_beside_a_ledger_is_refused() {
             accepting(&narrower, &token)
         } else {
             let refusal = shell.run(&narrower).await.err;
-            format!(
-                "{narrower} --set consumer.deliver_policy=start_sequence --set consumer.start_sequence={}",
-                word_after(&refusal, "consumer.start_sequence = ")
-            )
+            let start = word_after(&refusal, "consumer.start_sequence = ");
+            configure(&shell, "narrow.toml", |settings| {
+                settings
+                    .set("consumer.deliver_policy", "start_sequence")
+                    .set("consumer.start_sequence", start.parse::<i64>().unwrap());
+            });
+            narrower
         };
         succeeds(&shell, &go_on).await;
-        assert_eq!(select::<i64>(&shell, "a.db", "SELECT id FROM orders ORDER BY 1"), rows);
+        assert_eq!(
+            select::<i64>(&shell, "a.db", "SELECT id FROM orders ORDER BY 1"),
+            rows
+        );
     }))
     .await;
 }

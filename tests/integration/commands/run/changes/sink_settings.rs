@@ -134,7 +134,12 @@ async fn the_mirror_of_a_bucket_whose_keys_expire_without_markers_is_refused() {
     let user = r#"{"email":"ada"}"#;
     shell.client.publish("$KV.users.ada", user).await;
     let to = |file: &str| format!("{RUN} --stream KV_users --to sqlite:{file} --table orders");
-    let mirror = |file: &str| format!("{} --column kv_key --column payload --key kv_key", to(file));
+    let mirror = |file: &str| {
+        format!(
+            "{} --column kv_key:text=kv_key --column payload:json=payload --key kv_key",
+            to(file)
+        )
+    };
 
     let token = refused(&shell, &mirror("accepted.db"), "expiry_unmarked").await;
     succeeds(&shell, &accepting(&mirror("accepted.db"), &token)).await;

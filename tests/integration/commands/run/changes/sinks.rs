@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use self::Expected::{Exact, ForeignDirectory, Refused, VanishedDurable};
 use super::support::{
     Contents, FILE, RUN, Snapshot, Witness, accepting, concurrently, durable_in, edit, order,
-    printed, record, refused, succeeds, word_after,
+    printed, record, refused, set, succeeds, word_after,
 };
 use crate::servers::{Bucket, Clickhouse, Mosquitto, Mysql, Postgres, SearchServer};
 use crate::support::shell::{Shell, assert_ended};
@@ -229,8 +229,9 @@ impl Cell<'_> {
             assert!(ran.err.contains(&summary), "{cell}");
         }
 
-        // A stream drops a copy that it gets again within its duplicate window.
-        let repeats = self.expected == REPLAY && self.sink != "nats";
+        // A stream drops a copy that it gets again from one durable within its duplicate window.
+        let is_dropped = self.sink == "nats" && self.change == Change::LostDurable;
+        let repeats = self.expected == REPLAY && !is_dropped;
         let wanted = match self.change {
             Change::OtherDestination => [Contents::Messages(1), Contents::Messages(2)],
             Change::CopiedFile => [Contents::Messages(1), Contents::Messages(1)],
@@ -281,9 +282,10 @@ async fn create_durable_again(shell: &Shell) -> String {
     for word in ["jetsink consumer apply", "consumer.start_sequence"] {
         assert!(refusal.contains(word), "{refusal}");
     }
-    let start = "--set consumer.deliver_policy=start_sequence --set consumer.start_sequence=2";
-    succeeds(shell, &format!("jetsink consumer apply --yes {start}")).await;
-    format!("{RUN} {start}")
+    set(shell, "consumer.deliver_policy", "'start_sequence'");
+    set(shell, "consumer.start_sequence", "2");
+    succeeds(shell, "jetsink consumer apply --yes").await;
+    RUN.to_owned()
 }
 
 #[test]

@@ -88,7 +88,11 @@ async fn an_unused_token_is_no_error_and_changes_no_derived_name() {
     assert!(!with.err.contains("WARN"), "{}", with.err);
     assert_eq!(durable(&with), durable(&without));
 
-    init(&shell, &accepting(flags, UNUSED)).await;
+    succeeds(
+        &shell,
+        &format!("jetsink init {}", accepting(flags, UNUSED)),
+    )
+    .await;
     assert_eq!(durable_in(&shell, FILE), durable(&without));
     goes_on(&shell, RUN).await;
     assert_eq!(stored(&shell, "a.db"), [1, 2, 3]);

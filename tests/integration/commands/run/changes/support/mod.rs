@@ -13,7 +13,7 @@ use rusqlite::types::FromSql;
 use rusqlite::{Connection, OpenFlags};
 use serde_json::{Value, json};
 
-pub(super) use self::refusal::{Snapshot, accepting, refused, token};
+pub(crate) use self::refusal::{Snapshot, accepting, accepting_by_variable, refused, token};
 pub(super) use self::service::Service;
 pub(super) use self::witness::{Contents, Witness};
 use crate::support::shell::Shell;
@@ -191,7 +191,7 @@ pub(super) fn printed<'a>(text: &'a str, beginning: &str) -> &'a str {
 
 /// The word that follows this text.
 #[track_caller]
-pub(super) fn word_after<'a>(text: &'a str, beginning: &str) -> &'a str {
+pub(crate) fn word_after<'a>(text: &'a str, beginning: &str) -> &'a str {
     let (_, rest) = text.rsplit_once(beginning).expect(text);
     rest.split_whitespace().next().unwrap()
 }

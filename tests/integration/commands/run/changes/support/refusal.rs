@@ -87,3 +87,8 @@ pub(super) fn find_token(text: &str, name: &str) -> Option<String> {
 pub(crate) fn accepting(line: &str, token: &str) -> String {
     format!("{line} --set consumer.accept={token}")
 }
+
+/// For the commands that take only a file, and so have no `--set`.
+pub(crate) fn accepting_by_variable(line: &str, token: &str) -> String {
+    format!("JETSINK_CONSUMER__ACCEPT={token} {line}")
+}
