@@ -31,7 +31,8 @@ pub(crate) async fn review_loops(
     if let Some(copies) = copies {
         let filters = super::filters_in_effect(settings, durable);
         findings.extend(copies.uncaptured(stream, &filters));
-        harms.extend(copies.feedback(stream, &filters).map(copy_loop));
+        let feedback = copies.feedback(stream, &filters);
+        harms.extend(feedback.map(|seen| copy_loop(settings, seen)));
     }
     if let Some(stream) = stream.filter(|_| may_be_gateway) {
         harms.extend(gateway_loop(connection, settings, stream).await);
@@ -42,15 +43,16 @@ pub(crate) async fn review_loops(
     findings
 }
 
-fn copy_loop(seen: String) -> Harm {
+fn copy_loop(settings: &Settings, seen: String) -> Harm {
     Harm {
         kind: HarmKind::CopyLoop,
         mark: String::new(),
         seen,
-        remedy:
-            "name another server in sink.nats.servers, or exclude the subjects of the copies with \
-                 consumer.filter_subjects"
-                .to_owned(),
+        remedy: format!(
+            "name another server in sink.{}.servers, or exclude the subjects of the copies with \
+             consumer.filter_subjects",
+            settings.sink.name()
+        ),
     }
 }
 

@@ -53,7 +53,10 @@ pub(super) fn of_record(
             kind: HarmKind::VariableUnset,
             mark: unset.join("\n"),
             seen: difference(&origin, "variables of the command no longer set", unset),
-            remedy: "set them, or remove them from sink.exec.pass_environment".to_owned(),
+            remedy: format!(
+                "set them, or remove them from sink.{}.pass_environment",
+                settings.sink.name()
+            ),
         });
     }
     harms.extend(other_directory(&recorded.target, &current.target));

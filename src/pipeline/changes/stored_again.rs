@@ -49,7 +49,7 @@ impl Review<'_> {
             }
             _ if is_start_named => None,
             UnrecognizedContents::OtherFormat { example } => Some(other_format(
-                &destination,
+                settings,
                 &format!("objects such as {example} have"),
             )),
             // Unrelated files are common, so they alone prove nothing.
@@ -91,11 +91,12 @@ impl Review<'_> {
         let other = neighbours.iter().find(has_other_format)?;
         let owner = format!("durable {} writes", other.durable.name);
         sink.is_bucket()
-            .then(|| other_format(&sink.chosen().destination(), &owner))
+            .then(|| other_format(self.settings, &owner))
     }
 }
 
-fn other_format(destination: &str, owner: &str) -> Harm {
+fn other_format(settings: &Settings, owner: &str) -> Harm {
+    let destination = settings.sink.chosen().destination();
     Harm {
         kind: HarmKind::OtherFormat,
         mark: String::new(),
@@ -103,7 +104,10 @@ fn other_format(destination: &str, owner: &str) -> Harm {
             "the new durable writes {destination}, where {owner} its messages in another format, so it would \
              acknowledge them without writing"
         ),
-        remedy: "give this pipeline its own sink.object_store.url".to_owned(),
+        remedy: format!(
+            "give this pipeline its own sink.{}.url",
+            settings.sink.name()
+        ),
     }
 }
 
