@@ -9,7 +9,7 @@ use crate::config::Settings;
 use crate::pipeline::{Pipeline, State};
 
 /// Starts one workload after another, with the same telemetry.
-pub(super) trait Launch {
+pub(super) trait Launch: Send + Sync {
     type Workload: Workload;
 
     /// Starts a workload. The one before it has stopped.
@@ -40,10 +40,10 @@ pub(super) trait Workload: Send + Sync + 'static {
     fn begin_stop(&self);
 
     /// Waits for the end of the start, and returns whether it has succeeded. Cancel-safe.
-    async fn has_started(&self) -> bool;
+    fn has_started(&self) -> impl Future<Output = bool> + Send;
 
     /// Waits for the end, on request or by itself. Cancel-safe.
-    async fn exit(&self) -> Exit;
+    fn exit(&self) -> impl Future<Output = Exit> + Send;
 }
 
 impl Workload for Pipeline {

@@ -1,7 +1,6 @@
 //! Starts all partitions with one configuration: at the start, and when a reload restarts them.
 
 use std::panic::AssertUnwindSafe;
-use std::rc::Rc;
 use std::sync::Arc;
 
 use futures_util::stream::FuturesUnordered;
@@ -33,7 +32,7 @@ const MAX_WORKERS: usize = 2;
 
 /// It must run in a `LocalSet`.
 pub(super) struct PartitionLauncher {
-    shared: Rc<Shared>,
+    shared: Arc<Shared>,
     fleet: watch::Sender<Fleet>,
     /// That of each partition, in their order.
     telemetry: Vec<Telemetry>,
@@ -42,7 +41,7 @@ pub(super) struct PartitionLauncher {
 impl PartitionLauncher {
     pub(super) fn new(shared: Shared, fleet: watch::Sender<Fleet>) -> Self {
         Self {
-            shared: Rc::new(shared),
+            shared: Arc::new(shared),
             fleet,
             telemetry: Vec::new(),
         }
@@ -88,7 +87,7 @@ impl Launch for PartitionLauncher {
         let roster = Arc::new(Roster::new(settings.clone()));
         let homes = placement.homes().count().max(1);
         let common = Common {
-            shared: Rc::clone(&self.shared),
+            shared: Arc::clone(&self.shared),
             reader: OccupancyReader::new(connection),
             roster: Arc::clone(&roster),
             workers: process::workers().div_ceil(homes).min(MAX_WORKERS),

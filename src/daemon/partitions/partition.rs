@@ -1,6 +1,5 @@
 //! One partition in this daemon: its telemetry, which lasts, and its pipeline, which comes and goes.
 
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,7 +26,7 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What all partitions of the daemon use.
 pub(super) struct Common {
-    pub(super) shared: Rc<Shared>,
+    pub(super) shared: Arc<Shared>,
     pub(super) reader: OccupancyReader,
     pub(super) roster: Arc<Roster>,
     /// The worker threads of each running pipeline.

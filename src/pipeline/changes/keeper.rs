@@ -276,7 +276,7 @@ impl RecordKeeper {
             Err(MetadataError::Api(error)) if error.is_transient() => return false,
             Err(error) => {
                 self.state.lock().is_rejected = true;
-                note_failure(error);
+                note_failure(&error);
             }
         }
         true

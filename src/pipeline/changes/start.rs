@@ -140,6 +140,8 @@ impl Review<'_> {
             description: Some(mark::describe_ahead(holder, position)),
         };
         let update = annotate_holder(self.connection, self.settings, durable, notes_for);
-        Box::pin(update).await.unwrap_or_else(note_failure);
+        if let Err(error) = Box::pin(update).await {
+            note_failure(&error);
+        }
     }
 }

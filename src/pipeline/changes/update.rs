@@ -63,7 +63,7 @@ pub(super) async fn store_record(
     annotate_holder(connection, settings, durable, notes_for).await
 }
 
-pub(super) fn note_failure(error: MetadataError) {
+pub(super) fn note_failure(error: &MetadataError) {
     match error {
         MetadataError::OldServer | MetadataError::ForeignConsumer => {
             debug!(%error, "the durable keeps no record of the pipeline");

@@ -19,10 +19,11 @@ use jetsink::testing::conformance::{self, large_message, message, messages, writ
 use serde_json::json;
 use tokio::time::Instant;
 
+use crate::commands::run::changes::support::token;
 use crate::servers::Mosquitto;
 use crate::support::{
     DEADLINE, Daemon, Proxy, Rig, RigPlan, Server, ServerPlan, Settings, Subscriber, ensure,
-    eventually, eventually_promptly, number_from_env, small,
+    eventually, eventually_promptly, jetsink, number_from_env, small,
 };
 
 const OPEN: &str = "allow_anonymous true";
@@ -529,6 +530,10 @@ async fn the_daemon_brings_messages_to_subscribers() {
         settings
             .set("dead_letter.breaker.rejected", 1000)
             .set("dead_letter.breaker.of", 1000);
+        if port == gateway {
+            let refused = jetsink(&settings, &["check", "--connect"]).await;
+            settings.set("consumer.accept", vec![token(&refused.combined(), "loop")]);
+        }
         let mut daemon = Daemon::start(&settings, &[]);
         daemon.ready().await;
         rig.client.publish_many("src.a", small(20)).await;

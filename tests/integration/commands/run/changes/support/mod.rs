@@ -77,12 +77,16 @@ pub(super) async fn goes_on(shell: &Shell, line: &str) -> CommandOutput {
 }
 
 /// Runs independent cases side by side. A failure hides no other one.
-pub(super) async fn concurrently(cases: impl IntoIterator<Item: Future<Output = ()>>) {
+pub(super) fn concurrently(
+    cases: impl IntoIterator<Item: Future<Output = ()>>,
+) -> impl Future<Output = ()> {
     let cases = cases.into_iter().map(Box::pin);
-    let results = join_all(cases.map(|case| AssertUnwindSafe(case).catch_unwind())).await;
-    let failed = results.iter().enumerate().filter(|(_, end)| end.is_err());
-    let failed = Vec::from_iter(failed.map(|(index, _)| index));
-    assert!(failed.is_empty(), "the cases {failed:?} have failed");
+    let results = join_all(cases.map(|case| AssertUnwindSafe(case).catch_unwind()));
+    results.map(|results| {
+        let failed = results.iter().enumerate().filter(|(_, end)| end.is_err());
+        let failed = Vec::from_iter(failed.map(|(index, _)| index));
+        assert!(failed.is_empty(), "the cases {failed:?} have failed");
+    })
 }
 
 /// Empty if the durable has no record.
@@ -180,13 +184,14 @@ pub(super) fn assert_quiet(ran: &CommandOutput) {
 
 /// The command that a run has printed with this beginning, to the end of its line.
 #[track_caller]
-pub(super) fn printed<'a>(text: &'a str, beginning: &str) -> &'a str {
+pub(super) fn printed(text: &str, beginning: &str) -> String {
     let start = text
         .find(beginning)
         .unwrap_or_else(|| panic!("{beginning} is not in: {text}"));
     let line = text.split_at(start).1.lines().next().unwrap();
-    // A log line has its line breaks as escapes, and ends with a quote.
-    line.split("\\n").next().unwrap().trim_end_matches('"')
+    // A log line has its line breaks and quotes as escapes, and ends with a quote.
+    let command = line.split("\\n").next().unwrap().trim_end_matches('"');
+    command.replace("\\\"", "\"")
 }
 
 /// The word that follows this text.
