@@ -14,7 +14,12 @@ pub(crate) const LEDGER_BEHIND: &str =
 
 /// `first` follows the ledger's newest entry, so the commands apply no message from before the
 /// ledger.
-pub(crate) fn advise_on_lost_commits(first: u64, last: u64, can_set_rows_back: bool) -> String {
+pub(crate) fn advise_on_lost_commits(
+    file: &str,
+    first: u64,
+    last: u64,
+    can_set_rows_back: bool,
+) -> String {
     let caution = if can_set_rows_back {
         format!(" A repair {ROWS_SET_BACK}.")
     } else {
@@ -22,17 +27,17 @@ pub(crate) fn advise_on_lost_commits(first: u64, last: u64, can_set_rows_back: b
     };
     format!(
         "repair the gap.{caution} {EARLIER_LOSSES} \
-         List them with: jetsink audit -c FILE --sequence {first}..{last}; \
-         apply them with:\n  jetsink audit -c FILE --repair {first}..{last}"
+         List them with: jetsink audit -c {file} --sequence {first}..{last}; \
+         apply them with:\n  jetsink audit -c {file} --repair {first}..{last}"
     )
 }
 
 /// For a ledger that may have begun after these messages were stored. A
 /// repair would then apply them again, so none is advised.
-pub(crate) fn advise_on_unexplained_gap(first: u64, last: u64) -> String {
+pub(crate) fn advise_on_unexplained_gap(file: &str, first: u64, last: u64) -> String {
     format!(
         "they can also have been stored before the ledger was added, so look for them in your tables, \
          because a repair would apply a stored message again. {EARLIER_LOSSES} \
-         List them with:\n  jetsink audit -c FILE --sequence {first}..{last}"
+         List them with:\n  jetsink audit -c {file} --sequence {first}..{last}"
     )
 }

@@ -128,6 +128,13 @@ impl SinkTable {
         Some(identity(&self.url()?))
     }
 
+    /// The [address](Self::secret_address), with one spelling for the loopback host and for
+    /// PostgreSQL's default schema.
+    pub(crate) fn secret_place(&self) -> Option<String> {
+        let address = self.secret_address()?.replace("127.0.0.1", "localhost");
+        Some(address.replace("\npublic.", "\n"))
+    }
+
     /// The [address](Self::secret_address) without the host and the port of the sink's URL.
     pub(crate) fn secret_route(&self) -> Option<String> {
         let url = self.url()?;

@@ -120,10 +120,14 @@ impl Protection {
             }
             let before = self.rules_for(&subjects, &fallback);
             let after = successor.rules_for(&subjects, &fallback);
+            // The paths of a rule that selects refer to its new payload already.
+            let was_reshaped = before.iter().any(|rule| rule.selects);
             for value in before.iter().flat_map(|rule| rule.hidden()) {
                 // Which of several conditional rules applies is not known. So a value is exposed if
                 // all rules hid it and one no longer does, or if no rule hides it any more.
-                let hides = |rule: &&HidingRule| rule.hides(&value);
+                let hides = |rule: &&HidingRule| {
+                    rule.hides(&value) && (was_reshaped || !rule.moves(&value))
+                };
                 let was_certain = before.iter().all(hides);
                 if !after.iter().any(hides) || (was_certain && !after.iter().all(hides)) {
                     add_pattern(exposed.hidden.entry(value).or_default(), &subjects);

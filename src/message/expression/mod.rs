@@ -108,7 +108,7 @@ impl Expression {
         self.paths().any(FieldPath::reads_body)
     }
 
-    /// Whether the result is one value of the message, at most with another type or with a default.
+    /// Whether the result is one value of the message, at most with another type or unit, or with a default.
     pub(crate) fn only_converts(&self) -> bool {
         match &self.form {
             Form::Path(_) => true,

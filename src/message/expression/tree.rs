@@ -4,7 +4,7 @@ use cel::common::ast::LiteralValue;
 use regex::Regex;
 
 use super::functions::Function;
-use super::operators::Operator;
+use super::operators::{Arithmetic, Operator};
 
 pub(super) enum Node {
     Literal(LiteralValue),
@@ -75,6 +75,13 @@ impl Node {
         }
         if let Self::Coalesce { candidates, .. } = self {
             return candidates.iter().all(Self::only_converts);
+        }
+        // A change of unit keeps the value. An integer division or a remainder can hide it.
+        if let Self::Binary(Operator::Arithmetic(operation), operands) = self
+            && let [value, Self::Literal(_)] = &**operands
+        {
+            return !matches!(operation, Arithmetic::Divide | Arithmetic::Remainder)
+                && value.only_converts();
         }
         matches!(self, Self::Variable { .. })
     }

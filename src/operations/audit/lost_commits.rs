@@ -15,6 +15,7 @@ use tracing::{debug, info};
 
 use super::{AuditError, Auditor, OtherDaemons, SinkReaders};
 use crate::base::clock::Timestamp;
+use crate::base::text::shell_word;
 use crate::config::Settings;
 use crate::delivery::BoxFuture;
 use crate::diagnostics::{LEDGER_BEHIND, advise_on_lost_commits, advise_on_unexplained_gap};
@@ -97,6 +98,11 @@ async fn search(
         )
         .await?;
         if lacks_entries(&mut auditor, &ranges).await? {
+            let file = settings.location.file();
+            let file = file.map_or_else(
+                || "FILE".to_owned(),
+                |file| shell_word(&file.to_string_lossy()),
+            );
             let harm = |remedy| Harm {
                 kind: HarmKind::LedgerBehind,
                 mark: newest.to_string(),
@@ -104,10 +110,11 @@ async fn search(
                 remedy,
             };
             // This advice remains if the time is up before the repair is known to be safe.
-            *gap = Some(harm(advise_on_unexplained_gap(first, last)));
+            *gap = Some(harm(advise_on_unexplained_gap(&file, first, last)));
             if !began_late(&mut auditor, stream.state.first_seq, newest).await? {
                 let outline = settings.sink.chosen().table_outline().unwrap_or_default();
                 *gap = Some(harm(advise_on_lost_commits(
+                    &file,
                     first,
                     last,
                     outline.can_set_rows_back,

@@ -12,6 +12,8 @@ use crate::config::Settings;
 
 /// An address can have a secret. So short a digest notices a change, but confirms no guess.
 const DIGEST_BYTES: usize = 2;
+/// This digest is compared with those of hundreds of other durables.
+const PLACE_DIGEST_BYTES: usize = 3;
 
 /// Where a pipeline writes. If each daemon has its own destination, it has only the mount point.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,6 +25,9 @@ pub(crate) struct DestinationRecord {
     /// A digest of the whole address.
     #[serde(skip_serializing_if = "Option::is_none")]
     address: Option<String>,
+    /// A digest that different spellings of the address have in common.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    place: Option<String>,
     /// A digest of the address without the host and the port of its URL.
     #[serde(skip_serializing_if = "Option::is_none")]
     route: Option<String>,
@@ -66,10 +71,12 @@ impl DestinationRecord {
             return Self::default();
         }
         let digest = |text: Option<String>| Some(short_digest(&text?, DIGEST_BYTES));
+        let place = sink.secret_place();
         let is_url_in_file = settings.has_written_url && settings.location.flags.is_none();
         Self {
             destination: Some(sink.chosen().destination()),
             address: digest(sink.secret_address()),
+            place: place.map(|place| short_digest(&place, PLACE_DIGEST_BYTES)),
             route: digest(sink.secret_route()),
             host: digest(sink.host_name()),
             url: digest(sink.secret_url().filter(|_| is_url_in_file)),
@@ -118,15 +125,12 @@ impl DestinationRecord {
         differ(&self.address, &other.address)
     }
 
-    /// Whether both pipelines write to one destination. Two bytes alone are too few to tell.
+    /// Whether both pipelines write to one destination.
     pub(super) fn is_shared_with(&self, other: &Self) -> bool {
+        // For a stored record without `place`. Two bytes alone are too few to tell.
         let has_same_address = self.address.is_some()
             && (&self.address, &self.destination) == (&other.address, &other.destination);
-        has_same_address || self.has_ledger_for_same_table(other)
-    }
-
-    fn has_ledger_for_same_table(&self, other: &Self) -> bool {
-        self.ledgers.is_some() && self.ledgers == other.ledgers
+        has_same_address || agree(&self.place, &other.place) || agree(&self.ledgers, &other.ledgers)
     }
 
     /// Whether both write below one URL, and so differ at most in a query or a format.
@@ -148,14 +152,20 @@ pub(super) fn other_destination(
     // come with a copy of a file.
     let is_borrowed =
         location.derives(&settings.consumer.durable) || differ(&recorded.file, &current.file);
+    // A keyed destination is wrong without the earlier messages, whoever has chosen it.
+    let must_stay = is_borrowed || earlier.filled;
+    let is_same =
+        earlier.is_shared_with(present) && !differ(&earlier.environment, &present.environment);
     // A URL from outside the file can have the address of the node on which a pod runs.
     let has_other_address = match (&present.url, &present.route) {
-        _ if earlier.has_ledger_for_same_table(present) => false,
         (None, Some(_)) => differ(&earlier.route, &present.route),
         _ => {
             earlier.has_other_address(present) || differ(&earlier.environment, &present.environment)
         }
     };
+    let has_moved = (must_stay && has_other_address)
+        || differ(&earlier.url, &present.url)
+        || differ(&earlier.host, &present.host);
     let is_elsewhere = match (&earlier.relative, &present.relative) {
         (Some([written, resolved]), Some([same, other])) => written == same && resolved != other,
         _ => false,
@@ -165,16 +175,16 @@ pub(super) fn other_destination(
         let seen = format!("the relative path {path} leads elsewhere from this working directory");
         let remedy = "start jetsink in the earlier directory, or write an absolute path";
         (seen, remedy.to_owned())
-    } else if (is_borrowed && has_other_address)
-        || differ(&earlier.url, &present.url)
-        || differ(&earlier.host, &present.host)
-    {
+    } else if has_moved && !is_same {
         let setting = match location.flags {
             Some(_) => "--durable",
             None => "consumer.durable",
         };
-        let remedy =
+        let mut remedy =
             format!("correct the destination, or give a second pipeline its own {setting}");
+        if earlier.looks_like(present) {
+            remedy.push_str(". If only a secret has changed, keep the durable and use the token");
+        }
         (describe_move(recorded, present), remedy)
     } else {
         return None;
@@ -242,6 +252,10 @@ fn digests_of_relative(path: &Path) -> Option<[String; 2]> {
 /// Whether both records have a value, and the values differ.
 pub(super) fn differ<T: PartialEq>(earlier: &Option<T>, present: &Option<T>) -> bool {
     earlier.is_some() && present.is_some() && earlier != present
+}
+
+fn agree(earlier: &Option<String>, present: &Option<String>) -> bool {
+    earlier.is_some() && earlier == present
 }
 
 const fn is_zero(count: &u32) -> bool {

@@ -2,7 +2,7 @@
 
 use super::destination::{differ, other_directory};
 use super::harm::{Harm, HarmKind};
-use super::record::PipelineRecord;
+use super::record::{LETTERS_WITHOUT_PAYLOAD, PipelineRecord};
 use crate::base::subject::SubjectPattern;
 use crate::base::text::{on_one_line, shell_word};
 use crate::config::Settings;
@@ -78,7 +78,7 @@ pub(super) fn of_safeguards(
     let marks = marks(&exposed(&ReachableSubjects::default()));
     let mut lists = Vec::from_iter(exposures(&exposed(reach)).into_iter().zip(marks));
     let dropped = dropped_settings(recorded, current, settings);
-    let loss = "no longer set for the sink";
+    let loss = "no longer set";
     lists.push(((HarmKind::SettingLost, loss, dropped.clone()), dropped));
     lists.retain(|((_, _, names), _)| !names.is_empty());
 
@@ -120,6 +120,8 @@ fn dropped_settings(
         .map(Vec::as_slice)
         == Some(&[SubjectPattern::everything()]);
     kept.extend(selects_everywhere.then(|| "body".to_owned()));
+    let has_no_letters = settings.dead_letter.is_none();
+    kept.extend(has_no_letters.then(|| LETTERS_WITHOUT_PAYLOAD.to_owned()));
     let recorded = recorded.sink_settings.iter();
     let dropped = recorded.filter(|setting| !kept.contains(&compact(setting)));
     dropped.cloned().collect()

@@ -2,10 +2,11 @@
 //! (docs/reference/formats.md#the-record-of-a-pipeline).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs::canonicalize;
 
 use serde::{Deserialize, Serialize};
 
-use super::destination::DestinationRecord;
+use super::destination::{DestinationRecord, differ};
 use crate::base::text::{digested_name, names_match, short_digest};
 use crate::config::Settings;
 use crate::jetstream::api::{ConsumerInfo, RECORD_KEY};
@@ -15,6 +16,7 @@ use crate::stages::protection::Protection;
 /// A longer record has digests in place of names, since every `CONSUMER.INFO` carries it.
 const MAX_BYTES_WITH_NAMES: usize = 2048;
 const SOURCE_DIGEST_BYTES: usize = 3;
+pub(super) const LETTERS_WITHOUT_PAYLOAD: &str = "dead_letter.include_payload=false";
 
 /// What a changed set-up could lose.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,7 +41,7 @@ pub(crate) struct PipelineRecord {
     /// Whether a late message replaces a newer value, as a PUT does.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) last_write_wins: bool,
-    /// The settings of the sink that decide what a message does there, such as `delete_when`.
+    /// The settings that decide what a message does at the sink, such as `delete_when`, or in a dead letter.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) sink_settings: BTreeSet<String>,
     /// The names in a command's `pass_environment` that were set.
@@ -79,7 +81,7 @@ impl PipelineRecord {
             follows_source: outline.follows_source,
             late_messages: outline.late_message_risk(),
             last_write_wins: sink.chosen().last_write_wins().is_some(),
-            sink_settings: BTreeSet::from_iter(sink.decisive_settings()),
+            sink_settings: BTreeSet::from_iter(decisive_settings(settings)),
             target: DestinationRecord::of(settings),
             flags: location.flags.is_some(),
             file: location.file().map(|file| file.display().to_string()),
@@ -138,6 +140,13 @@ impl PipelineRecord {
         self
     }
 
+    /// Whether the `recorded` file still exists beside this pipeline's file. Then it was copied, not moved,
+    /// and can still run.
+    pub(super) fn is_beside_file_of(&self, recorded: &Self) -> bool {
+        let existing = |record: &Self| canonicalize(record.file.as_ref()?).ok();
+        differ(&existing(recorded), &existing(self))
+    }
+
     /// The `recorded` columns that this pipeline does not write, or takes from another source.
     pub(super) fn lacking_columns(&self, recorded: &Self) -> Vec<String> {
         let is_lacking = |name: &String, source: &String| {
@@ -155,6 +164,15 @@ impl PipelineRecord {
         let lacking = columns.filter(|(name, source)| is_lacking(name, source));
         lacking.map(|(name, _)| name.clone()).collect()
     }
+}
+
+fn decisive_settings(settings: &Settings) -> Vec<String> {
+    let mut decisive = settings.sink.decisive_settings();
+    let letters = settings.dead_letter.as_ref();
+    if letters.is_some_and(|letters| !letters.record.include_payload) {
+        decisive.push(LETTERS_WITHOUT_PAYLOAD.to_owned());
+    }
+    decisive
 }
 
 /// The spaces of an expression do not count.

@@ -149,25 +149,26 @@ impl<'a> Review<'a> {
     /// What any write with these settings would lose of the record, or of a shared file.
     pub(super) async fn losses(&mut self) -> Vec<Harm> {
         let mut harms = losses::of_shared_rules(self.settings);
-        let Some(recorded) = self.recorded() else {
-            return harms;
-        };
-        let reach = self.reach();
-        harms.extend(losses::of_record(
-            &recorded,
-            &self.current,
-            self.settings,
-            &reach,
-        ));
-        // A mistyped destination, which has taken no message, may be corrected.
-        let has_settled = self.durable.as_ref().is_some_and(ConsumerInfo::has_settled);
-        if let Some(harm) = other_destination(&recorded, &self.current, self.settings)
-            && has_settled
-            && self.lacks_data(&recorded).await
-        {
-            harms.push(harm);
+        if let Some(recorded) = self.recorded() {
+            let (current, reach) = (&self.current, self.reach());
+            harms.extend(losses::of_record(&recorded, current, self.settings, &reach));
         }
+        harms.extend(self.second_destination().await);
         harms
+    }
+
+    /// The harm, if the durable's messages would be divided between two destinations.
+    async fn second_destination(&mut self) -> Option<Harm> {
+        let recorded = PipelineRecord::read(self.holder()?)?;
+        let harm = other_destination(&recorded, &self.current, self.settings)?;
+        let durable = self.durable.as_ref()?;
+        // A mistyped destination, which has taken no message, may be corrected.
+        let is_divided = if self.current.is_beside_file_of(&recorded) {
+            durable.has_settled() || durable.num_waiting > 0
+        } else {
+            durable.has_settled() && self.lacks_data(&recorded).await
+        };
+        is_divided.then_some(harm)
     }
 
     /// Whether the destination is known to lack what the `recorded` pipeline has written.

@@ -349,7 +349,7 @@ fn a_setting_of_the_sink_is_not_lost_if_the_transform_has_its_effect() {
     };
     let recorded = stored(r#"{"sink_settings":["body"]}"#);
     let lost = |more| describe(&harms_on("a.>", &recorded, &http(more)));
-    assert_eq!(lost(""), "no longer set for the sink: body");
+    assert_eq!(lost(""), "no longer set: body");
     assert_eq!(lost("transform.rules = [{ only = ['payload.id'] }]"), "");
 }
 

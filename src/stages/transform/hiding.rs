@@ -33,7 +33,10 @@ pub(in crate::stages) struct HidingRule {
     only: Vec<String>,
     /// The rule's `payload` builds the new payload from only some fields.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    selects: bool,
+    pub(in crate::stages) selects: bool,
+    /// The paths that such a `payload` reads.
+    #[serde(skip)]
+    selected: Vec<String>,
     /// The rule skips every message.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     skips: bool,
@@ -101,6 +104,9 @@ impl HidingRule {
             let assigned = rule.set.iter().map(path_of_field);
             only.paths.iter().cloned().chain(assigned)
         });
+        let selection = rule.payload.as_ref();
+        let selection = selection.filter(|payload| !reads_whole_payload(payload));
+        let selected = selection.iter().flat_map(|payload| payload.paths());
         Self {
             subject: rule.subject.clone(),
             conditional: rule.when.is_some(),
@@ -110,10 +116,8 @@ impl HidingRule {
             replaced: replacements.into_iter().map(path_of_field).collect(),
             converted: conversions.into_iter().map(path_of_field).collect(),
             only: only.collect(),
-            selects: rule
-                .payload
-                .as_ref()
-                .is_some_and(|payload| !reads_whole_payload(payload)),
+            selects: selection.is_some(),
+            selected: selected.map(ToString::to_string).collect(),
             skips: rule.skips_all(),
         }
     }
@@ -128,6 +132,7 @@ impl HidingRule {
             converted: Vec::new(),
             only: Vec::new(),
             selects: false,
+            selected: Vec::new(),
             skips: false,
         }
     }
@@ -152,6 +157,16 @@ impl HidingRule {
                 }
                 HiddenValue::UnlistedFields => self.keeps_some_fields(),
             }
+    }
+
+    /// Whether `payload` takes the value to another path before the rule's masks apply.
+    pub(in crate::stages) fn moves(&self, value: &HiddenValue) -> bool {
+        match value {
+            HiddenValue::Path(path) | HiddenValue::Original(path) => {
+                !self.skips && covers(&self.selected, path)
+            }
+            HiddenValue::UnlistedFields => false,
+        }
     }
 
     const fn keeps_some_fields(&self) -> bool {

@@ -44,11 +44,8 @@ async fn no_record_is_transformed_twice_and_a_rejection_makes_no_dead_letter() {
         "a.ndjson",
         [record(1, 1, &stock(1, 10)), transformed, unfit],
     );
-    // A `set` can hide the value that it replaces.
-    let token = refused(&shell, REBUILD, "mask_skipped").await;
-    let rebuild = accepting_by_variable(REBUILD, &token);
     for _ in 0..2 {
-        assert_ended(&shell.run(&rebuild).await, 1, "message 3 was rejected");
+        assert_ended(&shell.run(REBUILD).await, 1, "message 3 was rejected");
         assert_eq!(rows(&shell), [(1, 1, 20), (2, 2, 10)]);
     }
     assert_eq!(
@@ -64,7 +61,7 @@ async fn no_record_is_transformed_twice_and_a_rejection_makes_no_dead_letter() {
     }
     let export = "jetsink export --stream ORDERS -o orders.parquet";
     shell.run(export).await.assert_success();
-    let rebuild = rebuild.replace("archive", "orders.parquet");
+    let rebuild = REBUILD.replace("archive", "orders.parquet");
     assert_ended(&shell.run(&rebuild).await, 1, "add --transformed");
     for flags in [
         "--sequence 1 --transformed yes",
@@ -164,6 +161,20 @@ async fn a_table_with_a_key_is_completed_after_the_stream_has_forgotten() {
         .assert_success();
     shell.run(REBUILD).await.assert_success();
     assert_eq!(rows(&shell), [(3, 1, 2), (2, 2, 1)]);
+}
+
+#[tokio::test]
+async fn a_transformed_record_passes_a_pipeline_with_masks_only_with_a_token() {
+    let shell = Shell::new(ServerKind::New).await;
+    let masks = "[[transform.rules]]\nmask = ['payload.email']\n";
+    write_config(&shell, "table", &format!("{TABLE}{masks}"));
+    let mut transformed = record(1, 1, &stock(1, 10));
+    transformed["transformed"] = true.into();
+    write_archive(&shell, "a.ndjson", [transformed]);
+    let token = refused(&shell, REBUILD, "mask_skipped").await;
+    let accepted = accepting_by_variable(REBUILD, &token);
+    shell.run(&accepted).await.assert_success();
+    assert_eq!(rows(&shell), [(1, 1, 10)]);
 }
 
 #[tokio::test]

@@ -134,5 +134,5 @@ async fn one_line_names_the_topic(client: KafkaClient) {
 
     let forgotten = Jetsink::line("run --stream SRC --until-end").args(flags);
     let log = forgotten.run().await.assert_success().err;
-    assert!(log.contains("no longer set for the sink: key"), "{log}");
+    assert!(log.contains("no longer set: key"), "{log}");
 }

@@ -108,7 +108,7 @@ impl LedgerSession {
             .map_or(lowest, |newest| newest + 1);
         let settings = context.settings.table();
         let can_set_rows_back = settings.can_set_rows_back(context.dialect.grammar);
-        let advice = advise_on_lost_commits(first, highest, can_set_rows_back);
+        let advice = advise_on_lost_commits("FILE", first, highest, can_set_rows_back);
         let detail = format!("{LEDGER_BEHIND}; {}", advice.replace("\n  ", " "));
         let fault = Fault::sink_down(detail.clone());
         watch.notices.add(SinkNotice::LostCommits { detail });

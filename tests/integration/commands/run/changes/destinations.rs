@@ -8,8 +8,8 @@ use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 
 use super::support::{
-    FILE, RUN, Service, TO_TABLE, accepting, concurrently, edit, goes_on, init, order, pipeline,
-    received, refused, set, shell_with_orders, stored, succeeds, unset,
+    FILE, RUN, Service, TO_TABLE, accepting, concurrently, edit, execute, goes_on, init, order,
+    pipeline, received, refused, select, set, shell_with_orders, stored, succeeds, unset,
 };
 use crate::support::shell::Shell;
 use crate::support::{Endpoint, ServerKind, Tmpfs, ensure, eventually, sequences};
@@ -51,6 +51,57 @@ async fn a_relative_path_that_moves_with_its_database_goes_on() {
     succeeds(&shell, &format!("mkdir old && cd old && {run}")).await;
     goes_on(&shell, &format!("mv old new && cd new && {run}")).await;
     assert_eq!(stored(&shell, "new/a.db"), [1, 2]);
+}
+
+#[tokio::test]
+async fn a_copy_of_a_file_and_its_database_is_refused_until_the_original_is_gone() {
+    let shell = shell_with_orders(ServerKind::New).await;
+    init(&shell, TO_TABLE).await;
+    set(&shell, "sink.sqlite.path", "'a.db'");
+    succeeds(
+        &shell,
+        &format!("{RUN} && mkdir copy && cp {FILE} a.db* copy"),
+    )
+    .await;
+    let copy = format!("cd copy && {RUN}");
+    refused(&shell, &copy, "destination_changed").await;
+    fs::remove_file(shell.path(FILE)).unwrap();
+    goes_on(&shell, &copy).await;
+    assert_eq!(stored(&shell, "copy/a.db"), [1, 2]);
+}
+
+#[tokio::test]
+async fn a_copied_file_is_refused_beside_a_daemon_that_has_had_no_message_yet() {
+    let shell = Shell::new(ServerKind::New).await;
+    init(&shell, TO_TABLE).await;
+    let service = Service::start(&shell, "--dlq-init");
+    eventually("the daemon pulls", async || {
+        service.ready().await;
+        let info = shell.client.consumer_info("ORDERS", "d").await;
+        ensure(info["num_waiting"] != 0, info.to_string())
+    })
+    .await;
+    fs::copy(shell.path(FILE), shell.path("copy.toml")).unwrap();
+    edit(&shell, "copy.toml", "a.db", "b.db");
+    refused(&shell, "jetsink run -c copy.toml", "destination_changed").await;
+    service.stop().await;
+}
+
+#[tokio::test]
+async fn a_named_durable_may_go_on_in_an_empty_table_unless_that_has_a_key() {
+    let keyed = "--column id:integer=payload.id --key id";
+    concurrently(["", keyed].map(async |key| {
+        let shell = pipeline(&format!("{TO_TABLE} {key}")).await;
+        set(&shell, "sink.sqlite.table", "'renamed'");
+        if key == keyed {
+            refused(&shell, RUN, "destination_changed").await;
+            execute(&shell, "ALTER TABLE orders RENAME TO renamed");
+        }
+        goes_on(&shell, RUN).await;
+        let rows: Vec<i64> = select(&shell, "a.db", "SELECT count(*) FROM renamed");
+        assert_eq!(rows, [1 + i64::from(key == keyed)]);
+    }))
+    .await;
 }
 
 #[tokio::test]

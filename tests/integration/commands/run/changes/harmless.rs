@@ -58,6 +58,16 @@ async fn a_dropped_cast_goes_on() {
 }
 
 #[tokio::test]
+async fn a_dropped_change_of_unit_goes_on() {
+    let cents = r#"--set 'transform.rules=[{set.id="payload.id * 100"}]'"#;
+    let shell = pipeline(&format!("{TO_TABLE} {cents}")).await;
+    unset(&shell, "transform");
+    assert_quiet(&goes_on(&shell, RUN).await);
+    let sql = "SELECT payload ->> 'id' FROM orders ORDER BY stream_sequence";
+    assert_eq!(select::<i64>(&shell, "a.db", sql), [100, 2]);
+}
+
+#[tokio::test]
 async fn server_2_9_keeps_no_record_so_each_start_goes_on() {
     let shell = shell_with_orders(ServerKind::Old).await;
     let run = format!("{RUN} {TO_TABLE}");

@@ -8,11 +8,13 @@ use super::support::{
     unset,
 };
 use crate::support::shell::Shell;
-use crate::support::{ServerKind, Settings};
+use crate::support::{Endpoint, ServerKind, Settings};
 
 const MASKS: &str = "transform.rules = [{ mask = ['payload.email'] }]";
 const SHADOWED: &str =
     "transform.rules = [{ subject = 'orders.eu', set.x = '1' }, { mask = ['payload.email'] }]";
+const MOVED: &str =
+    "transform.rules = [{ payload = '{\"to\": payload.email}', mask = ['payload.email'] }]";
 const SELECTS: &str = "transform.rules = [{ only = ['payload.id'] }]";
 const ENCRYPTS: &str =
     "encryption.rules = [{ recipients = [{ key_id = 'a', public_key_file = 'a.pub' }] }]";
@@ -75,7 +77,12 @@ async fn try_loss(name: &str, strong: &str, weak: &str) {
 
 #[tokio::test]
 async fn a_lost_mask_is_refused_until_it_is_restored_or_accepted() {
-    let cases = [(MASKS, ""), (MASKS, SHADOWED), (SELECTS, "")];
+    let cases = [
+        (MASKS, ""),
+        (MASKS, SHADOWED),
+        (MASKS, MOVED),
+        (SELECTS, ""),
+    ];
     concurrently(cases.map(|(strong, weak)| try_loss("mask_lost", strong, weak))).await;
 }
 
@@ -190,4 +197,29 @@ async fn two_pipelines_to_standard_output_need_not_share_their_masks() {
     assert!(!masked.text().contains(EMAIL));
     let plain = succeeds(&shell, &format!("{run} --durable b")).await;
     assert!(plain.text().contains(EMAIL));
+}
+
+#[tokio::test]
+async fn dead_letters_keep_leaving_out_their_payloads() {
+    let without = "--set dead_letter.include_payload=false";
+    let shell = pipeline(&format!("{TO_TABLE} {MASK} {without}")).await;
+    unset(&shell, "dead_letter.include_payload");
+    refused(&shell, RUN, "setting_lost").await;
+    unset(&shell, "dead_letter");
+    goes_on(&shell, "jetsink run --until-end").await;
+}
+
+#[tokio::test]
+async fn another_spelling_of_a_destination_needs_its_masks_too() {
+    let shell = shell_with_orders(ServerKind::New).await;
+    init(&shell, &format!("{TO_TABLE} {MASK}")).await;
+    set(&shell, "sink.sqlite.path", "'a.db'");
+    succeeds(&shell, RUN).await;
+    let plain = format!("{RUN} --stream ORDERS --to sqlite:a.db");
+    refused(&shell, &plain, "mask_lost").await;
+
+    let endpoint = Endpoint::start();
+    let hook = format!("{RUN} --stream ORDERS --to {}", endpoint.url());
+    succeeds(&shell, &format!("{hook} {MASK} --durable hook")).await;
+    refused(&shell, &hook.replace("127.0.0.1", "localhost"), "mask_lost").await;
 }
