@@ -19,15 +19,6 @@ pub(crate) trait SqlSink: Send + Sync + fmt::Debug {
     fn connections(&self) -> SinkConnections;
 
     /// The setting `table`, or with `sql` the name of the ledger.
-    #[cfg_attr(
-        not(any(
-            feature = "clickhouse",
-            feature = "mysql",
-            feature = "postgres",
-            feature = "sqlite"
-        )),
-        expect(dead_code, reason = "only the address of a database has a table")
-    )]
     fn table_name(&self) -> String;
 
     /// Opens the sink, and keeps the cause of a failure.

@@ -2,7 +2,7 @@
 
 use super::destination::{differ, other_directory};
 use super::harm::{Harm, HarmKind};
-use super::record::{LETTERS_WITHOUT_PAYLOAD, PipelineRecord};
+use super::record::PipelineRecord;
 use crate::base::subject::SubjectPattern;
 use crate::base::text::{on_one_line, shell_word};
 use crate::config::Settings;
@@ -120,11 +120,14 @@ fn dropped_settings(
         .map(Vec::as_slice)
         == Some(&[SubjectPattern::everything()]);
     kept.extend(selects_everywhere.then(|| "body".to_owned()));
-    let has_no_letters = settings.dead_letter.is_none();
-    kept.extend(has_no_letters.then(|| LETTERS_WITHOUT_PAYLOAD.to_owned()));
-    let recorded = recorded.sink_settings.iter();
-    let dropped = recorded.filter(|setting| !kept.contains(&compact(setting)));
-    dropped.cloned().collect()
+    let earlier = recorded.sink_settings.iter();
+    let dropped = earlier.filter(|setting| !kept.contains(&compact(setting)));
+    let mut dropped = Vec::from_iter(dropped.cloned());
+    let letters_have_payload = settings.dead_letter.is_some() && !current.letters_without_payload;
+    if recorded.letters_without_payload && letters_have_payload {
+        dropped.push("dead_letter.include_payload = false".to_owned());
+    }
+    dropped
 }
 
 /// What a section of the file drops of the rules in a file that it extends.

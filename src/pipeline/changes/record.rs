@@ -16,7 +16,6 @@ use crate::stages::protection::Protection;
 /// A longer record has digests in place of names, since every `CONSUMER.INFO` carries it.
 const MAX_BYTES_WITH_NAMES: usize = 2048;
 const SOURCE_DIGEST_BYTES: usize = 3;
-pub(super) const LETTERS_WITHOUT_PAYLOAD: &str = "dead_letter.include_payload=false";
 
 /// What a changed set-up could lose.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,9 +40,11 @@ pub(crate) struct PipelineRecord {
     /// Whether a late message replaces a newer value, as a PUT does.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) last_write_wins: bool,
-    /// The settings that decide what a message does at the sink, such as `delete_when`, or in a dead letter.
+    /// The settings of the sink that decide what a message does there, such as `delete_when`.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) sink_settings: BTreeSet<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) letters_without_payload: bool,
     /// The names in a command's `pass_environment` that were set.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) variables: BTreeSet<String>,
@@ -68,6 +69,7 @@ impl PipelineRecord {
     pub(crate) fn of(settings: &Settings) -> Self {
         let (sink, location) = (&settings.sink, &settings.location);
         let transform = &settings.gate.transform;
+        let letters = settings.dead_letter.as_ref();
         let outline = sink.chosen().table_outline().unwrap_or_default();
         let columns = outline.values.iter();
         let filter = || short_digest(&transform.filter_hash(), SOURCE_DIGEST_BYTES);
@@ -81,7 +83,8 @@ impl PipelineRecord {
             follows_source: outline.follows_source,
             late_messages: outline.late_message_risk(),
             last_write_wins: sink.chosen().last_write_wins().is_some(),
-            sink_settings: BTreeSet::from_iter(decisive_settings(settings)),
+            sink_settings: BTreeSet::from_iter(sink.decisive_settings()),
+            letters_without_payload: letters.is_some_and(|letters| !letters.record.include_payload),
             target: DestinationRecord::of(settings),
             flags: location.flags.is_some(),
             file: location.file().map(|file| file.display().to_string()),
@@ -164,15 +167,6 @@ impl PipelineRecord {
         let lacking = columns.filter(|(name, source)| is_lacking(name, source));
         lacking.map(|(name, _)| name.clone()).collect()
     }
-}
-
-fn decisive_settings(settings: &Settings) -> Vec<String> {
-    let mut decisive = settings.sink.decisive_settings();
-    let letters = settings.dead_letter.as_ref();
-    if letters.is_some_and(|letters| !letters.record.include_payload) {
-        decisive.push(LETTERS_WITHOUT_PAYLOAD.to_owned());
-    }
-    decisive
 }
 
 /// The spaces of an expression do not count.

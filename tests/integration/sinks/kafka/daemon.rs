@@ -5,6 +5,7 @@ use rdkafka::Message as _;
 use super::{Parts, in_parallel, sorted, to_topic, with_sink};
 use crate::encryption::{CANARY, Keys, assert_hidden, body};
 use crate::servers::{Isolation, KafkaClient};
+use crate::support::shell::assert_ended;
 use crate::support::{Daemon, Jetsink, RigPlan};
 
 pub(super) async fn run(client: KafkaClient, parts: &Parts) {
@@ -133,6 +134,5 @@ async fn one_line_names_the_topic(client: KafkaClient) {
     assert_eq!(client.sequences("line.a", Isolation::Uncommitted), [1]);
 
     let forgotten = Jetsink::line("run --stream SRC --until-end").args(flags);
-    let log = forgotten.run().await.assert_success().err;
-    assert!(log.contains("no longer set: key"), "{log}");
+    assert_ended(&forgotten.run().await, 78, "no longer set: key");
 }
