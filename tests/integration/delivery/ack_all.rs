@@ -288,11 +288,15 @@ async fn a_running_daemon_pulls_nothing_while_its_stream_removes_single_messages
         .await;
     daemon.not_ready_because("removes single messages").await;
     rig.client.publish_many("src.a", small(5)).await;
-    let info = rig.client.consumer_info("SRC", "w").await;
-    assert!(
-        info["num_pending"] == 5 && info["num_waiting"] == 0,
-        "{info}"
-    );
+    // The server counts a consumer's pending messages after it has confirmed them.
+    eventually("the messages wait without a pull", async || {
+        let info = rig.client.consumer_info("SRC", "w").await;
+        ensure(
+            info["num_pending"] == 5 && info["num_waiting"] == 0,
+            info.to_string(),
+        )
+    })
+    .await;
     rig.client.update_stream(&RigPlan::default().source).await;
     rig.sink_holds(&[1, 2, 3, 4, 5]).await;
     daemon.stop().await;
