@@ -76,14 +76,27 @@ impl Node {
         if let Self::Coalesce { candidates, .. } = self {
             return candidates.iter().all(Self::only_converts);
         }
-        // A change of unit keeps the value. An integer division or a remainder can hide it.
+        // A change of unit keeps the value. A zero factor, an integer division or a remainder hides it.
         if let Self::Binary(Operator::Arithmetic(operation), operands) = self
-            && let [value, Self::Literal(_)] = &**operands
+            && let [value, Self::Literal(constant)] = &**operands
+            && is_nonzero_number(constant)
         {
             return !matches!(operation, Arithmetic::Divide | Arithmetic::Remainder)
                 && value.only_converts();
         }
         matches!(self, Self::Variable { .. })
+    }
+}
+
+fn is_nonzero_number(literal: &LiteralValue) -> bool {
+    match literal {
+        LiteralValue::Int(number) => *number.inner() != 0,
+        LiteralValue::UInt(number) => *number.inner() != 0,
+        LiteralValue::Double(number) => number.inner().is_normal(),
+        LiteralValue::Boolean(_)
+        | LiteralValue::Bytes(_)
+        | LiteralValue::Null
+        | LiteralValue::String(_) => false,
     }
 }
 

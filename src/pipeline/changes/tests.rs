@@ -156,6 +156,17 @@ fn a_value_is_lost_only_if_a_reachable_message_can_show_it() {
         (shortened, "", "the original payload.a on a.>"),
         (shortened, mask, ""),
         ("{ set.a = 'int(payload.a)' }", "", ""),
+        ("{ set.a = 'payload.a * 100' }", "", ""),
+        (
+            "{ set.a = 'payload.a * 0' }",
+            "",
+            "the original payload.a on a.>",
+        ),
+        (
+            "{ set.a = 'payload.a / 10 * 10' }",
+            "",
+            "the original payload.a on a.>",
+        ),
         ("{ set.a = 'coalesce(double(payload.a), 0.0)' }", "", ""),
         (
             "{ set.a = 'payload.a.trim()', hash = ['payload.a'] }",
