@@ -1,9 +1,9 @@
 //! The texts for a database with a ledger that has gone back in time, and for its repair.
 
-/// Follows "a redrive", "a repair" or "a restore", for a sink whose `sql` can update or delete rows.
+/// Follows "a repair" or "a restore", for a sink whose `sql` can overwrite or delete rows.
 pub(crate) const ROWS_SET_BACK: &str = "applies messages out of order, so the statements in sql can set rows back to \
     older values. If a NULL parameter changes nothing, the setting merge_key protects the values that are written from \
-    then on; a counter must not get it (docs/guides/own-tables.md#late-messages)";
+    then on (docs/guides/own-tables.md#late-messages)";
 
 /// A redrive commits an old message late, so a backup can lack it although it has newer messages.
 const EARLIER_LOSSES: &str =

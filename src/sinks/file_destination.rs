@@ -73,6 +73,15 @@ impl SinkTable {
         }
     }
 
+    /// The file of a SQLite sink, if it does not exist.
+    pub(crate) fn missing_database(&self) -> Option<&Path> {
+        #[cfg(feature = "sqlite")]
+        if self.is(SinkType::sqlite) {
+            return self.local_path().filter(|file| !file.exists());
+        }
+        None
+    }
+
     pub(crate) fn is_bucket(&self) -> bool {
         self.bucket_address().is_some()
     }

@@ -29,7 +29,12 @@ pub(crate) async fn finds_and_repairs(settings: &Settings, missing: &[&str]) -> 
     let report = audit(settings, &[]).await;
     assert_eq!(report["missing"], json!(missing), "{report}");
     assert_eq!(report["clean"], false);
-    let repair = audit(settings, &["--repair", &missing.join(","), "--yes"]).await;
+    let sequences = missing.join(",");
+    let mut flags = vec!["--repair", &sequences, "--yes"];
+    if report["before_ledger"] != json!([]) {
+        flags.push("--include-uncertain");
+    }
+    let repair = audit(settings, &flags).await;
     assert_eq!(repair["repaired"], report["counts"]["missing"], "{repair}");
     assert_eq!(repair["clean"], true, "{repair}");
     let after = audit(settings, &[]).await;

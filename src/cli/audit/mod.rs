@@ -78,6 +78,10 @@ pub(super) struct Arguments {
         conflicts_with_all = ["sequence", "since"]
     )]
     repair: Vec<RangeInclusive<u64>>,
+    /// Also repair messages that are older than all entries of the ledger. Those that were applied
+    /// before the ledger began are then applied again
+    #[arg(long, requires = "repair")]
+    include_uncertain: bool,
     /// Instead of auditing, read the stream again and set these columns where they are NULL, in the
     /// row of each message. Inserts no row, and asks first
     #[arg(
@@ -233,7 +237,9 @@ async fn audit(
         if arguments.repair.is_empty() {
             return Ok(auditor.run(request).await?);
         }
-        let plan = auditor.plan_repair(&arguments.repair).await?;
+        let plan = auditor
+            .plan_repair(&arguments.repair, arguments.include_uncertain)
+            .await?;
         if plan.writable() > 0 {
             columns::compare(&settings, arguments.flags.stream().is_some()).await?;
             Box::pin(check_writer(&connection, &settings)).await?;

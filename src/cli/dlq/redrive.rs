@@ -23,9 +23,9 @@ use crate::operations::arguments::parse_publish_subject;
 use crate::operations::dead_letters::KeepReason;
 use crate::operations::dead_letters::letter::Letter;
 use crate::operations::dead_letters::redrive::{
-    DEFAULT_MAX_REDRIVES, FailedLetters, Locking, PayloadEdit, PublishOptions, RedriveCounts,
-    RedriveDestination, RedrivePlan, RedriveReport, RedriveRequest, RedriveRoute, RemainingLetters,
-    Safety, VerdictCounts,
+    DEFAULT_MAX_REDRIVES, DirectRedrive, FailedLetters, Locking, PayloadEdit, PublishOptions,
+    RedriveCounts, RedriveDestination, RedrivePlan, RedriveReport, RedriveRequest, RedriveRoute,
+    RemainingLetters, Safety, VerdictCounts,
 };
 use crate::operations::dead_letters::selection::ChosenLetters;
 use crate::operations::dead_letters::session::DlqSession;
@@ -48,9 +48,12 @@ pub(in crate::cli) struct Arguments {
     #[arg(long, value_name = "NAME")]
     to_stream: Option<String>,
     /// Also send dead letters that might overwrite a newer value; those that are known to be
-    /// outdated are still kept. Statements in sql get every dead letter, even without this flag
+    /// outdated are still kept
     #[arg(long)]
     include_uncertain: bool,
+    /// Also send dead letters whose message another durable then gets a second time
+    #[arg(long, conflicts_with = "through_pipeline")]
+    allow_repeats: bool,
     /// Do not wait for the consumers, even if the limits of the stream then remove unread messages
     #[arg(long)]
     no_pacing: bool,
@@ -61,7 +64,7 @@ pub(in crate::cli) struct Arguments {
     #[arg(long, value_name = "N", default_value_t = DEFAULT_MAX_REDRIVES)]
     max_redrives: u64,
     /// Keep the original's Nats-Msg-Id, which is needed if a signature covers the id. A stream
-    /// drops the message if the id is still in its duplicate window
+    /// drops the message if the id is still in its duplicate window. Includes --allow-repeats
     #[arg(long)]
     keep_message_id: bool,
     /// Give each copy a new Idempotency-Key, for an API that repeats its first error. That API may
@@ -121,6 +124,7 @@ impl Arguments {
                 to_stream: self.to_stream.clone(),
                 is_paced: !(self.no_pacing || self.overwrite),
                 max_redrives: self.max_redrives,
+                allow_repeats: self.allow_repeats,
                 keep_message_id: self.keep_message_id,
                 without_headers: self.without_headers,
                 has_new_key: self.new_key,
@@ -262,6 +266,9 @@ async fn run_plan(
         session.reporter.say(NEW_KEY_HINT);
     }
     advise_continuing(arguments, &mut session, &failures).await;
+    if let Some(direct) = outcome.advised_direct {
+        advise_direct(arguments, &mut session, direct).await;
+    }
     close(session).await;
     ended?;
     if arguments.dry_run {
@@ -299,6 +306,21 @@ async fn advise_continuing(
     {
         session.reporter.say(&resume::advice_for_named(sequences));
     }
+}
+
+/// Prints the command that writes the kept letters into their sinks.
+async fn advise_direct(arguments: &Arguments, session: &mut DlqSession, direct: DirectRedrive) {
+    let Ok(chosen) = arguments.change.chosen.chosen() else {
+        return;
+    };
+    let remaining = match &chosen {
+        ChosenLetters::Sequences(_) => RemainingLetters::find(&chosen, session).await,
+        ChosenLetters::Selected(_) | ChosenLetters::Previewed(_) => None,
+    };
+    let named = remaining.as_ref().and_then(RemainingLetters::all);
+    session
+        .reporter
+        .say(&resume::advice_for_direct(named, direct));
 }
 
 fn dry_run_summary(outcome: &RedriveCounts, how: &str, has_pipelines: bool) -> String {

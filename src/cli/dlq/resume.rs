@@ -1,11 +1,40 @@
-//! Builds the commands that continue a redrive which failures have ended.
+//! Builds the commands that continue a redrive which has left letters.
 
 use crate::cli::flags::CommandLine;
-use crate::operations::dead_letters::redrive::{FailedLetters, ResumePoint};
+use crate::operations::dead_letters::redrive::{DirectRedrive, FailedLetters, ResumePoint};
 use crate::operations::dead_letters::selection::LetterSelection;
 use crate::operations::dead_letters::session::DlqSession;
 
 const AFTER_OUTAGE: &str = "when the destination takes messages again";
+/// The flags that `--through-pipeline` does not take.
+const PUBLISH_FLAGS: [&str; 7] = [
+    "to",
+    "to-stream",
+    "allow-repeats",
+    "keep-message-id",
+    "without-headers",
+    "max-redrives",
+    "wait",
+];
+
+/// Returns the advice for letters whose copies would do harm. `named` has the letters that are left
+/// of those that the operator has named.
+pub(super) fn advice_for_direct(named: Option<&[u64]>, direct: DirectRedrive) -> String {
+    let mut command = CommandLine::of_process();
+    if let Some(named) = named {
+        command.set_positional(named);
+    }
+    for flag in PUBLISH_FLAGS {
+        command.remove(flag);
+    }
+    command.add("through-pipeline", None);
+    command.advice(match direct {
+        DirectRedrive::BesideDaemon => "to write the kept messages only into their own sinks",
+        DirectRedrive::AfterStop => {
+            "to write the kept messages only into their own sinks after you have stopped their pipelines"
+        }
+    })
+}
 
 /// Returns the advice for a redrive of named letters, of which an outage has left these. The same
 /// command would fail at the first letter that is gone.

@@ -229,7 +229,7 @@ const DEAD_LETTERS: &[Row] = &[
     (
         TellsMore,
         "{api}.CONSUMER.LIST.{stream}",
-        "for redrive, to check that an interest stream has a consumer",
+        "for redrive, to see which durables get its copies",
     ),
     (
         TellsMore,
@@ -241,12 +241,12 @@ const DEAD_LETTERS: &[Row] = &[
     (
         TellsMore,
         "{api}.CONSUMER.INFO.{durable}",
-        "for redrive --wait, to see which messages are settled",
+        "for redrive, to check that the durable gets its copies and has settled them",
     ),
-    (TellsMore, "{api}.CONSUMER.INFO.{dead}.{lock}", LOCK),
-    (TellsMore, "{api}.CONSUMER.CREATE.{dead}.{lock}", LOCK),
-    (TellsMore, "{api}.CONSUMER.MSG.NEXT.{dead}.{lock}", LOCK),
-    (TellsMore, "{api}.CONSUMER.DELETE.{dead}.{lock}", LOCK),
+    (Required, "{api}.CONSUMER.INFO.{dead}.{lock}", LOCK),
+    (Required, "{api}.CONSUMER.CREATE.{dead}.{lock}", LOCK),
+    (Required, "{api}.CONSUMER.MSG.NEXT.{dead}.{lock}", LOCK),
+    (Required, "{api}.CONSUMER.DELETE.{dead}.{lock}", LOCK),
     (TellsMore, "{api}.STREAM.INFO.JETSINK_DISCARDS", DISCARDS),
     (TellsMore, "{api}.STREAM.CREATE.JETSINK_DISCARDS", DISCARDS),
     (TellsMore, "$JETSINK.DISCARDS", DISCARDS),

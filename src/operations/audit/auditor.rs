@@ -98,7 +98,7 @@ impl<'a> Auditor<'a> {
     }
 
     /// Returns the missing messages below the lowest entry of a ledger, or all for an empty ledger.
-    async fn missing_before_ledger(
+    pub(super) async fn missing_before_ledger(
         &mut self,
         tally: &AuditTally,
     ) -> Result<RoaringTreemap, AuditError> {

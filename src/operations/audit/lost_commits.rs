@@ -151,7 +151,7 @@ async fn lacks_entries(
     auditor: &mut Auditor<'_>,
     ranges: &[RangeInclusive<u64>],
 ) -> Result<bool, AuditError> {
-    let plan = Box::pin(auditor.plan_repair(ranges)).await?;
+    let plan = Box::pin(auditor.plan_repair(ranges, true)).await?;
     if let Some(warning) = plan.tally.warnings.texts().next() {
         return Err(ReadBackError::Unavailable(warning.to_owned()).into());
     }

@@ -45,6 +45,7 @@ pub(crate) use self::fill::{FillPlan, FillReport};
 pub(crate) use self::lost_commits::find_lost_commits;
 pub(crate) use self::repair::RepairPlan;
 pub(crate) use self::report::AuditReport;
+pub(crate) use self::snapshot::DurableStart;
 pub(crate) use self::tally::{AuditOutcome, UncheckedCause};
 use crate::base::clock::Timestamp;
 use crate::base::text::counted;

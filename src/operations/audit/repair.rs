@@ -27,6 +27,9 @@ use crate::runner::{Added, Replay};
 use crate::sinks::ReadBackError;
 use crate::stages::Gate;
 
+const BEFORE_LEDGER: &str = "it is older than all entries of the ledger, so it may have been applied before \
+    the ledger began; if your tables lack it, pass --include-uncertain";
+
 /// What a repair would write. Nothing is written before [`Auditor::repair`] gets the plan.
 #[derive(Debug)]
 pub(crate) struct RepairPlan {
@@ -36,7 +39,7 @@ pub(crate) struct RepairPlan {
     pub(crate) tally: AuditTally,
     /// The missing messages that the pipeline would accept, by the index of their durable.
     writable: BTreeMap<u16, RoaringTreemap>,
-    /// The number of missing messages that the pipeline would not accept.
+    /// The number of missing messages that the repair leaves out.
     pub(crate) unwritable: u64,
     /// The messages to show to the operator: up to [`LISTED_MESSAGES`](Self::LISTED_MESSAGES)
     /// writable messages, and as many unwritable ones.
@@ -58,15 +61,17 @@ pub(crate) struct PlannedMessage {
     pub(crate) sequence: u64,
     pub(crate) stored_at: Timestamp,
     pub(crate) subject: String,
-    /// Why today's pipeline would not store the message.
+    /// Why the repair leaves the message out.
     pub(crate) obstacle: Option<String>,
 }
 
 impl Auditor<'_> {
-    /// Audits the named messages, and previews those that are missing.
+    /// Audits the named messages, and previews those that are missing. Those below the lowest entry
+    /// of a ledger count as writable only with `includes_uncertain`.
     pub(crate) async fn plan_repair(
         &mut self,
         ranges: &[RangeInclusive<u64>],
+        includes_uncertain: bool,
     ) -> Result<RepairPlan, AuditError> {
         let mut named = RoaringTreemap::new();
         for range in ranges {
@@ -81,24 +86,35 @@ impl Auditor<'_> {
             listed: Vec::new(),
         };
         if !plan.tally.missing.is_empty() {
-            self.preview(&mut plan).await?;
+            let uncertain = if includes_uncertain {
+                RoaringTreemap::new()
+            } else {
+                self.missing_before_ledger(&plan.tally).await?
+            };
+            self.preview(&mut plan, &uncertain).await?;
         }
         Ok(plan)
     }
 
     /// Sorts the missing messages into writable and unwritable, by a dry run of the pipeline.
-    async fn preview(&self, plan: &mut RepairPlan) -> Result<(), AuditError> {
+    async fn preview(
+        &self,
+        plan: &mut RepairPlan,
+        uncertain: &RoaringTreemap,
+    ) -> Result<(), AuditError> {
         let previewer = Previewer::open(self.settings, PreviewStages::All, PreviewKeys::All)?;
         let mut messages = self.stream.read("preview", &plan.tally.missing);
         while let Some(message) = messages.next().await? {
             let durable = self.snapshot.durable_of(&message.subject);
             let durable = durable.map_or(0, |durable| durable.index);
             let envelope = self.predictor.envelope(message);
+            let is_uncertain = uncertain.contains(envelope.stream_sequence);
             let planned = PlannedMessage {
                 sequence: envelope.stream_sequence,
                 stored_at: envelope.stored_at,
                 subject: envelope.subject.clone(),
-                obstacle: obstacle(&previewer, envelope),
+                obstacle: obstacle(&previewer, envelope)
+                    .or_else(|| is_uncertain.then(|| BEFORE_LEDGER.to_owned())),
             };
             let count_of_kind = if planned.obstacle.is_some() {
                 plan.unwritable += 1;

@@ -43,7 +43,7 @@ pub(super) struct AuditedDurable {
 
 /// Where the durable began.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum DurableStart {
+pub(crate) enum DurableStart {
     Sequence(u64),
     Time(Timestamp),
     /// At the end of the stream when the durable was created. The server does not say which
@@ -214,6 +214,16 @@ impl DurableStart {
             ("by_start_time", Some(time)) => Self::Time(Timestamp(nanoseconds(time))),
             _ => Self::Creation(Timestamp(nanoseconds(&durable.created))),
         }
+    }
+
+    /// Whether the durable has certainly not delivered the message, and never will.
+    pub(crate) fn is_after(durable: &ConsumerInfo, message: Identity) -> bool {
+        let has_skipped =
+            durable.delivered.consumer_seq == 0 && durable.delivered.stream_seq >= message.sequence;
+        // These policies begin with messages from before the durable's creation.
+        let looks_back = durable.config.deliver_policy.starts_with("last");
+        has_skipped
+            || (!looks_back && Self::of(durable).position_of(message) == StartRelation::Before)
     }
 
     fn position_of(self, message: Identity) -> StartRelation {

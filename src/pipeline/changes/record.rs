@@ -82,7 +82,8 @@ impl PipelineRecord {
                 .collect(),
             follows_source: outline.follows_source,
             late_messages: outline.late_message_risk(),
-            last_write_wins: sink.chosen().last_write_wins().is_some(),
+            last_write_wins: sink.chosen().last_write_wins().is_some()
+                || (sink.chosen().has_unknown_targets() && !outline.can_set_rows_back),
             sink_settings: BTreeSet::from_iter(sink.decisive_settings()),
             letters_without_payload: letters.is_some_and(|letters| !letters.record.include_payload),
             target: DestinationRecord::of(settings),
@@ -110,6 +111,11 @@ impl PipelineRecord {
     /// `None` if the consumer has no record that this release can read.
     pub(crate) fn read(consumer: &ConsumerInfo) -> Option<Self> {
         serde_json::from_str(consumer.config.metadata.get(RECORD_KEY)?).ok()
+    }
+
+    /// Whether an old message can replace a newer value in the destination.
+    pub(crate) fn can_be_set_back(&self) -> bool {
+        self.last_write_wins || self.late_messages == Some(LateMessageRisk::SetsRowsBack)
     }
 
     pub(super) fn encode(&self) -> String {

@@ -390,6 +390,12 @@ impl SinkSettings for HttpSettings {
         }))
     }
 
+    fn has_unknown_targets(&self) -> bool {
+        self.method != Method::Post
+            && self.batch == Batching::None
+            && matches!(self.url_template(), Ok(UrlTemplate::Fixed(_)))
+    }
+
     fn max_requests_in_flight(&self) -> Option<usize> {
         Some(self.concurrency)
     }

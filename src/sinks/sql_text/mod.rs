@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `grammar` | splits SQL into tokens; the other files use only these |
 //! | `defaults` | finds the columns and the functions in the default of a column |
+//! | `late_messages` | tells whether a statement depends on the order of the messages |
 //! | `statement` | tells what is certain about a statement that a user can have edited |
 
 #![cfg_attr(
@@ -14,6 +15,7 @@
 
 mod defaults;
 mod grammar;
+mod late_messages;
 mod statement;
 
 pub(crate) use self::defaults::{calls_function, with_column_values};

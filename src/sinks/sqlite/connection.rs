@@ -14,6 +14,7 @@ use super::error::{cannot_use, fault_of, is_code, is_conflict};
 use super::insert::{Insert, execute, sql_literal};
 use super::types::{flexible_type, strict_type};
 use crate::disposition::Fault;
+use crate::sinks::kit::disk::with_archive_mode;
 use crate::sinks::kit::table::ledger::ConnectionPurpose;
 use crate::sinks::kit::table::{
     BatchRows, IntegerRows, Literals, NormalForm, RowVersion, StoredMessage, TableColumn,
@@ -285,10 +286,12 @@ pub(super) fn connect(
     settings: &SqliteSettings,
     flags: OpenFlags,
 ) -> rusqlite::Result<rusqlite::Connection> {
-    let connection = rusqlite::Connection::open_with_flags(
-        &settings.path,
-        flags | OpenFlags::SQLITE_OPEN_NO_MUTEX,
-    )?;
+    let open = || {
+        let flags = flags | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+        rusqlite::Connection::open_with_flags(&settings.path, flags)
+    };
+    // SQLite gives the write-ahead log the mode of the file.
+    let connection = with_archive_mode(&settings.path, open)?;
     connection.busy_timeout(BUSY_TIMEOUT)?;
     if flags.contains(OpenFlags::SQLITE_OPEN_READ_WRITE) {
         enable_wal(&connection)?;

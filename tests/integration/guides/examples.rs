@@ -314,7 +314,7 @@ async fn sqlite() {
 }
 
 #[tokio::test]
-async fn the_umask_decides_the_mode_of_a_sqlite_file() {
+async fn a_new_sqlite_file_is_private_and_an_existing_one_keeps_its_mode() {
     let example = Example::new("databases#SQLite").await;
     let mode = |name| {
         fs::metadata(example.shell.path(name))
@@ -323,13 +323,11 @@ async fn the_umask_decides_the_mode_of_a_sqlite_file() {
             .mode()
             & 0o777
     };
-    let [usual, with_umask, ..] = blocks(&example.text, "sh")[..] else {
-        panic!("the recipe is missing");
-    };
-    let usual = usual.replace("orders.db", "usual.db");
-    example.run(&format!("umask 022\n{usual}")).await;
-    example.run(with_umask).await;
-    assert_eq!([mode("usual.db"), mode("orders.db")], [0o644, 0o640]);
+    let run = blocks(&example.text, "sh")[0];
+    example.run(&format!("umask 022\n{run}")).await;
+    assert_eq!(mode("orders.db"), 0o640);
+    example.run(&format!("chmod 644 orders.db\n{run}")).await;
+    assert_eq!(mode("orders.db"), 0o644);
 }
 
 #[tokio::test]

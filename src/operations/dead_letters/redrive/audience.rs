@@ -1,35 +1,29 @@
-//! Tells the operator which other consumers get the messages of a redrive, and which of them would
-//! store a message a second time.
+//! Finds the other durables that would get a message a second time.
 //!
 //! A redrive publishes a *copy* of a rejected message, its *original*. Every consumer with a
-//! matching filter gets that copy. For a consumer that had accepted the original, the copy is a
-//! *repeat*.
+//! matching filter gets that copy. For a durable that gets the original too, and has no dead letter
+//! of it, the copy is a *repeat*.
 
 use std::collections::BTreeMap;
 
 use roaring::RoaringTreemap;
 
-use super::message::PublishOptions;
-use super::recipients::is_from_watcher;
+use super::destinations::CopyRoute;
+use super::letter_index::{LetterIndex, identity};
 use crate::base::clock::Timestamp;
 use crate::base::text::{counted, on_one_line};
 use crate::dead_letter::Summary;
 use crate::jetstream::api::{ConsumerInfo, nanoseconds};
 use crate::jetstream::preflight::FetchResult;
 use crate::nats::FactsReader;
-use crate::operations::dead_letters::pipelines::KnownPipeline;
+use crate::operations::audit::DurableStart;
+use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::session::DlqSession;
 
 /// The most streams whose consumers are listed.
-const MAX_STREAMS: usize = 64;
-/// The most consumers that one warning names.
-const MAX_NAMED_CONSUMERS: usize = 10;
-const RECOMMENDATION: &str = "--through-pipeline is recommended: it writes each message only into the sink of the pipeline that rejected it";
-
-const KEEP_ID_HINT: &str = "if those consumers recognize a repeat by its Nats-Msg-Id, use \
-    --keep-message-id once the stream's duplicate window has passed";
-
-const NEEDS_FILE: &str = ". It needs -c FILE; for a pipeline of jetsink run --to, the same line with init in place of run writes that file";
+const MAX_STREAMS: usize = 4096;
+/// The most durables of a stream that a warning names.
+const MAX_NAMED_DURABLES: usize = 10;
 
 /// The consumers of the streams that a redrive publishes to.
 #[derive(Debug)]
@@ -37,10 +31,8 @@ pub(super) struct Audience {
     reader: FactsReader,
     /// By stream; `None` if its consumers cannot be listed.
     streams: BTreeMap<String, Option<Vec<ReceivingConsumer>>>,
-    /// Whether `--through-pipeline` was recommended already, or should not be recommended.
-    has_recommended: bool,
-    /// Whether the operator has chosen `--keep-message-id`, or was told of it.
-    knows_of_kept_ids: bool,
+    /// Read when a copy first reaches another durable.
+    letters: Option<LetterIndex>,
     has_warned_of_repeats: bool,
 }
 
@@ -48,123 +40,97 @@ pub(super) struct Audience {
 #[derive(Debug)]
 struct ReceivingConsumer {
     info: ConsumerInfo,
-    /// Whether a warning has named this consumer.
-    is_named: bool,
-    /// The originals whose copies the consumer gets.
-    copied: RoaringTreemap,
-    /// The originals for which the redrive has a dead letter of this consumer.
-    rejected: RoaringTreemap,
+    /// The originals whose copies are repeats for the consumer.
+    repeated: RoaringTreemap,
+    /// The originals that the consumer has rejected too, so that their copies are its retries.
+    retried: RoaringTreemap,
+}
+
+/// A durable for which a copy is a repeat.
+#[derive(Debug)]
+pub(super) struct Repeat {
+    pub(super) stream: String,
+    pub(super) durable: String,
 }
 
 impl Audience {
-    pub(super) fn new(session: &DlqSession, options: &PublishOptions) -> Self {
+    pub(super) fn new(session: &DlqSession) -> Self {
         Self {
             reader: FactsReader::new(&session.connection, session.request_timeout),
             streams: BTreeMap::new(),
-            // `--through-pipeline` cannot change a key.
-            has_recommended: options.has_new_key,
-            knows_of_kept_ids: options.keep_message_id,
+            letters: None,
             has_warned_of_repeats: false,
         }
     }
 
-    /// Records that the copy for a dead letter goes to this stream and subject. Warns, once for
-    /// each, about the consumers that get the copy, other than the letter's own durable.
-    pub(super) async fn add(
+    /// Forgets what was read for the operator's question, since the answer can take any time.
+    pub(super) fn forget(&mut self) {
+        self.streams.clear();
+        self.letters = None;
+    }
+
+    /// Returns the consumers of a stream, or none if they cannot be listed.
+    pub(super) async fn consumers(
         &mut self,
         session: &DlqSession,
-        letter: &Summary,
         stream: &str,
-        subject: &str,
-    ) {
-        // Do not recommend `--through-pipeline` for a watcher, which is a pipeline without a sink.
-        self.has_recommended |= is_from_watcher(session, letter);
-        // Nor for a sink at which a second writer could disconnect the daemon, as at a broker. A
-        // locked directory is harmless, since it only refuses the second writer.
-        self.has_recommended |= session
-            .pipelines
-            .of_letter(letter)
-            .is_ok_and(|(_, pipeline)| {
-                !pipeline.settings().redrives_through_pipeline() && !pipeline.locks_directory()
-            });
-        if !self.streams.contains_key(stream) && self.streams.len() < MAX_STREAMS {
-            let receivers = self.list(session, stream).await;
-            self.streams.insert(stream.to_owned(), receivers);
-        }
-        let Some(Some(receivers)) = self.streams.get_mut(stream) else {
-            return;
-        };
-        let is_source_stream = letter.stream.as_deref() == Some(stream);
-        let (origin, sequence) = if is_source_stream {
-            (letter.consumer.as_ref(), letter.stream_sequence)
-        } else {
-            (None, None)
-        };
-        // The message returns to its partition, where the partitions of other pipelines get it too.
-        let partition = origin.and_then(|durable| super::partition_of_durable(durable));
-        let stored = partition.map(|partition| format!("{partition}.{subject}"));
-        let mut names = Vec::new();
-        for receiver in receivers {
-            let config = &receiver.info.config;
-            if Some(&receiver.info.name) == origin {
-                receiver.rejected.extend(sequence);
-            } else if config.delivers(subject)
-                || stored
-                    .as_deref()
-                    .is_some_and(|stored| config.delivers(stored))
-            {
-                // With another subject, the copy can reach a consumer that the original did not.
-                let had_original = subject == letter.subject || config.delivers(&letter.subject);
-                if had_original {
-                    receiver.copied.extend(sequence);
+    ) -> impl Iterator<Item = &ConsumerInfo> {
+        self.list(session, stream).await;
+        let receivers = self.streams.get(stream).into_iter().flatten().flatten();
+        receivers.map(|receiver| &receiver.info)
+    }
+
+    /// Notes who gets the copy for a dead letter, and returns those for whom it is a repeat.
+    pub(super) async fn add(
+        &mut self,
+        session: &mut DlqSession,
+        letter: &Summary,
+        route: &CopyRoute,
+    ) -> Result<Vec<Repeat>, DlqError> {
+        let mut repeats = Vec::new();
+        for stream in &route.streams {
+            self.list(session, stream).await;
+            let receivers = self.streams.get_mut(stream).into_iter().flatten().flatten();
+            let others = receivers
+                .filter(|receiver| gets_both(&receiver.info, stream, letter, &route.subject));
+            for receiver in Vec::from_iter(others) {
+                if self.letters.is_none() {
+                    self.letters = Some(Box::pin(LetterIndex::read(session)).await?);
                 }
-                if !receiver.is_named {
-                    receiver.is_named = true;
-                    names.push(receiver.info.name.clone());
+                let durable = &receiver.info.name;
+                let letters = self.letters.as_ref();
+                if letters.is_some_and(|letters| letters.has(stream, durable, letter)) {
+                    receiver.retried.extend(letter.stream_sequence);
+                } else {
+                    receiver.repeated.extend(letter.stream_sequence);
+                    repeats.push(Repeat {
+                        stream: stream.clone(),
+                        durable: durable.clone(),
+                    });
                 }
             }
         }
-        if names.len() > MAX_NAMED_CONSUMERS {
-            let more = names.split_off(MAX_NAMED_CONSUMERS).len();
-            names.push(format!("and {more} more"));
-        }
-        if !names.is_empty() {
-            let names = names.join(", ");
-            self.warn(
-                session,
-                &format!(
-                    "other consumers of stream {stream} get the redriven messages too: {names}"
-                ),
-            );
-        }
+        Ok(repeats)
     }
 
-    /// Whether a copy may reach another durable than that of its letter.
-    pub(super) fn may_have_others(&self) -> bool {
+    /// Whether a copy may be the retry of another durable than that of its letter.
+    pub(super) fn may_retry_others(&self) -> bool {
+        // A copy of a copy also retries the first original, whose sequence is not noted here.
         let has_others = |receivers: &Vec<ReceivingConsumer>| {
-            receivers.iter().any(|receiver| !receiver.copied.is_empty())
+            let mut receivers = receivers.iter();
+            receivers.any(|receiver| !(receiver.retried.is_empty() && receiver.repeated.is_empty()))
         };
         self.streams
             .values()
             .any(|receivers| receivers.as_ref().is_none_or(has_others))
     }
 
-    /// Records a dead letter that the operator has not selected. Returns true if its durable gets a
-    /// copy of the same original, which then no longer counts as a repeat.
-    pub(super) fn note_unselected(&mut self, letter: &Summary) -> bool {
-        let receivers = letter
-            .stream
-            .as_ref()
-            .and_then(|stream| self.streams.get_mut(stream)?.as_mut());
-        let receiver = receivers
-            .into_iter()
-            .flatten()
-            .find(|receiver| Some(&receiver.info.name) == letter.consumer.as_ref());
-        receiver
+    /// Whether the letter's durable gets a copy of its original for the letter of another durable.
+    pub(super) fn retries(&self, letter: &Summary) -> bool {
+        let stream = letter.stream.as_deref().unwrap_or_default();
+        self.receiver(stream, letter)
             .zip(letter.stream_sequence)
-            .is_some_and(|(receiver, sequence)| {
-                receiver.copied.contains(sequence) && receiver.rejected.insert(sequence)
-            })
+            .is_some_and(|(receiver, sequence)| receiver.retried.contains(sequence))
     }
 
     /// Whether a durable can have missed copies of this redrive, since it was created later.
@@ -176,28 +142,19 @@ impl Audience {
         receivers.is_some_and(|receivers| !receivers.iter().any(is_same))
     }
 
-    /// Names, once, the consumers that get copies of originals which they have not rejected.
-    pub(super) fn warn_of_repeats(&mut self, session: &DlqSession, is_sent: bool) {
-        if self.has_warned_of_repeats {
+    /// Names, once, the durables that copies are repeats for. `consequence` ends each sentence.
+    pub(super) fn warn_of_repeats(&mut self, session: &DlqSession, consequence: &str) {
+        if std::mem::replace(&mut self.has_warned_of_repeats, true) {
             return;
         }
-        self.has_warned_of_repeats = true;
         for (stream, receivers) in &self.streams {
-            let repeats = receivers.iter().flatten().map(|receiver| {
-                (
-                    &receiver.info.name,
-                    receiver.copied.difference_len(&receiver.rejected),
-                )
-            });
-            for (durable, count) in repeats
-                .filter(|(_, count)| *count > 0)
-                .take(MAX_NAMED_CONSUMERS)
-            {
-                let mut pipelines = session.pipelines.all().iter();
-                let pipeline = pipelines.find(|pipeline| pipeline.has_durable(stream, durable));
-                session.reporter.warn(&on_one_line(&repeat_warning(
-                    durable, pipeline, count, is_sent,
-                )));
+            let repeating = receivers.iter().flatten();
+            let repeating = repeating.filter(|receiver| !receiver.repeated.is_empty());
+            for receiver in repeating.take(MAX_NAMED_DURABLES) {
+                let warning = repeat_warning(session, stream, receiver);
+                session
+                    .reporter
+                    .warn(&on_one_line(&(warning + consequence)));
             }
         }
     }
@@ -212,9 +169,7 @@ impl Audience {
         copied_at: Timestamp,
     ) -> Option<&'static str> {
         let receivers = self.streams.get(stream).and_then(Option::as_ref);
-        let is_of_letter =
-            |receiver: &&ReceivingConsumer| Some(&receiver.info.name) == letter.consumer.as_ref();
-        let durable = receivers.and_then(|receivers| receivers.iter().find(is_of_letter));
+        let durable = self.receiver(stream, letter);
         if durable.is_some_and(|durable| nanoseconds(&durable.info.created) > copied_at.0) {
             return Some("its durable was created after that");
         }
@@ -227,65 +182,73 @@ impl Audience {
             .then_some("the keep condition of its pipeline may have skipped that copy")
     }
 
-    /// Prints a warning. The first warning also gets the advice on how to avoid repeats.
-    fn warn(&mut self, session: &DlqSession, warning: &str) {
-        let mut line = on_one_line(warning);
-        if !self.has_recommended {
-            self.has_recommended = true;
-            line.push_str(&format!("; {RECOMMENDATION}"));
-            if session.pipelines.is_absent() {
-                line.push_str(NEEDS_FILE);
-            }
-        }
-        session.reporter.warn(&line);
-        if !self.knows_of_kept_ids {
-            self.knows_of_kept_ids = true;
-            session.reporter.say(KEEP_ID_HINT);
-        }
+    /// The letter's durable among the consumers of this stream.
+    fn receiver(&self, stream: &str, letter: &Summary) -> Option<&ReceivingConsumer> {
+        let mut receivers = self.streams.get(stream)?.iter().flatten();
+        receivers.find(|receiver| Some(&receiver.info.name) == letter.consumer.as_ref())
     }
 
-    /// Lists the consumers of a stream. If that fails, warns and returns `None`.
-    async fn list(&mut self, session: &DlqSession, stream: &str) -> Option<Vec<ReceivingConsumer>> {
+    /// Lists the consumers of a stream once. Warns if that fails.
+    async fn list(&mut self, session: &DlqSession, stream: &str) {
+        if self.streams.contains_key(stream) || self.streams.len() >= MAX_STREAMS {
+            return;
+        }
         let consumers = match self.reader.consumers(stream).await {
-            FetchResult::Found(consumers) => consumers,
-            FetchResult::Missing | FetchResult::NotAsked => Vec::new(),
+            FetchResult::Found(consumers) => Some(consumers),
+            FetchResult::Missing | FetchResult::NotAsked => Some(Vec::new()),
             FetchResult::Unseen(_) => {
-                self.warn(
-                    session,
-                    &format!(
-                        "the consumers of stream {stream} cannot be listed, and others may get the redriven messages too"
-                    ),
-                );
-                return None;
+                session.reporter.warn(&on_one_line(&format!(
+                    "the consumers of stream {stream} cannot be listed, so others may get the redriven messages a second time"
+                )));
+                None
             }
         };
-        let receivers = consumers.into_iter().map(|info| ReceivingConsumer {
+        let receiver = |info| ReceivingConsumer {
             info,
-            is_named: false,
-            copied: RoaringTreemap::new(),
-            rejected: RoaringTreemap::new(),
-        });
-        Some(receivers.collect())
+            repeated: RoaringTreemap::new(),
+            retried: RoaringTreemap::new(),
+        };
+        let receivers = consumers.map(|all| all.into_iter().map(receiver).collect());
+        self.streams.insert(stream.to_owned(), receivers);
     }
 }
 
-fn repeat_warning(
-    durable: &str,
-    pipeline: Option<&KnownPipeline>,
-    count: u64,
-    is_sent: bool,
-) -> String {
-    let pipeline = pipeline.filter(|pipeline| !pipeline.settings().consumer.watches());
-    let name = pipeline.and_then(|pipeline| pipeline.name.as_ref());
-    let who = name.map_or_else(
-        || format!("consumer {durable}"),
-        |name| format!("pipeline {name}"),
-    );
-    let verb = match (pipeline.is_some(), is_sent) {
-        (true, false) => "would store",
-        (true, true) => "stores",
-        (false, false) => "would get",
-        (false, true) => "gets",
+/// Whether a consumer of `stream` is another durable than the letter's, and gets both its original
+/// and a copy with this subject.
+fn gets_both(consumer: &ConsumerInfo, stream: &str, letter: &Summary, subject: &str) -> bool {
+    let config = &consumer.config;
+    let is_source = letter.stream.as_deref() == Some(stream);
+    let is_own = if is_source {
+        // A letter that names no durable can be from any of them.
+        letter
+            .consumer
+            .as_ref()
+            .is_none_or(|own| *own == consumer.name)
+    } else {
+        // The server's own durable, through which the letter's stream reads this one.
+        config.ack_policy == "flow_control"
+    };
+    if is_own || config.durable_name.is_empty() {
+        return false;
+    }
+    // The message returns to its partition, where the partitions of other pipelines get it too.
+    let partition = letter.consumer.as_deref();
+    let partition = partition.and_then(super::partition_of_durable);
+    let delivers = |subject: &str| {
+        config.delivers(subject)
+            || partition.is_some_and(|partition| config.delivers(&format!("{partition}.{subject}")))
+    };
+    let starts_later = identity(letter)
+        .is_some_and(|original| is_source && DurableStart::is_after(consumer, original));
+    delivers(subject) && delivers(&letter.subject) && !starts_later
+}
+
+fn repeat_warning(session: &DlqSession, stream: &str, receiver: &ReceivingConsumer) -> String {
+    let durable = &receiver.info.name;
+    let pipeline = session.pipelines.of_durable(stream, durable);
+    let who = match pipeline.and_then(|pipeline| pipeline.name.as_ref()) {
+        Some(name) => format!("pipeline {name}"),
+        None => format!("durable {durable}"),
     };
     let can_skip = pipeline.is_some_and(|pipeline| pipeline.settings().gate.transform.can_skip());
     let exception = if can_skip {
@@ -293,6 +256,57 @@ fn repeat_warning(
     } else {
         ""
     };
-    let messages = counted(count, "message");
-    format!("{who} {verb} {messages} a second time{exception}")
+    let messages = counted(receiver.repeated.len(), "message");
+    format!("with these copies, {who} gets {messages} a second time{exception}")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn consumer(changes: &Value) -> ConsumerInfo {
+        let mut config = json!({ "durable_name": "other", "deliver_policy": "all" });
+        let fields = config.as_object_mut().unwrap();
+        fields.extend(changes.as_object().unwrap().clone());
+        let position = json!({ "consumer_seq": 1, "stream_seq": 9 });
+        serde_json::from_value(json!({
+            "name": config["durable_name"], "stream_name": "S", "created": "2026-01-01T00:00:00Z",
+            "config": config, "delivered": position, "ack_floor": position,
+        }))
+        .unwrap()
+    }
+
+    #[test]
+    fn only_another_durable_whose_filter_and_start_cover_both_messages_counts() {
+        let letter = Summary {
+            stream: Some("S".into()),
+            consumer: Some("own".into()),
+            subject: "a.new".into(),
+            stream_sequence: Some(7),
+            stored_at: Some(Timestamp(1)),
+            ..Summary::default()
+        };
+        let from = |first| json!({ "deliver_policy": "by_start_sequence", "opt_start_seq": first });
+        for (changes, subject, expected) in [
+            (json!({}), "a.new", true),
+            (json!({}), "a.retry", true),
+            (json!({ "durable_name": "own" }), "a.new", false),
+            (json!({ "durable_name": "" }), "a.new", false),
+            (json!({ "filter_subject": "a.new" }), "a.retry", false),
+            (json!({ "filter_subject": "a.retry" }), "a.retry", false),
+            (from(7), "a.new", true),
+            (from(8), "a.new", false),
+            (json!({ "deliver_policy": "new" }), "a.new", false),
+            (
+                json!({ "deliver_policy": "last_per_subject" }),
+                "a.new",
+                true,
+            ),
+        ] {
+            let found = gets_both(&consumer(&changes), "S", &letter, subject);
+            assert_eq!(found, expected, "{changes} {subject}");
+        }
+    }
 }

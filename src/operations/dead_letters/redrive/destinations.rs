@@ -59,6 +59,16 @@ pub(super) struct AddressedMessage {
     pub(super) stream: Option<String>,
 }
 
+/// Where a copy meets the consumers that may have its original.
+#[derive(Debug)]
+pub(super) struct CopyRoute {
+    /// The streams that have both messages: none, the letter's stream, or that and the stream which
+    /// it replicates.
+    pub(super) streams: Vec<String>,
+    /// The subject that the filters see.
+    pub(super) subject: String,
+}
+
 /// Why a copy must not become the newest message of its subject.
 #[derive(Debug)]
 pub(super) struct BucketConflict {
@@ -176,6 +186,33 @@ impl DestinationStreams {
             .await
             .ok()
             .flatten()
+    }
+
+    /// Returns the route of a copy that `stream` stores.
+    pub(super) async fn route(
+        &mut self,
+        original: &Summary,
+        stream: Option<&str>,
+        subject: &str,
+    ) -> CopyRoute {
+        let mut route = CopyRoute {
+            streams: Vec::new(),
+            subject: subject.to_owned(),
+        };
+        let Some((source, stream)) = original.stream.as_deref().zip(stream) else {
+            return route;
+        };
+        let config = self.stream(source).await.map(|found| &found.config);
+        // The operator names the published subject, of which the stream makes the letter's.
+        if config.is_some_and(|config| config.own_transform().is_some()) {
+            route.subject.clone_from(&original.subject);
+        }
+        if source == stream {
+            route.streams = vec![source.to_owned()];
+        } else if config.is_some_and(|config| replicates(config, stream)) {
+            route.streams = vec![source.to_owned(), stream.to_owned()];
+        }
+        route
     }
 
     /// Finds the stream that must store the message, or says why it must not be sent.
@@ -330,13 +367,7 @@ impl DestinationStreams {
         };
         // Another stream captures the subject. That is fine if the wanted stream mirrors or sources
         // its messages unchanged.
-        let feeds = found
-            .into_iter()
-            .flat_map(|found| found.config.mirror.iter().chain(&found.config.sources));
-        let is_replicated = feeds.into_iter().any(|feed| {
-            feed.name == *other && feed.external.is_none() && feed.subject_transforms.is_empty()
-        });
-        if is_replicated {
+        if found.is_some_and(|found| replicates(&found.config, other)) {
             return Ok(Some(other.clone()));
         }
         Err(KeepReason(format!(
@@ -475,6 +506,14 @@ impl StreamFacts {
             ))),
         }
     }
+}
+
+/// Whether the stream mirrors or sources the messages of `other` unchanged.
+fn replicates(config: &StreamConfig, other: &str) -> bool {
+    let mut feeds = config.mirror.iter().chain(&config.sources);
+    feeds.any(|feed| {
+        feed.name == other && feed.external.is_none() && feed.subject_transforms.is_empty()
+    })
 }
 
 /// Whether the letter's subject lacks the partition number that the stream's transform prepends.

@@ -93,6 +93,8 @@ pub(crate) struct PublishOptions {
     pub(crate) is_paced: bool,
     /// A message that was redriven this often is left alone.
     pub(crate) max_redrives: u64,
+    /// Send a copy even if another durable then gets the message a second time.
+    pub(crate) allow_repeats: bool,
     /// Repeat the original's `Nats-Msg-Id`.
     pub(crate) keep_message_id: bool,
     pub(crate) without_headers: bool,
@@ -107,10 +109,22 @@ impl Default for PublishOptions {
             to_stream: None,
             is_paced: true,
             max_redrives: DEFAULT_MAX_REDRIVES,
+            allow_repeats: false,
             keep_message_id: false,
             without_headers: false,
             has_new_key: false,
         }
+    }
+}
+
+impl PublishOptions {
+    /// Consumers can recognize a repeat by its kept id.
+    pub(super) const fn accepts_repeats(&self) -> bool {
+        self.allow_repeats || self.keep_message_id
+    }
+
+    pub(super) const fn names_destination(&self) -> bool {
+        self.to.is_some() || self.to_stream.is_some()
     }
 }
 

@@ -17,6 +17,7 @@ mod edit;
 mod failed_letters;
 mod forecast;
 mod last_check;
+mod letter_index;
 mod lock;
 mod message;
 #[cfg(test)]
@@ -56,6 +57,7 @@ use self::pipeline::ThroughPipeline;
 pub(crate) use self::pipeline::longest_write_timeout;
 use self::pipeline_warnings::PipelineWarnings;
 use self::publish::CopyPublisher;
+pub(crate) use self::recipients::DirectRedrive;
 pub(crate) use self::remaining::RemainingLetters;
 pub(crate) use self::safety::{Safety, SafetyCounts};
 pub(crate) use self::verdicts::VerdictCounts;
@@ -200,8 +202,7 @@ impl RedriveSender {
                 if confirmed.is_ok() && pass.request.replaces_unselected() {
                     confirmed = Box::pin(publisher.replace_unselected(pass, selected)).await;
                 }
-                let has_sent_all = !pass.is_dry_run && pass.outcome.kept == 0;
-                publisher.warn_of_repeats(pass.session, has_sent_all);
+                publisher.report_repeats(pass.session);
                 confirmed.and(publisher.await_verdicts(pass).await)
             }
             Self::Pipeline(pipeline) => {
@@ -241,7 +242,7 @@ impl RedrivePlan {
             && let Some((letter, _)) = letters.next(session).await?
         {
             if let Some(publisher) = &mut self.publisher {
-                publisher.preview(session, &letter.summary).await;
+                Box::pin(publisher.preview(session, &letter.summary)).await?;
             } else if !session.pipelines.is_absent()
                 && session.pipelines.of_letter(&letter.summary).is_err()
             {
@@ -255,9 +256,9 @@ impl RedrivePlan {
         }
         if let Some(publisher) = &mut self.publisher {
             if self.request.replaces_unselected() {
-                publisher.preview_unselected(session).await?;
+                publisher.preview_unselected(session, inspected).await?;
             }
-            publisher.warn_of_repeats(session, false);
+            publisher.end_preview(session);
         }
         Ok(durables)
     }
@@ -396,10 +397,7 @@ impl RedriveRequest {
         let RedriveRoute::Publish { options, .. } = &self.route else {
             return false;
         };
-        self.edit.is_none()
-            && options.to.is_none()
-            && options.to_stream.is_none()
-            && !options.without_headers
+        self.edit.is_none() && !options.names_destination() && !options.without_headers
     }
 
     /// Checks that the redrive is possible.

@@ -10,10 +10,11 @@ use super::failed_letters::FailedLetters;
 use super::lock::RedriveLock;
 use super::overwrites::{OverwriteChecks, OverwriteVerdict};
 use super::pipeline_warnings::PipelineWarnings;
+use super::recipients::{DirectRedrive, direct_advice};
 use super::verdicts::VerdictCounts;
 use super::{Prediction, RedriveDestination, RedriveRequest, Safety, SafetyCounts, edit};
 use crate::base::clock::{Clock as _, SystemClock};
-use crate::dead_letter::Recovered;
+use crate::dead_letter::{Recovered, Summary};
 use crate::delivery::Committed;
 use crate::nats::{Confirmed, Requests, StreamMessage};
 use crate::operations::dead_letters::delete::{Deletion, delete};
@@ -50,6 +51,9 @@ pub(crate) struct RedriveCounts {
     /// In a dry run: messages that would be sent, and that no known pipeline has checked.
     #[serde(skip)]
     pub(crate) unchecked: u64,
+    /// Whether kept letters were advised to go through their pipelines, and what that needs.
+    #[serde(skip)]
+    pub(crate) advised_direct: Option<DirectRedrive>,
     /// The letters by their risk of replacing a newer value. `None` where no message can replace a
     /// value, and with `--overwrite`.
     #[serde(flatten)]
@@ -190,6 +194,13 @@ impl RedrivePass<'_> {
                 self.session.reporter.warn(&text);
             }
         }
+    }
+
+    /// Returns the advice to write a letter through its pipeline, and notes that it was given.
+    pub(super) fn advise_direct(&mut self, letter: &Summary) -> Option<String> {
+        let advised = &mut self.outcome.advised_direct;
+        *advised = DirectRedrive::of(self.session, letter).max(*advised);
+        direct_advice(self.session, letter)
     }
 
     /// Counts a letter that stays in the stream, and tells the operator why.

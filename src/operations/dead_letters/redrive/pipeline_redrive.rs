@@ -83,6 +83,16 @@ impl PipelineRedrive {
                 settings.consumer.durable_of(0)
             )));
         }
+        if let Some(path) = settings.sink.missing_database() {
+            return Err(DlqError::refused(format!(
+                "there is no database {}, and a redrive creates none; run it in the directory of the daemon, \
+                 or write an absolute path",
+                std::path::absolute(path)
+                    .as_deref()
+                    .unwrap_or(path)
+                    .display()
+            )));
+        }
         let mode = if is_dry_run {
             warn_of_lock(session, pipeline);
             let previewer = Previewer::open(settings, PreviewStages::All, PreviewKeys::All);

@@ -1,19 +1,13 @@
-//! Warns, once for each pipeline, that a redriven message can set its rows back, or that the redrive
-//! writes with settings that lose something of the durable's record.
+//! Tells once for each pipeline what `merge_key` cannot guard, and refuses to write with settings
+//! that lose something of the durable's record.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use crate::base::text::on_one_line;
 use crate::dead_letter::Summary;
-use crate::nats::{FactsReader, NatsError};
+use crate::nats::NatsError;
 use crate::operations::dead_letters::session::DlqSession;
-use crate::operations::replay::{describe_late_messages, order_warning};
-use crate::pipeline::changes::{PipelineRecord, check_writer};
-
-/// Anybody who may publish a dead letter can make up durables, and each costs a request.
-const MAX_READ_RECORDS: usize = 1000;
-const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
+use crate::operations::replay::order_warning;
+use crate::pipeline::changes::check_writer;
 
 #[derive(Debug, Default)]
 pub(super) struct PipelineWarnings {
@@ -21,8 +15,6 @@ pub(super) struct PipelineWarnings {
     is_through_pipeline: bool,
     /// The indices of the configured pipelines that have had a letter.
     checked: BTreeSet<usize>,
-    /// The other durables that have had a letter, each with its stream.
-    read_records: BTreeSet<(String, String)>,
 }
 
 impl PipelineWarnings {
@@ -43,7 +35,6 @@ impl PipelineWarnings {
         letter: &Summary,
     ) -> Result<(), NatsError> {
         let Ok((index, pipeline)) = session.pipelines.of_letter(letter) else {
-            self.check_record(session, letter).await;
             return Ok(());
         };
         if !self.checked.insert(index) {
@@ -53,44 +44,15 @@ impl PipelineWarnings {
             Some(name) => format!("a redrive for pipeline {name}"),
             None => "a redrive".to_owned(),
         };
-        if let Some(warning) = order_warning(pipeline.settings(), &command) {
+        // Other statements that can set rows back get a check for newer messages.
+        if !pipeline.settings().sink.chosen().has_unknown_targets()
+            && let Some(warning) = order_warning(pipeline.settings(), &command)
+        {
             session.reporter.warn(&warning);
         }
         if self.is_through_pipeline {
             Box::pin(check_writer(&session.connection, pipeline.settings())).await?;
         }
         Ok(())
-    }
-
-    /// Without the pipeline's file, its durable tells whether the order matters.
-    async fn check_record(&mut self, session: &DlqSession, letter: &Summary) {
-        let Some((stream, durable)) = letter.stream.as_ref().zip(letter.consumer.as_ref()) else {
-            return;
-        };
-        let is_name = |name: &str| !name.is_empty() && !name.contains(['.', '*', '>']);
-        if self.is_through_pipeline
-            || !(is_name(stream) && is_name(durable))
-            || self.read_records.len() == MAX_READ_RECORDS
-            || !self.read_records.insert((stream.clone(), durable.clone()))
-        {
-            return;
-        }
-        let reader = FactsReader::new(&session.connection, RECORD_TIMEOUT);
-        let info = Box::pin(reader.consumer(stream, durable)).await;
-        let record = info.found().and_then(PipelineRecord::read);
-        let Some(record) = record else {
-            return;
-        };
-        let command = format!("a redrive for durable {}", on_one_line(durable));
-        if let Some(risk) = record.late_messages {
-            session
-                .reporter
-                .warn(&describe_late_messages(risk, &command));
-        } else if record.last_write_wins {
-            session.reporter.warn(&format!(
-                "{command} can replace newer values and bring deleted ones back. With -c FILE, jetsink keeps \
-                 such outdated letters; jetsink init writes that file from the flags of run"
-            ));
-        }
     }
 }

@@ -17,6 +17,8 @@ use crate::operations::dead_letters::session::DlqSession;
 /// A durable is read again after this time, since an application can delete it during a redrive.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 const MAX_CACHED: usize = 4096;
+pub(super) const PIPELINE_FILE: &str =
+    "that pipeline's file (-c FILE), which jetsink init can write from the flags of run";
 
 /// Why a durable would not receive a copy.
 #[derive(Debug, thiserror::Error)]
@@ -54,6 +56,12 @@ impl Recipients {
         durable: &str,
         subject: &str,
     ) -> Result<&ConsumerInfo, MissReason> {
+        // Anybody who may publish a dead letter can make up a name, which goes into a subject.
+        if durable.is_empty()
+            || durable.contains(|sign: char| ".*>".contains(sign) || sign.is_whitespace())
+        {
+            return Err(MissReason::Absent);
+        }
         let key = (stream.to_owned(), durable.to_owned());
         if self
             .cached
@@ -111,6 +119,39 @@ pub(super) fn is_from_watcher(session: &DlqSession, letter: &Summary) -> bool {
     }
 }
 
+/// When a redrive can write a letter into the sink of its pipeline.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum DirectRedrive {
+    BesideDaemon,
+    AfterStop,
+}
+
+impl DirectRedrive {
+    /// `None` without the pipeline's file, and for a watcher.
+    pub(super) fn of(session: &DlqSession, letter: &Summary) -> Option<Self> {
+        let (_, pipeline) = session.pipelines.of_letter(letter).ok()?;
+        let settings = pipeline.settings();
+        if settings.consumer.watches() {
+            None
+        } else if settings.redrives_through_pipeline() {
+            Some(Self::BesideDaemon)
+        } else {
+            Some(Self::AfterStop)
+        }
+    }
+}
+
+/// Returns the advice to use `--through-pipeline`, or `None` for a watcher.
+pub(super) fn direct_advice(session: &DlqSession, letter: &Summary) -> Option<String> {
+    const DIRECT: &str = "--through-pipeline writes it only into the sink of its own pipeline";
+    match DirectRedrive::of(session, letter) {
+        Some(DirectRedrive::BesideDaemon) => Some(DIRECT.to_owned()),
+        Some(DirectRedrive::AfterStop) => Some(format!("{DIRECT}; stop that pipeline first")),
+        None if is_from_watcher(session, letter) => None,
+        None => Some(format!("{DIRECT}, and needs {PIPELINE_FILE}")),
+    }
+}
+
 /// Returns the advice for a letter that stays because its copy could replace a newer value
 /// elsewhere.
 pub(super) fn advice_against_copy(
@@ -118,13 +159,5 @@ pub(super) fn advice_against_copy(
     letter: &Summary,
     safety: Safety,
 ) -> String {
-    const DIRECT: &str = "--through-pipeline writes it only into the sink of its own pipeline";
-    if is_from_watcher(session, letter) {
-        return safety.override_advice().to_owned();
-    }
-    match session.pipelines.of_letter(letter) {
-        Ok((_, pipeline)) if pipeline.settings().redrives_through_pipeline() => DIRECT.to_owned(),
-        Ok(_) => format!("{DIRECT}; stop that pipeline first"),
-        Err(_) => format!("{DIRECT}, and needs that pipeline's file (-c FILE)"),
-    }
+    direct_advice(session, letter).unwrap_or_else(|| safety.override_advice().to_owned())
 }

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use super::audience::Repeat;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::error::chain;
 use crate::dead_letter::Summary;
@@ -71,6 +72,21 @@ impl SkipPredictor {
             ));
         }
         Ok(())
+    }
+
+    /// Whether the pipeline that would get `copy` as a repeat is known to skip it.
+    pub(super) fn skips_repeat(
+        &self,
+        pipelines: &KnownPipelines,
+        repeat: &Repeat,
+        copy: &OperationMessage,
+    ) -> bool {
+        let letter_of_other = Summary {
+            stream: Some(repeat.stream.clone()),
+            consumer: Some(repeat.durable.clone()),
+            ..Summary::default()
+        };
+        self.skips(pipelines, &letter_of_other, copy, SystemClock.now())
     }
 
     fn skips(

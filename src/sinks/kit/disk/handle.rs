@@ -27,6 +27,19 @@ const FILE_FLAGS: OFlags = OFlags::NOFOLLOW
     .union(OFlags::CLOEXEC)
     .union(OFlags::NONBLOCK);
 
+/// Runs `open`, and gives the file the mode of an archive if `open` has created it. Creating the
+/// file beforehand is not safe for SQLite, because closing a file drops the locks of the process.
+#[cfg(any(feature = "sqlite", feature = "iceberg"))]
+pub(in crate::sinks) fn with_archive_mode<T>(file: &Path, open: impl FnOnce() -> T) -> T {
+    let is_new = !file.exists();
+    let opened = open();
+    if is_new && let Ok(created) = fs::stat(file) {
+        // Only a file system without modes refuses this to the owner.
+        let _ = fs::chmod(file, Mode::from_raw_mode(created.st_mode) & FILE_MODE);
+    }
+    opened
+}
+
 /// The name of an unfinished file. It is hidden from readers, and the next start removes it.
 pub(in crate::sinks) fn temporary_name(name: &str) -> String {
     format!("{TEMPORARY_PREFIX}{name}{TEMPORARY_SUFFIX}")

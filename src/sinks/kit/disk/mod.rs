@@ -34,6 +34,8 @@ pub(in crate::sinks) use encode::{EncodedBatch, EncodedPartition, EncodedRecord}
 pub(in crate::sinks) use error::FileFailure;
 pub(in crate::sinks) use failure_probe::FailureProbe;
 pub(in crate::sinks) use fsync_pool::{FileJob, FsyncPool, parallel_map};
+#[cfg(any(feature = "sqlite", feature = "iceberg"))]
+pub(in crate::sinks) use handle::with_archive_mode;
 pub(in crate::sinks) use handle::{DirectoryHandle, temporary_name, with_parents};
 pub(in crate::sinks) use lock::{Lock, holds_objects, owner_of_collected, stream_of_objects};
 pub(in crate::sinks) use name::{first_of_segment, message_file, stem, stream_prefix};

@@ -61,18 +61,21 @@ async fn one_copy_serves_all_letters_of_an_original_also_after_the_duplicate_win
     let folder = folder(&rig, "").await;
     reject(&rig, &[("a", 1), ("a", 2), ("b", 1)]).await;
     let redrive = async |flags: &[&str]| {
-        dlq(&rig.server, &[&["redrive", "-c", &folder], flags].concat()).await
+        dlq(
+            &rig.server,
+            &[&["redrive", "-c", &folder, "--allow-repeats"], flags].concat(),
+        )
+        .await
     };
 
     let asked = redrive(&[]).await;
     for warning in [
-        "--through-pipeline is recommended",
-        "pipeline b would store 1 message a second time",
-        "pipeline w would store 2 messages a second time",
+        "pipeline b gets 1 message a second time",
+        "pipeline w gets 2 messages a second time",
     ] {
         assert!(asked.err.contains(warning), "{warning}: {asked:?}");
     }
-    assert!(!asked.err.contains("pipeline a would"), "{asked:?}");
+    assert!(!asked.err.contains("pipeline a gets"), "{asked:?}");
     let planned = redrive(&["--dry-run"]).await.assert_success();
     assert!(
         planned.text().contains("1 would share the copy"),
@@ -96,7 +99,15 @@ async fn the_copy_of_an_earlier_redrive_serves_a_letter_unless_its_pipeline_may_
     let redrive = async |durable: &str| {
         dlq(
             &rig.server,
-            &["redrive", "-c", &folder, "--yes", "--consumer", durable],
+            &[
+                "redrive",
+                "-c",
+                &folder,
+                "--yes",
+                "--allow-repeats",
+                "--consumer",
+                durable,
+            ],
         )
         .await
     };

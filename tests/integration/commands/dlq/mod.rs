@@ -5,6 +5,7 @@ mod edge_cases;
 mod edit;
 mod failing_letters;
 mod folder;
+mod harmful_copies;
 mod idempotency_keys;
 mod incident;
 mod init;

@@ -82,7 +82,7 @@ async fn the_other_commands_take_all_letters_and_name_the_durables() {
         &["ls"][..],
         &["export", "-o", export],
         &["redrive"],
-        &["redrive", "--dry-run"],
+        &["redrive", "--dry-run", "--allow-repeats"],
         &["discard", "--all", "--because", "x"],
         &[
             "discard",
@@ -94,7 +94,7 @@ async fn the_other_commands_take_all_letters_and_name_the_durables() {
             audit,
         ],
         &["import", export, "--yes"],
-        &["redrive", "--yes"],
+        &["redrive", "--yes", "--allow-repeats"],
     ] {
         let ran = dlq(&rig.server, &[words, &["-c", &file]].concat()).await;
         assert!(ran.err.contains(BOTH), "{words:?}: {ran:?}");
@@ -109,20 +109,11 @@ async fn the_other_commands_take_all_letters_and_name_the_durables() {
 }
 
 #[tokio::test]
-async fn a_redrive_names_the_other_consumers_that_it_reaches() {
+async fn a_redrive_names_the_other_durables_before_its_question() {
     let (rig, file) = shared().await;
-    let warning =
-        "other consumers of stream SRC get the redriven messages too: billing; --through-pipeline";
-    // Without --yes the command ends at its question, so the warning comes before anything is sent.
-    for (words, sent) in [(&[][..], 0), (&["--dry-run"], 0), (&["--yes"], 1)] {
-        let ran = dlq(
-            &rig.server,
-            &[&["redrive", "1", "-c", &file], words].concat(),
-        )
-        .await;
-        assert_eq!(ran.err.matches(warning).count(), 1, "{ran:?}");
-        assert_eq!(rig.client.messages("SRC").await.len(), sent);
-    }
+    let asked = dlq(&rig.server, &["redrive", "1", "-c", &file]).await;
+    let warning = "durable billing gets 1 message a second time; without --allow-repeats";
+    assert_eq!(asked.err.matches(warning).count(), 1, "{asked:?}");
     rig.client.api("CONSUMER.DELETE.SRC.w", &json!(null)).await;
     let alone = dlq(&rig.server, &["redrive", "2", "-c", &file, "--yes"])
         .await
@@ -140,7 +131,15 @@ async fn a_message_that_the_durable_does_not_filter_is_not_reported_as_accepted(
     .unwrap();
     let ran = dlq(
         &rig.server,
-        &["redrive", "1", "-c", &file, "--yes", "--wait"],
+        &[
+            "redrive",
+            "1",
+            "-c",
+            &file,
+            "--yes",
+            "--wait",
+            "--allow-repeats",
+        ],
     )
     .await;
     assert!(

@@ -92,13 +92,19 @@ async fn each_preview_warns_until_a_file_gets_its_merge_key() {
         ("dlq redrive --dry-run", 0),
         ("dlq redrive", 1),
         ("restore --from archive --through-pipeline --dry-run", 0),
-        ("audit --repair 2", 1),
+        ("audit --repair 2 --include-uncertain", 1),
     ] {
         for (file, warnings) in [("old.toml", 1), ("jetsink.toml", 0)] {
             let line = format!("jetsink {preview} -c {file}");
             let ran = shop.shell.run(&line).await;
-            let found = ran.err.matches("a counter must not get it").count();
-            assert_eq!((ran.code, found), (Some(code), warnings), "{}", ran.err);
+            let found = ran.err.matches("can set rows back").count();
+            // A redrive checks for newer messages instead.
+            let expected = if preview.starts_with("dlq") {
+                0
+            } else {
+                warnings
+            };
+            assert_eq!((ran.code, found), (Some(code), expected), "{}", ran.err);
             let limits = ran.err.matches("your application's own writes").count();
             assert_eq!(limits, 1 - warnings, "{}", ran.err);
         }
@@ -120,7 +126,8 @@ async fn each_preview_warns_until_a_file_gets_its_merge_key() {
         check.contains("_merge for merge_key") && !check.contains("destination_new"),
         "{check}"
     );
-    shop.succeeds("jetsink audit --repair 2 --yes").await;
+    shop.succeeds("jetsink audit --repair 2 --include-uncertain --yes")
+        .await;
     assert_eq!(shop.rows().await, ["2||"]);
 }
 
@@ -135,7 +142,9 @@ async fn an_audit_advises_a_repair_only_from_the_lowest_entry_of_the_ledger() {
         let audit = shop.shell.run(&format!("jetsink audit {flags}")).await;
         assert_eq!(audit.code, Some(1), "{}", audit.combined());
         let text = audit.text();
-        let range = text.split_once("--repair ").map(|(_, range)| range.trim());
+        let range = text
+            .split_once(".toml --repair ")
+            .map(|(_, range)| range.trim());
         (
             range.map(str::to_owned),
             text.contains("No repair is advised"),
@@ -155,6 +164,10 @@ async fn an_audit_advises_a_repair_only_from_the_lowest_entry_of_the_ledger() {
     assert_eq!(advice("").await, (Some("3".to_owned()), true));
     assert_eq!(advice("--sequence 3").await, (Some("3".to_owned()), false));
 
-    shop.succeeds("jetsink audit --repair 1..3 --yes").await;
+    let repair = "jetsink audit --repair 1..3 --yes";
+    assert_ended(&shop.shell.run(repair).await, 1, "pass --include-uncertain");
+    assert_eq!(advice("").await, (None, true));
+    shop.succeeds(&format!("{repair} --include-uncertain"))
+        .await;
     assert_eq!(shop.rows().await, ["1|shipped|"]);
 }

@@ -12,8 +12,6 @@ use crate::servers::{Mysql, Postgres};
 use crate::support::shell::Shell;
 use crate::support::{CommandOutput, ServerKind, ensure, eventually_promptly, number_from_env};
 
-const ORDER_WARNING: &str = "applies messages out of order";
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Job {
     Merge,
@@ -147,12 +145,6 @@ impl<'a> Scenario<'a> {
         self.database.sql(&sql).await
     }
 
-    fn assert_warns_only_a_counter(&self, text: &str) {
-        let is_counter = self.job == Job::Counter;
-        assert_eq!(text.contains(ORDER_WARNING), is_counter, "{text}");
-        assert!(!(is_counter && text.contains("own writes")), "{text}");
-    }
-
     /// Redrives some letters through the pipeline, and the others as copies for the running daemon.
     async fn redrive(&self) {
         self.shell.client.drained("ORDERS", "w").await;
@@ -160,7 +152,7 @@ impl<'a> Scenario<'a> {
         self.database.sql(&sql).await;
         for flags in ["--sequence 10..30 --through-pipeline", ""] {
             let redriven = self.run(&format!("dlq redrive --yes {flags}")).await;
-            self.assert_warns_only_a_counter(&redriven.err);
+            assert_no_order_warning(&redriven.err);
         }
         self.shell.client.drained("ORDERS", "w").await;
         let letters = self.shell.client.stream_info("ORDERS_DLQ").await;
@@ -226,7 +218,7 @@ async fn rows_survive_a_restored_database_a_killed_repair_and_redrives(
     let daemon = scenario.shell.start(&scenario.line("run"));
     daemon.logs("--repair ").await;
     let log = daemon.log();
-    scenario.assert_warns_only_a_counter(&log);
+    assert_no_order_warning(&log);
     let advice = log.split_once("--repair ").unwrap().1;
     let range = advice.split(|sign: char| !sign.is_ascii_digit() && sign != '.');
     let repair = format!("audit --yes --repair {}", range.into_iter().next().unwrap());
@@ -239,7 +231,7 @@ async fn rows_survive_a_restored_database_a_killed_repair_and_redrives(
     })
     .await;
     killed.signal(Signal::KILL);
-    scenario.assert_warns_only_a_counter(&killed.ends().await.err);
+    assert_no_order_warning(&killed.ends().await.err);
     let repeated = scenario.shell.start(&scenario.line(&repair));
     scenario.publish_round().await;
     repeated.ends().await.assert_success();
@@ -321,4 +313,9 @@ async fn a_letter_of_an_earlier_stream_sets_no_row_back() {
         .await;
     run("dlq redrive --through-pipeline --yes").await;
     assert_eq!(database.sql("SELECT * FROM orders").await, ["1|shipped|9"]);
+}
+
+/// Neither `merge_key` nor a counter depends on the order.
+fn assert_no_order_warning(text: &str) {
+    assert!(!text.contains("applies messages out of order"), "{text}");
 }

@@ -68,6 +68,13 @@ pub(crate) async fn acquire(
                 match after_failure(&error, wait.is_some(), failing_for) {
                     AfterFailure::Retry => {}
                     AfterFailure::GiveUp => return Err(NatsError::from(error).into()),
+                    AfterFailure::Refuse => {
+                        consumer.release().await;
+                        return Err(DlqError::refused(format!(
+                            "nothing was sent, since the redrive may not lock the dead-letter stream: {error}. Grant what \
+                             jetsink permissions --for dlq prints, or make sure that no other redrive runs, and pass --no-lock"
+                        )));
+                    }
                     AfterFailure::RunUnlocked => {
                         consumer.release().await;
                         break unlocked(session, &stream.config, &error.to_string());
@@ -129,16 +136,20 @@ async fn attempt(
 enum AfterFailure {
     Retry,
     RunUnlocked,
+    /// The operator can grant the permission, or decide to do without the lock.
+    Refuse,
     GiveUp,
 }
 
 /// Decides what follows a failed attempt. After another redrive was seen, a server that does not
 /// respond is no reason to run beside it.
 fn after_failure(error: &ApiError, has_seen_other: bool, failing_for: Duration) -> AfterFailure {
-    let is_forbidden = matches!(error, ApiError::Denied(_) | ApiError::Refused(_));
+    let is_impossible = matches!(error, ApiError::Refused(_));
     // An import or a leaf link that leaves a subject out reports no denial.
     let is_left_out = matches!(error, ApiError::NoResponders(_)) && !has_seen_other;
-    if is_forbidden || is_left_out {
+    if matches!(error, ApiError::Denied(_)) {
+        AfterFailure::Refuse
+    } else if is_impossible || is_left_out {
         AfterFailure::RunUnlocked
     } else if failing_for < FAILURE_TIMEOUT {
         AfterFailure::Retry
@@ -241,10 +252,10 @@ mod tests {
 
     #[test]
     fn a_silent_server_never_lets_a_redrive_run_beside_one_that_it_has_seen() {
-        use AfterFailure::{GiveUp, Retry, RunUnlocked};
+        use AfterFailure::{GiveUp, Refuse, Retry, RunUnlocked};
         // At first and after the timeout; alone, and then with another redrive.
         for (error, expected) in [
-            (ApiError::Denied(String::new()), [RunUnlocked; 4]),
+            (ApiError::Denied(String::new()), [Refuse; 4]),
             (
                 ApiError::NoResponders(String::new()),
                 [RunUnlocked, RunUnlocked, Retry, GiveUp],

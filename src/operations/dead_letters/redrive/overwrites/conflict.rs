@@ -5,12 +5,15 @@
 use crate::base::text::on_one_line;
 use crate::message::envelope::SourceNames;
 use crate::operations::dead_letters::redrive::Safety;
+use crate::operations::dead_letters::redrive::recipients::PIPELINE_FILE;
 
 /// Why a message must not be written now. The numbers are sequences of the source stream.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum OverwriteConflict {
     #[error("message {0} is newer and has the same target")]
     Newer(u64),
+    #[error("message {0} is newer, and may have the same target")]
+    MayBeNewer(u64),
     #[error("the stream has removed newer messages, which may have had the same target")]
     Removed,
     #[error(
@@ -25,6 +28,19 @@ pub(crate) enum OverwriteConflict {
     BehindOlder(u64),
     #[error("newer messages cannot be ruled out: {0}")]
     Unknown(String),
+}
+
+/// Why a redrive cannot tell the targets of a pipeline's messages apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum UnknownTargets {
+    #[error("the targets depend on a secret that cannot be read")]
+    Secret,
+    #[error("jetsink cannot tell which rows the statements in sql change")]
+    Statements,
+    #[error("all messages go to one URL")]
+    FixedUrl,
+    #[error("to compare the targets, the redrive needs {PIPELINE_FILE}")]
+    NoFile,
 }
 
 /// The action that resolves a conflict.
@@ -46,9 +62,11 @@ impl OverwriteConflict {
     pub(crate) const fn safety(&self) -> Safety {
         match self {
             Self::Newer(_) => Safety::Outdated,
-            Self::Removed | Self::MayBeStored(_) | Self::Unordered(_) | Self::Unknown(_) => {
-                Safety::Uncertain
-            }
+            Self::MayBeNewer(_)
+            | Self::Removed
+            | Self::MayBeStored(_)
+            | Self::Unordered(_)
+            | Self::Unknown(_) => Safety::Uncertain,
             Self::BehindOlder(_) => Safety::Safe,
         }
     }
@@ -84,7 +102,7 @@ impl OverwriteConflict {
             Self::Newer(_) => Remedy::Discard,
             Self::MayBeStored(_) | Self::Unordered(_) => Remedy::SendTogether,
             Self::BehindOlder(_) => Remedy::OlderFirst,
-            Self::Removed | Self::Unknown(_) => Remedy::AcceptUncertainty,
+            Self::MayBeNewer(_) | Self::Removed | Self::Unknown(_) => Remedy::AcceptUncertainty,
         }
     }
 }

@@ -3,7 +3,7 @@
 //! This concerns sinks in which the last write to a *target*, such as a row or a key, wins. Each
 //! such pipeline gets a [`NewerMessageCheck`]. `survey` gives it the dead letters, `newer_messages`
 //! reads its source stream, and `versions` decides from both. A published copy can reach several
-//! pipelines, so this file combines their decisions.
+//! pipelines, so this file combines their decisions. `recorded` adds the pipelines without a file.
 //!
 //! Streams that are key-value buckets are protected in `destinations.rs`.
 
@@ -11,7 +11,9 @@ pub(super) mod conflict;
 mod newer_messages;
 pub(super) mod order;
 mod recheck;
+mod recorded;
 mod survey;
+mod targets;
 pub(super) mod versions;
 
 use std::collections::BTreeMap;
@@ -21,6 +23,7 @@ use tokio::time::Instant;
 
 use self::conflict::OverwriteConflict;
 use self::newer_messages::NewerMessageCheck;
+pub(super) use self::recorded::add_recorded;
 pub(super) use self::survey::survey;
 use self::versions::{TargetVersions, TargetWrite, version_of};
 use super::pass::PendingLetter;
@@ -34,12 +37,13 @@ use crate::nats::Confirmed;
 use crate::operations::dead_letters::session::DlqSession;
 use crate::operations::dead_letters::{DlqError, KeepReason};
 use crate::operations::message::OperationMessage;
-use crate::pipeline::sink_of;
 
 /// The checks of all pipelines in whose sinks the last write wins.
 pub(super) struct OverwriteChecks {
     /// By the index of the pipeline.
     checks: BTreeMap<usize, NewerMessageCheck>,
+    /// The indices of the checks of pipelines without a file.
+    recorded: Vec<usize>,
     /// The highest risk that the operator accepts. `Outdated` turns the comparison off.
     accepted: Safety,
 }
@@ -91,14 +95,17 @@ impl OverwriteChecks {
         let mut checks = BTreeMap::new();
         for (index, pipeline) in session.pipelines.all().iter().enumerate() {
             let settings = pipeline.settings();
-            if needs_targets && let Some(sink) = sink_of(settings).chosen().last_write_wins() {
-                checks.insert(
-                    index,
-                    NewerMessageCheck::open(session, request, settings, sink).await?,
-                );
+            if needs_targets
+                && let Some(check) = NewerMessageCheck::open(session, request, settings).await?
+            {
+                checks.insert(index, check);
             }
         }
-        Ok(Self { checks, accepted })
+        Ok(Self {
+            checks,
+            recorded: Vec::new(),
+            accepted,
+        })
     }
 
     /// Whether the letters must go in the order of their originals.
@@ -117,8 +124,12 @@ impl OverwriteChecks {
         session: &DlqSession,
         letter: &Summary,
     ) -> Option<(usize, &NewerMessageCheck)> {
-        let (index, _) = session.pipelines.of_letter(letter).ok()?;
-        Some((index, self.checks.get(&index)?))
+        let with_check = |index: usize| Some((index, self.checks.get(&index)?));
+        if let Ok((index, _)) = session.pipelines.of_letter(letter) {
+            return with_check(index);
+        }
+        let mut recorded = self.recorded.iter().copied().filter_map(with_check);
+        recorded.find(|(_, check)| check.has_made(letter))
     }
 
     /// Returns the key that sorts letters by the age of their originals. Sequences decide where a
@@ -264,10 +275,10 @@ async fn add_decision(
     }
     verdict.writes.push((index, write));
     verdict.records.push(record);
-    let is_own_pipeline = session
-        .pipelines
-        .of_letter(letter)
-        .is_ok_and(|(own, _)| own == index);
+    let is_own_pipeline = match session.pipelines.of_letter(letter) {
+        Ok((own, _)) => own == index,
+        Err(_) => check.has_made(letter),
+    };
     if is_own_pipeline {
         verdict.safety = decision.safety;
         verdict.is_partial = check.versions.rules().is_partial;
@@ -279,7 +290,7 @@ async fn add_decision(
         conflict,
         OverwriteConflict::Removed | OverwriteConflict::BehindOlder(_)
     );
-    let cause = conflict.as_cause(&source);
+    let cause = check.explain(&conflict);
     if is_own_pipeline
         || (verdict.kept.is_none() && matches!(conflict, OverwriteConflict::BehindOlder(_)))
     {

@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::conflict::OverwriteConflict;
+use super::conflict::{OverwriteConflict, UnknownTargets};
+use super::targets::Targets;
 use super::versions::{
     LetterFacts, MessageFacts, TargetVersions, TargetWrite, VersionRules, WriteDecision, WritePath,
     version_of,
@@ -22,20 +23,18 @@ use crate::base::error::chain;
 use crate::base::reason::Stage;
 use crate::base::subject::{partition_of, without_partition};
 use crate::config::Settings;
-use crate::dead_letter::Recovered;
-use crate::jetstream::api::ConsumerConfig;
+use crate::dead_letter::{Recovered, Summary};
+use crate::jetstream::api::{ConsumerConfig, ConsumerInfo};
 use crate::message::envelope::{Envelope, Identity, SourceNames};
 use crate::message::record::Record;
 use crate::nats::{FactsReader, NatsError, StreamMessage, StreamScanner};
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::original::original_in_letter;
-use crate::operations::dead_letters::redrive::{RedriveRequest, RedriveRoute, Safety};
+use crate::operations::dead_letters::redrive::{
+    RedriveRequest, RedriveRoute, Safety, partition_of_durable,
+};
 use crate::operations::dead_letters::session::DlqSession;
 use crate::operations::message::OperationMessage;
-use crate::operations::preview::{
-    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
-};
-use crate::sinks::LastWriteWins;
 
 /// A read of the stream's new messages serves the checks for as long as it took, within these
 /// bounds. So a distant server does not cost a round trip for each letter.
@@ -56,9 +55,7 @@ pub(super) struct NewerMessageCheck {
     /// Messages from before this time were in an earlier stream of the same name.
     pub(super) exists_since: Timestamp,
     is_concurrent: bool,
-    /// Applies the pipeline's transform, on whose result the target depends.
-    previewer: Previewer,
-    sink: Box<dyn LastWriteWins>,
+    targets: Targets,
     pub(super) versions: TargetVersions,
     /// The range that was read so far, if any. After a failed read this stays `Err`, so that later
     /// letters do not each wait for a timeout.
@@ -76,12 +73,15 @@ struct ScannedRange {
 }
 
 impl NewerMessageCheck {
+    /// `None` if the pipeline needs no check.
     pub(super) async fn open(
         session: &DlqSession,
         request: &RedriveRequest,
         settings: &Settings,
-        sink: Box<dyn LastWriteWins>,
-    ) -> Result<Self, DlqError> {
+    ) -> Result<Option<Self>, DlqError> {
+        let Some(targets) = Targets::of(settings)? else {
+            return Ok(None);
+        };
         let consumer = &settings.consumer;
         let has_partitions = consumer.partitions.count.is_some() || consumer.partition.is_some();
         let mut durable = ConsumerConfig::default();
@@ -98,13 +98,61 @@ impl NewerMessageCheck {
                 durable.clone_from(&found.config);
             }
         }
-        // If the key of the transform `hash` cannot be read, all hashed targets look equal.
-        let open = |keys| Previewer::open(settings, PreviewStages::TransformOnly, keys);
-        let with_hash_key = open(PreviewKeys::ExceptEncryption);
-        let are_targets_exact = with_hash_key.is_ok() && sink.is_exact();
-        let previewer = with_hash_key.or_else(|_| open(PreviewKeys::SignaturesOnly));
+        let path = match request.route {
+            RedriveRoute::ThroughPipeline => WritePath::Direct,
+            RedriveRoute::Publish { .. } if settings.delivery.keeps_order_of_keys() => {
+                WritePath::OrderedCopies
+            }
+            RedriveRoute::Publish { .. } => WritePath::UnorderedCopies,
+        };
+        let source = SourceNames::shared(&consumer.stream, &consumer.durable);
+        let is_concurrent = path == WritePath::Direct
+            && settings.delivery.allows_concurrent_requests()
+            && !targets.are_all_equal();
+        Ok(Some(Self {
+            durable,
+            has_partitions,
+            is_concurrent,
+            ..Self::new(session, source, targets, path, request.accepted).await
+        }))
+    }
 
-        let stream = session.connection.stream(&consumer.stream).await;
+    /// The check for a durable whose record says that the last write wins.
+    pub(super) async fn without_file(
+        session: &DlqSession,
+        request: &RedriveRequest,
+        stream: &str,
+        durable: &ConsumerInfo,
+    ) -> Self {
+        let source = SourceNames::shared(stream, &durable.name);
+        let targets = Targets::all_equal(UnknownTargets::NoFile);
+        let path = WritePath::OrderedCopies;
+        // A copy has the subject as it was published, without the number of its partition.
+        let is_partition = partition_of_durable(&durable.name).is_some_and(|number| {
+            let filters = durable.config.filters();
+            filters
+                .iter()
+                .any(|filter| partition_of(filter) == Some(number))
+        });
+        Self {
+            durable: if is_partition {
+                ConsumerConfig::default()
+            } else {
+                durable.config.clone()
+            },
+            ..Self::new(session, source, targets, path, request.accepted).await
+        }
+    }
+
+    /// The check for a durable without filters.
+    async fn new(
+        session: &DlqSession,
+        source: Arc<SourceNames>,
+        targets: Targets,
+        path: WritePath,
+        accepted: Safety,
+    ) -> Self {
+        let stream = session.connection.stream(&source.stream).await;
         let exists_since = match &stream {
             // A mirror has the times of another stream.
             Ok(stream) if stream.config.mirror.is_none() => stream.exists_since(),
@@ -113,32 +161,37 @@ impl NewerMessageCheck {
         let evicts_by_subject = stream.as_ref().is_ok_and(|stream| {
             stream.config.keeps_what_is_settled() && stream.config.evicts_per_subject()
         });
-        let path = match request.route {
-            RedriveRoute::ThroughPipeline => WritePath::Direct,
-            RedriveRoute::Publish { .. } if settings.delivery.keeps_order_of_keys() => {
-                WritePath::OrderedCopies
-            }
-            RedriveRoute::Publish { .. } => WritePath::UnorderedCopies,
-        };
-        Ok(Self {
-            source: SourceNames::shared(&consumer.stream, &consumer.durable),
-            durable,
-            has_partitions,
+        Self {
+            source,
+            durable: ConsumerConfig::default(),
+            has_partitions: false,
             exists_since: Timestamp(exists_since),
-            is_concurrent: path == WritePath::Direct
-                && settings.delivery.allows_concurrent_requests(),
-            previewer: previewer.map_err(|error| DlqError::refused(chain(&error)))?,
+            is_concurrent: false,
             versions: TargetVersions::new(VersionRules {
                 path,
-                accepted: request.accepted,
-                is_partial: sink.is_partial(),
-                are_targets_exact,
-                evicts_by_target: evicts_by_subject && sink.follows_from_subject(),
+                accepted,
+                is_partial: targets.sink.is_partial(),
+                are_targets_exact: targets.unknown.is_none(),
+                evicts_by_target: evicts_by_subject && targets.sink.follows_from_subject(),
             }),
-            sink,
+            targets,
             read: stream.map(|_| None).map_err(|error| chain(&error)),
             read_lifetime: MIN_READ_LIFETIME,
-        })
+        }
+    }
+
+    pub(super) fn has_made(&self, letter: &Summary) -> bool {
+        letter.stream.as_ref() == Some(&self.source.stream)
+            && letter.consumer.as_ref() == Some(&self.source.consumer)
+    }
+
+    /// Says why a letter is not sent to this pipeline's sink.
+    pub(super) fn explain(&self, conflict: &OverwriteConflict) -> String {
+        let cause = conflict.as_cause(&self.source);
+        match (conflict, self.targets.unknown) {
+            (OverwriteConflict::MayBeNewer(_), Some(unknown)) => format!("{cause}: {unknown}"),
+            _ => cause,
+        }
     }
 
     pub(super) const fn source(&self) -> &Arc<SourceNames> {
@@ -168,7 +221,8 @@ impl NewerMessageCheck {
         let is_complete = complete.is_some();
         let message = complete.or_else(|| original_in_letter(letter, true).ok());
         let (target, reaches_sink) = message.map_or((None, false), |message| {
-            self.target_of(message.envelope(Arc::clone(&self.source)))
+            self.targets
+                .target_of(message.envelope(Arc::clone(&self.source)))
         });
         // A failure at the delivery stage, such as a timeout, leaves open whether the sink has the
         // message. So does an unclear try before a clear rejection.
@@ -194,9 +248,9 @@ impl NewerMessageCheck {
         is_from_own_stream: bool,
     ) -> Option<(TargetWrite, Record, WriteDecision)> {
         let version = self.version(&message);
-        let record = self.transformed(message)?;
-        let target = self.sink.target(&record)?;
-        if !self.sink.applies_to(&record).await {
+        let record = self.targets.transformed(message)?;
+        let target = self.targets.sink.target(&record)?;
+        if !self.targets.sink.applies_to(&record).await {
             return None;
         }
         let mut write = TargetWrite {
@@ -205,8 +259,17 @@ impl NewerMessageCheck {
             checked_up_to: 0,
         };
         let accepted = self.versions.rules().accepted;
+        // Then no result could keep the letter, and one common target would forbid batches.
+        let is_blind = accepted != Safety::Safe && self.targets.are_all_equal();
+        if is_blind {
+            write.target = version.sequence;
+        }
         if accepted == Safety::Outdated {
             return Some((write, record, WriteDecision::default()));
+        }
+        if is_blind {
+            let (safety, conflict) = (Safety::Uncertain, None);
+            return Some((write, record, WriteDecision { safety, conflict }));
         }
         if !is_from_own_stream {
             write.version.sequence = 0;
@@ -240,7 +303,7 @@ impl NewerMessageCheck {
         // The sink is asked after the stream was read, so it has all that the stream had removed.
         if read.is_ok()
             && self.versions.has_gap_behind(*write)
-            && self.sink.was_never_written(record).await
+            && self.targets.sink.was_never_written(record).await
         {
             self.versions.note_never_written(*write);
         }
@@ -377,7 +440,7 @@ impl NewerMessageCheck {
         let identity = message.identity();
         let version = self.version(&message);
         let (target, reaches_sink) = if self.durable.delivers(&message.subject) {
-            self.target_of(message)
+            self.targets.target_of(message)
         } else {
             (None, false)
         };
@@ -395,25 +458,5 @@ impl NewerMessageCheck {
             .identity()
             .before_redrives(&message.headers, &message.source.stream);
         version_of(original, self.exists_since)
-    }
-
-    /// Returns the target of a message, and whether the message reaches the sink. If it does not,
-    /// the target comes from the message as it arrived.
-    fn target_of(&self, message: Envelope) -> (Option<u64>, bool) {
-        match self.transformed(message.clone()) {
-            Some(record) => (self.sink.target(&record), true),
-            None => (self.sink.target(&Record::new(message)), false),
-        }
-    }
-
-    /// Returns the message as the sink would get it, or `None` if the transform skips or rejects
-    /// it.
-    fn transformed(&self, message: Envelope) -> Option<Record> {
-        match self.previewer.preview(message, SinkCheck::Nothing).outcome {
-            PreviewOutcome::Stored(stored) => Some(stored.record),
-            PreviewOutcome::Skipped | PreviewOutcome::Rejected(_) | PreviewOutcome::Refused(_) => {
-                None
-            }
-        }
     }
 }

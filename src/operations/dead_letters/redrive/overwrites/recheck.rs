@@ -22,7 +22,7 @@ impl OverwriteChecks {
                     .await;
                 verdict.safety = verdict.safety.max(decision.safety);
                 verdict.kept = decision.conflict.map(|conflict| {
-                    let cause = conflict.as_cause(check.source());
+                    let cause = check.explain(&conflict);
                     KeepReason(format!("{cause}; {}", conflict.remedy().in_words()))
                 });
             }

@@ -4,6 +4,8 @@
 //! last. It also tells each pipeline's check for newer messages about all dead letters of that
 //! pipeline, because the check assumes that a message without a dead letter is in the sink.
 
+use std::ops::Range;
+
 use roaring::RoaringTreemap;
 
 use super::order::interleave;
@@ -54,8 +56,8 @@ pub(in crate::operations::dead_letters::redrive) async fn survey(
     }
     let has_others = (chosen.len() as u64) < pass.session.state.messages;
     if has_others && !chosen.is_empty() && pass.overwrites.classifies() {
-        let sequences = chosen.iter().map(|letter| letter.sequence).collect();
-        add_unselected(pass, &sequences).await?;
+        let sequences: RoaringTreemap = chosen.iter().map(|letter| letter.sequence).collect();
+        add_letters(pass, 0..usize::MAX, |other| !sequences.contains(other)).await?;
     }
     // Where writes are concurrent, make neighbouring letters write to different rows or URLs.
     interleave(chosen.split_at_mut(limit).0, |letter| {
@@ -71,23 +73,22 @@ pub(in crate::operations::dead_letters::redrive) async fn survey(
     Ok((LetterReader::in_order(sequences), letters.tally()))
 }
 
-/// Tells the checks about the letters that the operator has not chosen. A letter beyond
-/// [`MAX_LETTERS`] stays unknown, so its message counts as stored.
-async fn add_unselected(
+/// Tells the checks with these indices about those of their letters whose sequences are wanted. A
+/// letter beyond [`MAX_LETTERS`] stays unknown, so its message counts as stored.
+pub(super) async fn add_letters(
     pass: &mut RedrivePass<'_>,
-    chosen: &RoaringTreemap,
+    checks: Range<usize>,
+    is_wanted: impl Fn(u64) -> bool + Send,
 ) -> Result<(), DlqError> {
+    pass.session.reporter.stall("reading the other letters");
     let mut letters = LetterReader::selected(&LetterSelection::default(), pass.session).await?;
-    letters.begin_phase("reading the other letters", u64::MAX, pass.session);
-    let mut count = chosen.len();
-    while count < MAX_LETTERS as u64
+    let mut count = 0;
+    while count < MAX_LETTERS
+        && !pass.session.stop.is_cancelled()
         && let Some(found) = letters.next(pass.session).await?
     {
-        let has_check = pass
-            .overwrites
-            .check_of(pass.session, &found.0.summary)
-            .is_some();
-        if has_check && !chosen.contains(found.0.sequence) {
+        let check = pass.overwrites.check_of(pass.session, &found.0.summary);
+        if check.is_some_and(|(index, _)| checks.contains(&index)) && is_wanted(found.0.sequence) {
             let letter = read(pass, found).await?;
             add_to_check(pass, &letter, false);
             pass.originals.read_ahead(&letters);

@@ -250,9 +250,7 @@ impl TargetVersions {
         } else if self.rules.are_targets_exact {
             Some(OverwriteConflict::Newer(newest))
         } else {
-            Some(OverwriteConflict::Unknown(
-                "their targets depend on a secret that cannot be read".into(),
-            ))
+            Some(OverwriteConflict::MayBeNewer(newest))
         }
     }
 

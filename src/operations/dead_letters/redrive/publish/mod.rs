@@ -4,6 +4,7 @@
 //! dead letters. If several pipelines have rejected one original, their letters *share* one copy.
 
 mod confirm;
+mod receivers;
 mod safeguards;
 mod unselected;
 
@@ -22,13 +23,12 @@ use super::message::{
 use super::overwrites::OverwriteVerdict;
 use super::pacing::Pacing;
 use super::pass::{PendingLetter, RedrivePass, RedrivenLetter};
-use super::recipients::{MissReason, Recipients, is_from_watcher};
+use super::recipients::Recipients;
 use super::skips::SkipPredictor;
 use super::verdicts::Verdicts;
 use super::{Prediction, RedriveDestination, edit};
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::subject::SubjectPattern;
-use crate::base::text::on_one_line;
 use crate::dead_letter::{Recovered, Summary};
 use crate::message::envelope::{Origin, RequestKey};
 use crate::nats::{Confirmed, ReadAhead, Requests, Ticket};
@@ -45,7 +45,6 @@ const MAX_IN_FLIGHT: usize = 256;
 const MAX_IN_FLIGHT_TO_CONSUMERS: usize = 16;
 /// Bytes of bodies in flight at once. A single body may be larger.
 const MAX_BYTES_IN_FLIGHT: usize = 8 << 20;
-const MAX_WARNINGS: usize = 20;
 const BODY_ONLY: &str = "; --without-headers sends the payload only";
 
 /// Checks and publishes the copies of one redrive.
@@ -59,16 +58,15 @@ pub(super) struct CopyPublisher {
     destinations: DestinationStreams,
     /// By stream; `None` for a stream that needs no pacing.
     pacings: BTreeMap<String, Option<Pacing>>,
-    /// Warns about other consumers that get the copies too.
+    /// Finds the other durables that get the copies too.
     audience: Audience,
     /// Checks that the letter's own durable gets the copy.
     recipients: Recipients,
-    /// The warnings about durables that miss their copies, so that each is given once.
-    misses: BTreeSet<String>,
+    /// The streams whose durables were searched for pipelines in which the last write wins.
+    searched_streams: BTreeSet<String>,
     skips: SkipPredictor,
-    /// Predicts whether the pipelines accept the copies. `None` if the operator has named another
-    /// destination.
-    forecasts: Option<Forecasts>,
+    /// Predicts whether the pipelines accept the copies.
+    forecasts: Forecasts,
     copies: PublishedCopies,
     /// The sequences of the copied originals, in whatever stream. They rule out most unselected
     /// letters cheaply.
@@ -107,15 +105,14 @@ impl CopyPublisher {
                 "--to-stream: there is no stream {stream}"
             )));
         }
-        let goes_elsewhere = options.to.is_some() || options.to_stream.is_some();
-        let skips = if goes_elsewhere {
+        let skips = if options.names_destination() {
             SkipPredictor::default()
         } else {
             SkipPredictor::open(&session.pipelines)?
         };
         let subjects = session.state.subjects.iter();
         Ok(Self {
-            audience: Audience::new(session, &options),
+            audience: Audience::new(session),
             options,
             forbidden: subjects
                 .filter_map(|subject| SubjectPattern::parse(subject).ok())
@@ -124,9 +121,9 @@ impl CopyPublisher {
             destinations,
             recipients: Recipients::new(session),
             pacings: BTreeMap::new(),
-            misses: BTreeSet::new(),
+            searched_streams: BTreeSet::new(),
             skips,
-            forecasts: (!goes_elsewhere).then(Forecasts::default),
+            forecasts: Forecasts::default(),
             copies: PublishedCopies::default(),
             copied_sequences: RoaringTreemap::new(),
             sent: Vec::new(),
@@ -140,75 +137,37 @@ impl CopyPublisher {
         })
     }
 
-    /// Warns of the other consumers that the message of a dead letter would reach, before the
-    /// operator is asked.
-    pub(super) async fn preview(&mut self, session: &DlqSession, letter: &Summary) {
-        let subject = self.options.to.as_ref().unwrap_or(&letter.subject);
-        if let Some(stream) = self
-            .destinations
-            .expected(letter, subject, &self.options)
-            .await
-        {
-            self.audience.add(session, letter, &stream, subject).await;
-        }
-        if let Some(miss) = self.find_miss(session, letter).await {
-            self.warn_once(session, miss);
-        }
-    }
-
-    /// Returns the reason if the letter's durable would not get the copy. This is checked only for
-    /// an application's durable and on an interest stream. Otherwise a pipeline reads the copy even
-    /// if its durable is created later.
-    async fn find_miss(&mut self, session: &DlqSession, letter: &Summary) -> Option<String> {
-        let stream = letter.stream.as_deref()?;
-        let durable = letter.consumer.as_deref()?;
-        if !is_from_watcher(session, letter)
-            && !self.destinations.has_interest_retention(stream).await
-        {
-            return None;
-        }
-        let subject = self.options.to.as_ref().unwrap_or(&letter.subject);
-        let miss = match self.recipients.find(stream, durable, subject).await {
-            Ok(info) if self.audience.was_created_during_redrive(stream, info) => {
-                MissReason::TooNew
-            }
-            Ok(_) => return None,
-            Err(miss) => miss,
-        };
-        Some(on_one_line(&format!(
-            "durable {durable} of stream {stream} {miss}, so it can miss the copy"
-        )))
-    }
-
-    /// Keeps a letter whose durable would not get the copy, unless the operator has named the
-    /// destination.
-    async fn check_recipient(
+    /// Notes the other durables that the message of a dead letter would reach, before the operator
+    /// is asked.
+    pub(super) async fn preview(
         &mut self,
-        session: &DlqSession,
+        session: &mut DlqSession,
         letter: &Summary,
     ) -> Result<(), DlqError> {
-        let Some(miss) = self.find_miss(session, letter).await else {
-            return Ok(());
+        let subject = self.options.to.as_ref().unwrap_or(&letter.subject);
+        let expected = self.destinations.expected(letter, subject, &self.options);
+        let stream = expected.await;
+        let route = self.destinations.route(letter, stream.as_deref(), subject);
+        self.audience.add(session, letter, &route.await).await?;
+        Ok(())
+    }
+
+    /// Names the durables that would get messages a second time, before the operator is asked.
+    pub(super) fn end_preview(&mut self, session: &DlqSession) {
+        let consequence = if self.options.accepts_repeats() {
+            ""
+        } else {
+            "; without --allow-repeats or --through-pipeline, those dead letters stay"
         };
-        if self.options.to.is_some() || self.options.to_stream.is_some() {
-            self.warn_once(session, miss);
-            return Ok(());
-        }
-        Err(DlqError::kept(format!(
-            "{miss}; redrive again when the durable is ready, or send it anyway with --to-stream"
-        )))
+        self.audience.warn_of_repeats(session, consequence);
+        self.audience.forget();
     }
 
-    fn warn_once(&mut self, session: &DlqSession, miss: String) {
-        if self.misses.len() < MAX_WARNINGS && !self.misses.contains(&miss) {
-            session.reporter.warn(&miss);
-            self.misses.insert(miss);
+    /// Names the durables that get messages a second time, as the operator has allowed.
+    pub(super) fn report_repeats(&mut self, session: &DlqSession) {
+        if self.options.accepts_repeats() {
+            self.audience.warn_of_repeats(session, "");
         }
-    }
-
-    /// Names the consumers that get a message a second time.
-    pub(super) fn warn_of_repeats(&mut self, session: &DlqSession, is_sent: bool) {
-        self.audience.warn_of_repeats(session, is_sent);
     }
 
     /// Builds the copy for a dead letter, checks it, and publishes it unless another letter's copy
@@ -250,7 +209,16 @@ impl CopyPublisher {
                 "{subject}: no stream of this account captures the subject"
             )));
         }
-        self.check_recipient(pass.session, summary).await?;
+        let stream = addressed.stream.as_deref();
+        let route = self.destinations.route(summary, stream, subject).await;
+        let message = &addressed.message;
+        Box::pin(self.check_own_durable(pass, summary, &route, message)).await?;
+        if copy.is_none() {
+            Box::pin(self.check_other_durables(pass, summary, &route, message)).await?;
+            for stream in route.streams.iter().map(String::as_str).chain(stream) {
+                Box::pin(self.search_durables(pass, stream)).await?;
+            }
+        }
         if !pass.is_dry_run && copy.is_none() {
             // This comes before the check, so that no checked copy waits for others.
             self.make_room(pass, &addressed.message).await?;
@@ -263,11 +231,6 @@ impl CopyPublisher {
                 Box::pin(self.await_safe(pass, summary, stream, &mut addressed.message)).await?;
         }
         let subject = &addressed.message.subject;
-        if let Some(stream) = &addressed.stream {
-            self.audience
-                .add(pass.session, summary, stream, subject)
-                .await;
-        }
         let first = Origin::of(&addressed.message.headers).or_else(|| origin(summary));
         self.copied_sequences
             .extend(first.map(|first| first.sequence));
@@ -287,9 +250,10 @@ impl CopyPublisher {
         };
         if pass.is_dry_run {
             pass.overwrites.note_confirmed(&pending.verdict);
-            if let Some(forecasts) = &mut self.forecasts {
+            if !self.options.names_destination() {
                 destination.prediction =
-                    forecasts.predict(pass.session, summary, &addressed.message);
+                    self.forecasts
+                        .predict(pass.session, summary, &addressed.message);
             }
             if let Some(original) = original_id {
                 self.copies

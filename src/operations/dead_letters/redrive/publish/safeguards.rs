@@ -6,13 +6,28 @@ use super::CopyPublisher;
 use crate::dead_letter::Summary;
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::redrive::Safety;
-use crate::operations::dead_letters::redrive::overwrites::OverwriteVerdict;
+use crate::operations::dead_letters::redrive::overwrites::{OverwriteVerdict, add_recorded};
 use crate::operations::dead_letters::redrive::pacing::Pacing;
 use crate::operations::dead_letters::redrive::pass::RedrivePass;
 use crate::operations::dead_letters::redrive::recipients::advice_against_copy;
 use crate::operations::message::OperationMessage;
 
 impl CopyPublisher {
+    /// Adds the checks of the stream's durables whose files the redrive does not have, once.
+    pub(super) async fn search_durables(
+        &mut self,
+        pass: &mut RedrivePass<'_>,
+        stream: &str,
+    ) -> Result<(), DlqError> {
+        if self.searched_streams.contains(stream) {
+            return Ok(());
+        }
+        self.searched_streams.insert(stream.to_owned());
+        let consumers = self.audience.consumers(pass.session, stream).await;
+        let consumers = Vec::from_iter(consumers.cloned());
+        add_recorded(pass, stream, &consumers).await
+    }
+
     /// Waits until the stream has room for the copy. Fails if the risk of replacing a newer value
     /// is higher than the operator accepts.
     pub(super) async fn await_safe(
@@ -38,10 +53,9 @@ impl CopyPublisher {
             verdict = self.check_pipelines(pass, letter, stream, copy).await?;
         }
         // Newer partial updates of the same row must keep waiting if this one is rejected again.
-        if verdict.is_partial
-            && let Some(forecasts) = &mut self.forecasts
-        {
-            verdict.will_be_rejected = forecasts
+        if verdict.is_partial && !self.options.names_destination() {
+            verdict.will_be_rejected = self
+                .forecasts
                 .predict(pass.session, letter, copy)
                 .rejection()
                 .is_some();

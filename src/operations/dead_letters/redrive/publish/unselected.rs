@@ -13,6 +13,7 @@ use crate::message::envelope::Origin;
 use crate::nats::StreamMessage;
 use crate::operations::dead_letters::durables::CountsByDurable;
 use crate::operations::dead_letters::letter::Letter;
+use crate::operations::dead_letters::previewed::PreviewedLetters;
 use crate::operations::dead_letters::reader::LetterReader;
 use crate::operations::dead_letters::redrive::copies::KnownCopy;
 use crate::operations::dead_letters::redrive::message::original_id;
@@ -27,14 +28,15 @@ impl CopyPublisher {
     pub(in crate::operations::dead_letters::redrive) async fn preview_unselected(
         &mut self,
         session: &mut DlqSession,
+        selected: &PreviewedLetters,
     ) -> Result<(), DlqError> {
-        if !self.audience.may_have_others() {
+        if !self.audience.may_retry_others() {
             return Ok(());
         }
         let mut replaced = CountsByDurable::default();
         let mut letters = LetterReader::selected(&LetterSelection::default(), session).await?;
         while let Some((letter, _)) = letters.next(session).await? {
-            if self.audience.note_unselected(&letter.summary) {
+            if !selected.contains(&letter) && self.audience.retries(&letter.summary) {
                 replaced.add(&letter.summary);
             }
         }
@@ -50,7 +52,7 @@ impl CopyPublisher {
         pass: &mut RedrivePass<'_>,
         selected: &RoaringTreemap,
     ) -> Result<(), DlqError> {
-        if !self.audience.may_have_others() {
+        if !self.audience.may_retry_others() {
             return Ok(());
         }
         pass.session
@@ -67,7 +69,6 @@ impl CopyPublisher {
             else {
                 continue;
             };
-            self.audience.note_unselected(&letter.summary);
             replaced.add(&letter.summary);
             if let KnownCopy::Confirmed(proof) = copy {
                 confirmed.push(RedrivenLetter::unselected(letter, &proof));
@@ -81,7 +82,7 @@ impl CopyPublisher {
     }
 
     /// Returns this redrive's copy of the letter's original, if the letter's durable receives that
-    /// copy and will not skip it.
+    /// copy, and will neither skip it nor reject its signature.
     async fn serving_copy(
         &mut self,
         pass: &mut RedrivePass<'_>,
@@ -114,7 +115,10 @@ impl CopyPublisher {
         let message = self.message(pass, letter, summary, original, true)?;
         self.skips
             .check_copy(&pass.session.pipelines, summary, &message)?;
-        let is_received = self.is_receiver(origin.stream, summary).await;
+        let is_received = self
+            .signature_failure(pass.session, summary, &message)
+            .is_none()
+            && self.is_receiver(origin.stream, summary).await;
         Ok(copy.filter(|copy| is_received && copy.stream() == Some(origin.stream)))
     }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use rusqlite::{Connection, ErrorCode, OpenFlags, TransactionBehavior, params};
 
 use crate::sinks::iceberg::catalog::{CatalogError, TableName};
+use crate::sinks::kit::disk::with_archive_mode;
 use crate::sinks::kit::disk::{DirectoryHandle, FileFailure};
 
 /// How long SQLite waits for another program that writes.
@@ -146,7 +147,9 @@ impl Registry {
 
     fn connect(&self, flags: OpenFlags) -> rusqlite::Result<Connection> {
         let flags = flags | OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-        let connection = Connection::open_with_flags(&self.file, flags)?;
+        let connection = with_archive_mode(&self.file, || {
+            Connection::open_with_flags(&self.file, flags)
+        })?;
         connection.busy_timeout(BUSY_TIMEOUT)?;
         // With less, a power failure can bring the journal back and so undo a confirmed commit.
         connection.execute_batch("PRAGMA synchronous = EXTRA; PRAGMA fullfsync = ON")?;

@@ -20,9 +20,6 @@ pub(super) struct ParsedStatement {
     pub(super) columns: Vec<usize>,
     /// The indices of the placeholders that take part in a division.
     pub(super) in_divisions: Vec<usize>,
-    pub(super) inserts_rows: bool,
-    /// A keyword shows that the statement can update or delete rows.
-    pub(super) changes_rows: bool,
 }
 
 /// A mistake in a statement. Each text follows a prefix such as "statement 2".
@@ -71,19 +68,6 @@ impl SqlError {
     }
 }
 
-impl ParsedStatement {
-    /// Notes what a token says about the effect. `previous` is empty for the first token.
-    fn note_effect(&mut self, previous: &str, token: &str) {
-        let is = |word: &str| token.eq_ignore_ascii_case(word);
-        let follows = |word: &str| previous.eq_ignore_ascii_case(word);
-        self.inserts_rows |= is("INSERT");
-        // `FOR UPDATE` only locks, and `replace` is also a function.
-        self.changes_rows |= is("DELETE")
-            || (is("UPDATE") && !follows("FOR"))
-            || (is("REPLACE") && (follows("") || follows("OR")));
-    }
-}
-
 impl Grammar {
     /// Replaces each `:name` in `sql` by a placeholder of the database. `names` lists the known
     /// parameters. Each occurrence gets its own placeholder, since PostgreSQL can infer different
@@ -92,12 +76,8 @@ impl Grammar {
         let mut parsed = ParsedStatement::default();
         let mut divisions = DivisionScanner::default();
         let mut has_ended = false;
-        let mut previous = "";
         for token in self.tokens(sql) {
             let (token, text) = token.map_err(|UnterminatedToken| SqlError::Unterminated)?;
-            if !matches!(token, SqlToken::Blank) {
-                parsed.note_effect(std::mem::replace(&mut previous, text), text);
-            }
             match token {
                 SqlToken::Blank if has_ended => {}
                 SqlToken::Blank => parsed.text.push_str(text),

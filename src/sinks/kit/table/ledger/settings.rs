@@ -90,17 +90,9 @@ impl TableSettings {
     /// Returns whether a message that is applied after newer messages can undo their changes.
     pub(in crate::sinks::kit::table) fn can_set_rows_back(&self, grammar: Grammar) -> bool {
         let keys = &self.mapping.ledger;
-        let layout = TableLayout::new(self);
-        let names: Vec<_> = layout.names().collect();
-        let changes_rows = |setting: &SqlSetting| {
-            let parsed = grammar.parse(setting.text(), &names);
-            // Without `must_match`, a query is only of use if it calls a function, which can do
-            // anything.
-            parsed.is_ok_and(|parsed| {
-                parsed.changes_rows || !(parsed.inserts_rows || setting.must_match())
-            })
-        };
-        keys.merge_key.is_empty() && keys.sql.iter().any(changes_rows)
+        let mut statements = keys.sql.iter();
+        keys.merge_key.is_empty()
+            && statements.any(|sql| grammar.can_set_rows_back(sql.text(), sql.must_match()))
     }
 
     /// Returns whether the ledger must know how many rows a statement has found.

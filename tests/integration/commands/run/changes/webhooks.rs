@@ -17,22 +17,6 @@ fn mirror(endpoint: &Endpoint) -> String {
 }
 
 #[tokio::test]
-async fn a_redrive_without_the_file_warns_only_where_a_late_message_overwrites() {
-    for (method, warns) in [("PUT", true), ("POST", false)] {
-        let (shell, endpoint) = (shell_with_orders(ServerKind::New).await, Endpoint::start());
-        endpoint.answer(|_| StatusCode::UNPROCESSABLE_ENTITY.into_response());
-        let flags = mirror(&endpoint).replace("PUT", method);
-        let ran = shell
-            .run(&format!("jetsink run {flags} --until-end --dlq-init"))
-            .await;
-        assert!(ran.err.contains("1 dead letter"), "{}", ran.err);
-        let redrive = "jetsink dlq redrive --stream ORDERS_DLQ --dry-run";
-        let text = shell.run(redrive).await.assert_success().combined();
-        assert_eq!(text.contains("can replace newer values"), warns, "{text}");
-    }
-}
-
-#[tokio::test]
 async fn a_delete_that_gets_404_warns_only_if_no_request_has_succeeded() {
     let (shell, endpoint) = (shell_with_orders(ServerKind::New).await, Endpoint::start());
     endpoint.respond_to_probes(StatusCode::NOT_FOUND);

@@ -1,0 +1,86 @@
+//! Computes the *target* of a message: a hash of what its write replaces, such as a row or a key.
+//! Where the targets are not known, all messages count as having the same one.
+
+use super::conflict::UnknownTargets;
+use crate::base::error::chain;
+use crate::config::Settings;
+use crate::message::envelope::Envelope;
+use crate::message::record::Record;
+use crate::operations::dead_letters::DlqError;
+use crate::operations::preview::{
+    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
+};
+use crate::pipeline::sink_of;
+use crate::sinks::LastWriteWins;
+
+/// How the target of a message is computed.
+pub(super) struct Targets {
+    /// Applies the pipeline's transform, on whose result the target depends.
+    previewer: Option<Previewer>,
+    pub(super) sink: Box<dyn LastWriteWins>,
+    /// Set if different targets can look equal.
+    pub(super) unknown: Option<UnknownTargets>,
+}
+
+impl Targets {
+    /// `None` if the last write does not win in the pipeline's sink.
+    pub(super) fn of(settings: &Settings) -> Result<Option<Self>, DlqError> {
+        let table = sink_of(settings);
+        let chosen = table.chosen();
+        let mut targets = match chosen.last_write_wins() {
+            Some(sink) => Self {
+                previewer: None,
+                unknown: (!sink.is_exact()).then_some(UnknownTargets::Secret),
+                sink,
+            },
+            None if !chosen.has_unknown_targets() => return Ok(None),
+            None if chosen.has_ledger() => Self::all_equal(UnknownTargets::Statements),
+            None => Self::all_equal(UnknownTargets::FixedUrl),
+        };
+        let open = |keys| Previewer::open(settings, PreviewStages::TransformOnly, keys);
+        let previewer = open(PreviewKeys::ExceptEncryption).or_else(|_| {
+            // Without the key of the transform `hash`, all hashed targets look equal.
+            targets.unknown.get_or_insert(UnknownTargets::Secret);
+            open(PreviewKeys::SignaturesOnly)
+        });
+        targets.previewer = Some(previewer.map_err(|error| DlqError::refused(chain(&error)))?);
+        Ok(Some(targets))
+    }
+
+    pub(super) fn all_equal(cause: UnknownTargets) -> Self {
+        Self {
+            previewer: None,
+            sink: Box::new(|_: &Record| Some(0)),
+            unknown: Some(cause),
+        }
+    }
+
+    /// Whether nothing at all is known about the targets.
+    pub(super) fn are_all_equal(&self) -> bool {
+        self.unknown
+            .is_some_and(|cause| cause != UnknownTargets::Secret)
+    }
+
+    /// Returns the target of a message, and whether the message reaches the sink. If it does not,
+    /// the target comes from the message as it arrived.
+    pub(super) fn target_of(&self, message: Envelope) -> (Option<u64>, bool) {
+        match self.transformed(message.clone()) {
+            Some(record) => (self.sink.target(&record), true),
+            None => (self.sink.target(&Record::new(message)), false),
+        }
+    }
+
+    /// Returns the message as the sink would get it, or `None` if the transform skips or rejects
+    /// it.
+    pub(super) fn transformed(&self, message: Envelope) -> Option<Record> {
+        let Some(previewer) = &self.previewer else {
+            return Some(Record::new(message));
+        };
+        match previewer.preview(message, SinkCheck::Nothing).outcome {
+            PreviewOutcome::Stored(stored) => Some(stored.record),
+            PreviewOutcome::Skipped | PreviewOutcome::Rejected(_) | PreviewOutcome::Refused(_) => {
+                None
+            }
+        }
+    }
+}
