@@ -22,7 +22,7 @@ const ALSO_MISSING: &str = "A message also looks missing if its dead letter was 
     transform left it out.";
 const BEFORE_LEDGER: &str = "No repair is advised for missing messages that are older than all entries \
     of the ledger. They may have been applied before this ledger began, as after a change of --existing-row to \
-    or from replace, and a repair would apply them again. If your tables lack them, use --repair with \
+    or from replace, and a repair would apply them again. If your tables lack them, repair them with \
     --include-uncertain; to leave them out, begin after them with --sequence N..";
 const DOUBLED_REMEDY: &str = "Remove the extra records yourself: jetsink never deletes one.";
 const LOST: &str = "Lost messages have left the stream between stored ones, and have neither a record \

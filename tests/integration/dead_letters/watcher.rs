@@ -266,12 +266,15 @@ async fn a_dead_letter_stays_until_its_durable_can_receive_the_copy() {
     assert_eq!(rig.client.messages("DLQ").await.len(), 1);
     assert!(rig.client.message("SRC", 3).await.is_none());
 
-    let ran = jetsink(&settings, &["dlq", "redrive", "--yes", "--to", "src.c"]).await;
+    let to =
+        async |subject| jetsink(&settings, &["dlq", "redrive", "--yes", "--to", subject]).await;
+    let ran = to("src.c").await;
     assert!(
-        ran.code == Some(0) && ran.err.contains("excludes the subject"),
+        ran.code == Some(1) && ran.err.contains("excludes the subject"),
         "{}",
         ran.err
     );
+    to("src.b").await.assert_success();
     let copy = rig.client.message("SRC", 3).await.unwrap();
     assert_eq!(copy.header("Jetsink-Original-Subject"), Some("src.a"));
 }

@@ -167,7 +167,7 @@ async fn a_new_key_is_seen_only_by_the_durable_of_the_letter() {
         "{unconfirmed:?}"
     );
 
-    let redrive = Jetsink::line("dlq redrive --new-key --yes");
+    let redrive = Jetsink::line("dlq redrive --new-key --allow-repeats --yes");
     redrive.run_with(&settings).await.assert_success();
     assert_eq!(failing.key_pattern().await, "aab");
     eventually("the healthy endpoint gets the copy", async || {

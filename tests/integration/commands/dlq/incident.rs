@@ -8,6 +8,7 @@ use axum::response::IntoResponse as _;
 use serde_json::{Value, json};
 
 use crate::guides::table_recipes::database::Database;
+use crate::support::shell::printed_command;
 use crate::support::{
     Daemon, Endpoint, Jetsink, Rig, RigPlan, Settings, eventually, jetsink, records,
 };
@@ -139,9 +140,16 @@ async fn follow_incident(retention: &str, destination: Destination) {
         Destination::Put(endpoint) => endpoint.answer(|_| StatusCode::OK.into_response()),
     }
     publish(&rig, REFUSED + 1..REFUSED + UPDATED + 1).await;
-    let redrive = Jetsink::shell(&format!("jetsink dlq redrive {command} --yes"))
+    let mut redrive = Jetsink::shell(&format!("jetsink dlq redrive {command} --yes"))
         .run()
         .await;
+    // The other durable would get the copies, and the daemon locks its directory.
+    if let Some(daemon) = restarted.take_if(|_| subject == "src.a") {
+        rig.drained().await;
+        daemon.stop().await;
+        redrive = Jetsink::shell(printed_command(&redrive)).run().await;
+        restarted = Some(Daemon::start(&settings, &[]));
+    }
     rig.drained().await;
     rig.client.drained("SRC", "other").await;
 
@@ -162,14 +170,9 @@ async fn follow_incident(retention: &str, destination: Destination) {
         "{retention}"
     );
     if subject == "src.a" {
-        let copies = if matches!(destination, Destination::File) {
-            REFUSED
-        } else {
-            0
-        };
         assert_eq!(
             records(&archive).len() as u64,
-            REFUSED + UPDATED + copies,
+            REFUSED + UPDATED,
             "{retention}"
         );
     }

@@ -5,7 +5,7 @@ use serde_json::json;
 use crate::support::audit::store;
 use crate::support::{Rig, RigPlan, jetsink, records};
 
-const REDRIVE: &[&str] = &["dlq", "redrive", "--yes"];
+const REDRIVE: &[&str] = &["dlq", "redrive", "--yes", "--allow-repeats"];
 
 /// 60 dead letters, whose stream then gets this limit. It also has a consumer that never reads.
 async fn limited(limit: &str, value: u64) -> Rig {

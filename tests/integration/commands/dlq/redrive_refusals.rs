@@ -234,13 +234,17 @@ async fn a_message_of_a_mirror_goes_to_where_the_mirror_has_it_from() {
     rig.client
         .create_stream(&json!({ "name": "COPY", "mirror": { "name": "SRC" }, "storage": "file" }))
         .await;
+    let durable = json!({ "durable_name": "w", "ack_policy": "explicit" });
+    rig.client.create_consumer("COPY", &durable).await;
     let original = envelope(1).source(SourceNames::shared("COPY", "w")).build();
     rig.client
         .store_parts("dlq.src", letter(&original, POLICY, Format::Json, 65_536))
         .await;
-    dlq(&rig.server, &["redrive", "--stream", "DLQ", "--yes"])
-        .await
-        .assert_success();
+    let redrive = ["redrive", "--stream", "DLQ", "--yes"];
+    let kept = dlq(&rig.server, &redrive).await;
+    assert!(kept.err.contains("gets the original too"), "{kept:?}");
+    rig.client.api("CONSUMER.DELETE.SRC.w", &json!(null)).await;
+    dlq(&rig.server, &redrive).await.assert_success();
     assert_eq!(
         (left(&rig).await, rig.client.messages("SRC").await.len()),
         (0, 1)

@@ -62,7 +62,7 @@ async fn an_audit_names_a_copy_beside_its_original_and_stays_clean() {
     let rig = Rig::start().await;
     let mail = of_durable(&rig, "mail");
     rig.reject(&mail, &["11", "22"]).await;
-    jetsink(&mail, &["dlq", "redrive", "--yes"])
+    jetsink(&mail, &["dlq", "redrive", "--yes", "--allow-repeats"])
         .await
         .assert_success();
     jetsink(&mail, &["run", "--until-end"])

@@ -142,9 +142,7 @@ async fn an_audit_advises_a_repair_only_from_the_lowest_entry_of_the_ledger() {
         let audit = shop.shell.run(&format!("jetsink audit {flags}")).await;
         assert_eq!(audit.code, Some(1), "{}", audit.combined());
         let text = audit.text();
-        let range = text
-            .split_once(".toml --repair ")
-            .map(|(_, range)| range.trim());
+        let range = text.split_once("--repair ").map(|(_, range)| range.trim());
         (
             range.map(str::to_owned),
             text.contains("No repair is advised"),

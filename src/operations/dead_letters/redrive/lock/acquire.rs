@@ -71,8 +71,8 @@ pub(crate) async fn acquire(
                     AfterFailure::Refuse => {
                         consumer.release().await;
                         return Err(DlqError::refused(format!(
-                            "nothing was sent, since the redrive may not lock the dead-letter stream: {error}. Grant what \
-                             jetsink permissions --for dlq prints, or make sure that no other redrive runs, and pass --no-lock"
+                            "nothing was sent, since the redrive may not lock the dead-letter stream: {error}. If no other \
+                             redrive runs, you can pass --no-lock instead"
                         )));
                     }
                     AfterFailure::RunUnlocked => {

@@ -98,16 +98,19 @@ impl NewerMessageCheck {
                 durable.clone_from(&found.config);
             }
         }
+        let delivery = &settings.delivery;
+        // With one common target, the stream's order must do. Otherwise only the newest letter would
+        // pass, although most letters have different rows.
+        let keeps_order = delivery.keeps_order_of_keys()
+            || (targets.are_all_equal() && !delivery.allows_concurrent_requests());
         let path = match request.route {
             RedriveRoute::ThroughPipeline => WritePath::Direct,
-            RedriveRoute::Publish { .. } if settings.delivery.keeps_order_of_keys() => {
-                WritePath::OrderedCopies
-            }
+            RedriveRoute::Publish { .. } if keeps_order => WritePath::OrderedCopies,
             RedriveRoute::Publish { .. } => WritePath::UnorderedCopies,
         };
         let source = SourceNames::shared(&consumer.stream, &consumer.durable);
         let is_concurrent = path == WritePath::Direct
-            && settings.delivery.allows_concurrent_requests()
+            && delivery.allows_concurrent_requests()
             && !targets.are_all_equal();
         Ok(Some(Self {
             durable,
