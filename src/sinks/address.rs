@@ -87,6 +87,21 @@ impl SinkTable {
         &[]
     }
 
+    /// Whether the last write wins at one URL for all messages.
+    pub(crate) fn updates_fixed_url(&self) -> bool {
+        #[cfg(feature = "http")]
+        if self.is(SinkType::http) {
+            return self.http.updates_fixed_url();
+        }
+        false
+    }
+
+    /// Whether the user's statements can undo the changes of newer messages.
+    pub(crate) fn can_set_rows_back(&self) -> bool {
+        let outline = self.chosen().table_outline();
+        outline.is_some_and(|outline| outline.can_set_rows_back)
+    }
+
     /// The address of a ledger, or of a destination that has one record for each key. It must never be
     /// shown.
     pub(crate) fn keyed_address(&self) -> Option<String> {

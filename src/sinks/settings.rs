@@ -92,13 +92,6 @@ pub trait SinkSettings: Send + Sync {
         None
     }
 
-    /// Whether the last write may win although the sink cannot tell the target of a message, as with
-    /// a PUT to a fixed URL.
-    fn has_unknown_targets(&self) -> bool {
-        self.table_outline()
-            .is_some_and(|outline| outline.can_set_rows_back)
-    }
-
     /// The limit of a sink that sends a request for each destination, and queues further requests.
     /// A redrive checks only so many messages at a time. `None`: the sink sends a batch at once.
     fn max_requests_in_flight(&self) -> Option<usize> {

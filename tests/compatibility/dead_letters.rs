@@ -84,7 +84,7 @@ async fn create_work_queue(rig: &Rig) {
 
 async fn assert_redrive_restores_originals(release: &Release, rig: &Rig, stream: &str) {
     let line = format!(
-        "dlq redrive --stream {stream} --yes --server {}",
+        "dlq redrive --stream {stream} --to-stream JOBS --yes --server {}",
         rig.server.url()
     );
     Program::today().run(&line).await.assert_success();

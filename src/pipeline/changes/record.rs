@@ -82,8 +82,7 @@ impl PipelineRecord {
                 .collect(),
             follows_source: outline.follows_source,
             late_messages: outline.late_message_risk(),
-            last_write_wins: sink.chosen().last_write_wins().is_some()
-                || (sink.chosen().has_unknown_targets() && !outline.can_set_rows_back),
+            last_write_wins: sink.chosen().last_write_wins().is_some() || sink.updates_fixed_url(),
             sink_settings: BTreeSet::from_iter(sink.decisive_settings()),
             letters_without_payload: letters.is_some_and(|letters| !letters.record.include_payload),
             target: DestinationRecord::of(settings),

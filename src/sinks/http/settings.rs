@@ -175,6 +175,13 @@ impl Default for HttpSettings {
 }
 
 impl HttpSettings {
+    /// Whether each message replaces or changes the resource at one fixed URL.
+    pub(in crate::sinks) fn updates_fixed_url(&self) -> bool {
+        self.method != Method::Post
+            && self.batch == Batching::None
+            && matches!(self.url_template(), Ok(UrlTemplate::Fixed(_)))
+    }
+
     /// The expressions that are set, with their keys.
     fn expressions(&self) -> impl Iterator<Item = (&'static str, &Expression)> {
         [("delete_when", &self.delete_when), ("body", &self.body)]
@@ -388,12 +395,6 @@ impl SinkSettings for HttpSettings {
             is_partial: self.method == Method::Patch,
             follows_from_subject,
         }))
-    }
-
-    fn has_unknown_targets(&self) -> bool {
-        self.method != Method::Post
-            && self.batch == Batching::None
-            && matches!(self.url_template(), Ok(UrlTemplate::Fixed(_)))
     }
 
     fn max_requests_in_flight(&self) -> Option<usize> {

@@ -45,7 +45,7 @@ impl PipelineWarnings {
             None => "a redrive".to_owned(),
         };
         // Other statements that can set rows back get a check for newer messages.
-        if !pipeline.settings().sink.chosen().has_unknown_targets()
+        if !pipeline.settings().sink.can_set_rows_back()
             && let Some(warning) = order_warning(pipeline.settings(), &command)
         {
             session.reporter.warn(&warning);

@@ -62,7 +62,7 @@ async fn a_redrive_and_a_restore_give_the_rows_of_the_first_delivery() {
         .await;
     assert_ended(&rejecting, 0, "3 dead letters");
     shell
-        .run("jetsink dlq redrive --yes && jetsink run --until-end")
+        .run("jetsink dlq redrive --yes --allow-repeats && jetsink run --until-end")
         .await
         .assert_success();
     assert_eq!(rows(&shell, "a.db"), expected);

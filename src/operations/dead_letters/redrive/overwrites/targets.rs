@@ -26,16 +26,15 @@ impl Targets {
     /// `None` if the last write does not win in the pipeline's sink.
     pub(super) fn of(settings: &Settings) -> Result<Option<Self>, DlqError> {
         let table = sink_of(settings);
-        let chosen = table.chosen();
-        let mut targets = match chosen.last_write_wins() {
+        let mut targets = match table.chosen().last_write_wins() {
             Some(sink) => Self {
                 previewer: None,
                 unknown: (!sink.is_exact()).then_some(UnknownTargets::Secret),
                 sink,
             },
-            None if !chosen.has_unknown_targets() => return Ok(None),
-            None if chosen.has_ledger() => Self::all_equal(UnknownTargets::Statements),
-            None => Self::all_equal(UnknownTargets::FixedUrl),
+            None if table.can_set_rows_back() => Self::all_equal(UnknownTargets::Statements),
+            None if table.updates_fixed_url() => Self::all_equal(UnknownTargets::FixedUrl),
+            None => return Ok(None),
         };
         let open = |keys| Previewer::open(settings, PreviewStages::TransformOnly, keys);
         let previewer = open(PreviewKeys::ExceptEncryption).or_else(|_| {
