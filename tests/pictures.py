@@ -220,7 +220,7 @@ def visit(browser: Browser, status_url: str, console_url: str) -> Iterator[str]:
     yield "console-editor"
     browser.click("#preview", until="#new-payload")
     yield "console-edit-preview"
-    browser.open(f"{console_url}prepare?action=redrive&subject=orders.us.*", until="#preview")
+    browser.open(f"{console_url}prepare?action=redrive&all=1&subject=orders.us.*", until="#preview")
     yield "console-options"
     browser.click("#preview", until="#confirm")
     yield "console-preview"

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::Options;
 use super::transcript::Recorder;
+use crate::base::error::chain;
 use crate::nats::{Connection, NatsError};
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::pipelines::KnownPipelines;
@@ -53,6 +54,16 @@ impl Backend {
             decryptor: Arc::clone(&self.decryptor),
             ..DlqSession::open(self.connection.clone(), &self.stream, recorder).await?
         })
+    }
+
+    /// The text of a failure. Without a connection, any request can be the first to time out, and
+    /// its error would suggest a missing permission.
+    pub(super) fn explain(&self, failure: &DlqError) -> String {
+        if matches!(failure, DlqError::Nats(_)) && !self.connection.is_connected() {
+            return "the connection to the server is lost; try again when the server is back"
+                .into();
+        }
+        chain(failure)
     }
 
     /// For the names in a list, which is shown too often to read all files each time.

@@ -12,7 +12,6 @@ use tokio_util::task::TaskTracker;
 use super::backend::Backend;
 use super::transcript::Recorder;
 use super::work::{Figures, Preview, Work};
-use crate::base::error::chain;
 use crate::base::text::on_one_line;
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::session::DlqSession;
@@ -83,7 +82,7 @@ impl Job {
         };
         let next = match previewed.await {
             Ok(preview) => State::Ready(Arc::new(preview)),
-            Err(failure) => State::Refused(chain(&failure)),
+            Err(failure) => State::Refused(backend.explain(&failure)),
         };
         let mut state = self.state.lock();
         if matches!(*state, State::Previewing) {
@@ -98,7 +97,7 @@ impl Job {
             let audit_file = backend.audit_file.as_deref();
             Box::pin(self.work.run(&preview, session, audit_file, &mut figures)).await
         };
-        let error = ended.await.err().map(|failure| chain(&failure));
+        let error = ended.await.err().map(|failure| backend.explain(&failure));
         // The terminal keeps the result when the page is closed.
         let counts = figures.0.iter();
         let counts = counts.map(|figure| format!("{} {}", figure.label, figure.count));

@@ -91,19 +91,40 @@ fn named_path(error: &str, config: Option<&Loaded>) -> Option<String> {
     Some(path.to_owned())
 }
 
-/// The field path of the column that the error names.
+/// The field path of the first configured column that the error names.
 fn column_source(error: &str, config: &Loaded) -> Option<String> {
-    let (_, rest) = error.split_once("column ")?;
-    let column = rest
-        .trim_start_matches('"')
-        .split([' ', ',', ':', '"'])
-        .next()?;
     let key = format!("sink.{}.columns", config.settings.sink.name());
     let mut entries = config.effective.entries().iter();
     let columns = entries.find(|entry| entry.path == key)?.value.as_ref()?;
-    let column = columns.get(column)?;
+    let mut names = column_names(error).into_iter();
+    let column = names.find_map(|name| columns.get(name))?;
     let source = column.get("from").unwrap_or(column);
     Value::as_str(source).map(str::to_owned)
+}
+
+/// The words of an error that can name a column. SQLite writes `table.column`, or the expression
+/// of a CHECK.
+fn column_names(error: &str) -> Vec<&str> {
+    if let Some((_, constraint)) = error.split_once("constraint failed: ") {
+        let is_in_name = |character: char| character.is_alphanumeric() || "_.".contains(character);
+        let words = constraint.split(|character| !is_in_name(character));
+        return words
+            .filter(|word| !word.is_empty())
+            .map(without_table)
+            .collect();
+    }
+    let Some((_, rest)) = error.split_once("column ") else {
+        return Vec::new();
+    };
+    let name = rest
+        .trim_start_matches('"')
+        .split([' ', ',', ':', '"'])
+        .next();
+    name.map_or_else(Vec::new, |name| vec![name, without_table(name)])
+}
+
+fn without_table(name: &str) -> &str {
+    name.rsplit_once('.').map_or(name, |(_, column)| column)
 }
 
 /// The steps of the path with which a text begins, up to the first wildcard. `None` if the path
@@ -179,6 +200,22 @@ mod tests {
                 marked(&letter, BODY, None).as_deref(),
                 expected,
                 "{position}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_errors_of_sqlite_name_a_column_and_not_its_table() {
+        for error in [
+            "NOT NULL constraint failed: orders.total",
+            "UNIQUE constraint failed: orders.region, orders.total",
+            "CHECK constraint failed: abs(total)>0",
+            "cannot store TEXT value in INTEGER column orders.total",
+        ] {
+            let names = column_names(error);
+            assert!(
+                names.contains(&"total") && !names.contains(&"orders"),
+                "{names:?}"
             );
         }
     }

@@ -1,5 +1,7 @@
-//! Reads queries and forms. Their fields are named like the flags of the commands, and go through
-//! the same parsers.
+//! Reads queries and forms. A field that has a flag in the commands is named like it, and goes
+//! through the same parser.
+
+use std::fmt::Display;
 
 use url::form_urlencoded::{self, Serializer};
 
@@ -11,13 +13,14 @@ use crate::operations::arguments::{
 use crate::operations::dead_letters::selection::LetterSelection;
 
 /// The fields of a [`LetterSelection`], with their labels.
-const FILTERS: [(&str, &str); 15] = [
+const FILTERS: [(&str, &str); 16] = [
     ("reason", "Reason"),
     ("cause", "Cause"),
     ("error", "Error contains"),
     ("body", "Payload contains"),
     ("where", "Expression"),
     ("subject", "Subject"),
+    ("exact-subject", "Subject is"),
     ("since", "Since"),
     ("until", "Until"),
     ("stage", "Stage"),
@@ -44,6 +47,7 @@ pub(super) enum InputError {
 }
 
 /// The fields of a query or a form. Values are trimmed, and empty ones count as absent.
+#[derive(Clone)]
 pub(super) struct Params(Vec<(String, String)>);
 
 impl Params {
@@ -113,9 +117,13 @@ impl Condition {
                     .collect::<Result<_, _>>()?
             }
             "subject" => selection.subject.push(SubjectPattern::parse(value)?),
+            "exact-subject" => selection.exact_subject = Some(value.to_owned()),
             "cause" => selection.cause.push(value.to_owned()),
             "error" => selection.error.push(value.to_owned()),
-            "body" => selection.body.push(value.to_owned()),
+            "body" => {
+                selection.body.push(value.to_owned());
+                selection.body_ignores_case = true;
+            }
             "where" => selection.condition = Some(parse_expression(value)?),
             "since" => selection.since = Some(parse_time(value)?),
             "until" => selection.until = Some(parse_time(value)?),
@@ -179,6 +187,17 @@ impl Filter {
         })
     }
 
+    /// The same for exactly this subject. A publisher can put `*` or `>` into a subject.
+    pub(super) fn with_subject(&self, subject: &str) -> Self {
+        let is_literal = SubjectPattern::parse(subject).is_ok_and(|pattern| pattern.is_literal());
+        let name = if is_literal {
+            "subject"
+        } else {
+            "exact-subject"
+        };
+        self.with(name, subject)
+    }
+
     /// An age such as `2h` counts from now.
     pub(super) fn selection(&self) -> Result<LetterSelection, InputError> {
         let mut selection = LetterSelection::default();
@@ -195,18 +214,36 @@ impl Filter {
 
     /// The link to the overview with this filter and further fields.
     pub(super) fn link(&self, more: &[(&str, &str)]) -> String {
+        format!("./?{}", self.query(more))
+    }
+
+    /// The link to the page of a dead letter, whose own links keep this filter.
+    pub(super) fn letter_link(&self, sequence: impl Display) -> String {
+        format!("letter?{}", self.query(&[("id", &sequence.to_string())]))
+    }
+
+    /// The link to the form that redrives or discards all dead letters of this filter.
+    pub(super) fn all_link(&self, action: &str) -> String {
+        format!(
+            "prepare?{}",
+            self.query(&[("action", action), ("all", "1")])
+        )
+    }
+
+    fn query(&self, more: &[(&str, &str)]) -> String {
         let conditions = self.conditions.iter();
-        let query = Serializer::new(String::new())
+        Serializer::new(String::new())
             .extend_pairs(conditions.map(|condition| (condition.name, &condition.value)))
             .extend_pairs(more)
-            .finish();
-        format!("./?{query}")
+            .finish()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::clock::Timestamp;
+    use crate::dead_letter::Summary;
 
     #[test]
     fn every_field_of_a_filter_narrows_the_selection() {
@@ -221,6 +258,22 @@ mod tests {
             };
             let selection = Filter::default().with(name, value).selection().unwrap();
             assert!(!selection.is_everything(), "{name}");
+        }
+    }
+
+    #[test]
+    fn the_filter_of_a_subject_selects_no_other() {
+        let subjects = ["a.b", "a.*", "a.>", "a.b*", "a.>.c"];
+        for subject in subjects {
+            let selection = Filter::default().with_subject(subject).selection().unwrap();
+            let selected = subjects.into_iter().filter(|other| {
+                let summary = Summary {
+                    subject: (*other).to_owned(),
+                    ..Summary::default()
+                };
+                selection.matches(&summary, Timestamp(0))
+            });
+            assert_eq!(selected.collect::<Vec<_>>(), [subject]);
         }
     }
 

@@ -143,24 +143,34 @@ impl Survey {
         })
     }
 
-    fn is_outdated(&self, now: &StreamState) -> bool {
+    fn satisfies(&self, freshness: Freshness, now: &StreamState) -> bool {
         let is_set = |name: &&str| !self.filter.value(name).is_empty();
         let has_aged =
             ["since", "until"].iter().any(is_set) && self.began.elapsed() > OUTDATED_AFTER;
-        match &self.findings.lock().ending {
-            // It could never finish if each new dead letter restarted it.
-            None => now.messages < self.stream.messages,
-            Some(Ok(_)) => *now != self.stream || has_aged,
-            Some(Err(_)) => true,
+        match (freshness, &self.findings.lock().ending) {
+            (Freshness::Any, _) => true,
+            (_, Some(Err(_))) => false,
+            // A survey could never finish if each new dead letter restarted it.
+            (Freshness::NothingGone, _) | (_, None) => has_only_grown(&self.stream, now),
+            (Freshness::Current, Some(Ok(_))) => *now == self.stream && !has_aged,
         }
     }
+}
+
+/// Whether the stream has kept every message since the earlier state.
+fn has_only_grown(earlier: &StreamState, now: &StreamState) -> bool {
+    let arrived = now.last.checked_sub(earlier.last);
+    now.created == earlier.created
+        && arrived.is_some_and(|arrived| now.messages == earlier.messages + arrived)
 }
 
 /// Whether a request may get a survey of an earlier state of the stream.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Freshness {
     Current,
-    /// For the progress of a survey and for its later pages, which must not shift.
+    /// For later pages, which must not shift when new dead letters arrive.
+    NothingGone,
+    /// For the progress of a survey.
     Any,
 }
 
@@ -176,30 +186,23 @@ pub(super) struct Neighbours {
 }
 
 impl Surveys {
-    /// Follows the last list that had the letter, so that the operator's filter still applies.
+    /// Prefers the list that the operator has seen. A newer letter is only in the current one.
     pub(super) async fn neighbours(
         &self,
         backend: &Backend,
+        filter: &Filter,
+        selection: &LetterSelection,
         sequence: u64,
     ) -> Result<Neighbours, DlqError> {
-        let known = self
-            .0
-            .lock()
-            .iter()
-            .rev()
-            .find_map(|(survey, _)| survey.neighbours(sequence));
-        if let Some(known) = known {
-            return Ok(known);
+        for freshness in [Freshness::Any, Freshness::Current] {
+            let survey = self
+                .get(backend, filter, selection.clone(), freshness)
+                .await?;
+            if let Some(neighbours) = survey.neighbours(sequence) {
+                return Ok(neighbours);
+            }
         }
-        let all = self
-            .get(
-                backend,
-                &Filter::default(),
-                LetterSelection::default(),
-                Freshness::Current,
-            )
-            .await?;
-        Ok(all.neighbours(sequence).unwrap_or_default())
+        Ok(Neighbours::default())
     }
 
     /// The survey of a filter, which is started if necessary.
@@ -216,11 +219,7 @@ impl Surveys {
             let mut kept = self.0.lock();
             let found = kept.iter().position(|(survey, _)| survey.filter == *filter);
             let survey = match found.and_then(|index| kept.remove(index)) {
-                Some((survey, _))
-                    if freshness == Freshness::Any || !survey.is_outdated(&session.state) =>
-                {
-                    survey
-                }
+                Some((survey, _)) if survey.satisfies(freshness, &session.state) => survey,
                 outdated => {
                     if let Some((outdated, _)) = outdated {
                         outdated.stop.cancel();

@@ -113,15 +113,20 @@ impl RouteChoice {
 /// Which dead letters the operator has chosen.
 pub(super) struct Scope {
     pub(super) filter: Filter,
-    /// If there are any, the filter does not apply.
+    /// If there are any, the filter only leads back to the list.
     pub(super) sequences: Vec<u64>,
 }
 
 impl Scope {
+    /// All dead letters of a filter are chosen only by `all`, and never by an empty selection.
     pub(super) fn of(params: &Params) -> Result<Self, InputError> {
+        let sequences = params.numbers("letter")?;
+        if sequences.is_empty() && params.get("all").is_none() {
+            return Err(InputError::Other("no dead letter is selected"));
+        }
         Ok(Self {
             filter: Filter::of(params),
-            sequences: params.numbers("letter")?,
+            sequences,
         })
     }
 }
@@ -130,6 +135,8 @@ impl Scope {
 pub(super) struct Work {
     pub(super) action: Action,
     pub(super) scope: Scope,
+    /// The submitted form, which the operator can return to.
+    pub(super) form: Params,
     chosen: ChosenLetters,
     limit: u64,
 }
@@ -272,6 +279,7 @@ impl Work {
         Ok(Self {
             action,
             scope,
+            form: params.clone(),
             chosen,
             limit: limit.min(MAX_LETTERS),
         })

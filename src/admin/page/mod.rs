@@ -317,6 +317,17 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn no_line_breaks_inside_a_flag() {
+        let health = Health::new();
+        health.not_ready(NotReady::SinkDown, "run it with --a-b c-d");
+        let (metrics, names) = (Metrics::new().unwrap(), Pipeline::default());
+        let status = Status::now(&metrics, &health, &History::default(), &names);
+        let page = pipeline(&status, None, &PipelineDescription::default()).unwrap();
+        let expected = r#"run it with <span class="flag">--a-b</span> c-d</code>"#;
+        assert!(page.contains(expected), "{page}");
+    }
+
+    #[tokio::test]
     async fn strangers_write_text_and_no_html() {
         let markup = "<img onload=\"x\">&";
         let health = Health::new();

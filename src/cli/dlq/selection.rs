@@ -96,6 +96,7 @@ impl SelectionFlags {
             cause: self.cause.clone(),
             body: self.body.clone(),
             condition: self.condition.clone(),
+            ..LetterSelection::default()
         }
     }
 }

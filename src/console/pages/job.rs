@@ -15,7 +15,7 @@ use super::titles::counts_by_title;
 use super::{Page, Problem, render};
 use crate::console::Console;
 use crate::console::job::{Job, State as JobState};
-use crate::console::params::Params;
+use crate::console::params::{Filter, Params};
 use crate::console::transcript::Line;
 use crate::console::work::{Action, Figures, MAX_LETTERS, Preview, RouteChoice, Scope, Work};
 use crate::operations::dead_letters::DlqError;
@@ -31,7 +31,11 @@ struct JobPage<'a> {
     poll: String,
     verb: &'static str,
     is_redrive: bool,
+    /// The filter of the list that has led here.
+    list: &'a Filter,
     back: String,
+    /// What the link back to the form offers to change.
+    changeable: &'static str,
     /// Warnings and notes.
     lines: Vec<Line>,
     step: Step<'a>,
@@ -132,6 +136,11 @@ pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): R
         poll: address(&job),
         verb: if is_redrive { "Redrive" } else { "Discard" },
         is_redrive,
+        list: &job.work.scope.filter,
+        changeable: match job.work.action {
+            Action::Redrive { edit: Some(_), .. } => "payload",
+            Action::Redrive { .. } | Action::Discard { .. } => "options",
+        },
         back: job.work.scope.filter.link(&[]),
         lines: transcript
             .lines
@@ -145,7 +154,7 @@ pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): R
     })
 }
 
-fn find(console: &Console, params: &Params) -> Result<Arc<Job>, Problem> {
+pub(super) fn find(console: &Console, params: &Params) -> Result<Arc<Job>, Problem> {
     let id = params.number("id")?;
     id.and_then(|id| console.jobs.get(id))
         .ok_or_else(|| Problem::not_found("the console keeps only the latest previews and results"))

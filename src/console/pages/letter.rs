@@ -41,6 +41,9 @@ const ENCRYPTED: &str =
 )]
 struct LetterPage<'a> {
     stream: &'a str,
+    /// The filter of the list that has led here.
+    list: Filter,
+    back: String,
     row: Row,
     error: String,
     same_reason: String,
@@ -73,9 +76,9 @@ struct Forecast {
 /// A dead letter, and its original or why that cannot be read.
 type Opened = (DlqSession, Letter, Result<Recovered, KeepReason>);
 
-async fn open(console: &Console, query: Option<String>) -> Result<Opened, Problem> {
-    let sequence = Params::of_query(query.as_deref()).number("sequence");
-    let sequence = sequence?.filter(|sequence| *sequence > 0);
+async fn open(console: &Console, params: &Params) -> Result<Opened, Problem> {
+    // `sequence` is a field of the filter.
+    let sequence = params.number("id")?.filter(|sequence| *sequence > 0);
     let sequence = sequence.ok_or_else(|| Problem::invalid("the sequence is missing"))?;
     open_at(console, sequence).await
 }
@@ -126,10 +129,13 @@ pub(super) async fn editable_payload(console: &Console, sequence: u64) -> Result
 }
 
 pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): RawQuery) -> Page {
-    let (session, letter, original) = open(&console, query).await?;
+    let params = Params::of_query(query.as_deref());
+    let (session, letter, original) = open(&console, &params).await?;
+    let filter = Filter::of(&params);
+    let selection = filter.selection()?;
     let neighbours = console
         .surveys
-        .neighbours(&console.backend, letter.sequence)
+        .neighbours(&console.backend, &filter, &selection, letter.sequence)
         .await?;
     let pipelines = console.backend.pipelines();
     let pipeline = match &pipelines {
@@ -165,6 +171,8 @@ pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): R
     let position = mark::position(&letter.summary, evidence);
     render(&LetterPage {
         stream: &console.backend.stream,
+        back: filter.link(&[]),
+        list: filter,
         row: Row::of(&letter),
         error: long(error),
         same_reason: Filter::default().with("reason", letter.reason()).link(&[]),
@@ -187,7 +195,7 @@ pub(super) async fn download(
     State(console): State<Arc<Console>>,
     RawQuery(query): RawQuery,
 ) -> Result<Response, Problem> {
-    let (_, letter, original) = open(&console, query).await?;
+    let (_, letter, original) = open(&console, &Params::of_query(query.as_deref())).await?;
     let original = original.map_err(|why| Problem::not_found(why.0))?;
     if original.sealed.is_some() {
         return Err(Problem::not_found(ENCRYPTED));

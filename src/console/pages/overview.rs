@@ -128,8 +128,10 @@ pub(super) async fn show(
         by_subject: params.get("by") == Some("subject"),
         page: usize::try_from(page.unwrap_or(1)).unwrap_or(1).max(1),
     };
-    let freshness = if params.get("poll").is_some() || view.page > 1 {
+    let freshness = if params.get("poll").is_some() {
         Freshness::Any
+    } else if view.page > 1 {
+        Freshness::NothingGone
     } else {
         Freshness::Current
     };
@@ -307,6 +309,7 @@ fn group_values(
         let title = consumer.and_then(|(durable, stream)| title_of(pipelines, stream, durable));
         let filter = match consumer {
             Some((durable, stream)) => view.filter.with(field, durable).with("from-stream", stream),
+            None if field == "subject" => view.filter.with_subject(value),
             None => view.filter.with(field, value),
         };
         GroupValue {

@@ -1,4 +1,5 @@
-//! The form with the options of a redrive or discard. It leads to the preview.
+//! The form with the options of a redrive or discard. It leads to the preview. With the `id` of a
+//! job, it shows again what was submitted for that job.
 
 use std::sync::Arc;
 
@@ -7,7 +8,7 @@ use axum::extract::{RawQuery, State};
 
 use super::letter::editable_payload;
 use super::text::letters;
-use super::{Page, render};
+use super::{Page, job, render};
 use crate::console::Console;
 use crate::console::params::Params;
 use crate::console::work::{MAX_LETTERS, RouteChoice, Scope};
@@ -28,18 +29,42 @@ struct Prepare<'a> {
     max_letters: u64,
     /// What the route through the pipeline writes into; `None` without a configuration.
     sink: Option<String>,
-    /// That route is the default.
+    /// That route is recommended.
     prefers_pipeline: bool,
     /// Whether the pipeline's new dead letters can be watched.
     can_wait: bool,
     audit_target: String,
     /// The payload, if the operator wants to edit it.
     payload: Option<String>,
+    /// The form as it was submitted, if the operator has returned to it.
+    submitted: Option<&'a Params>,
+}
+
+impl Prepare<'_> {
+    fn value(&self, name: &'static str) -> &str {
+        let value = self.submitted.and_then(|form| form.get(name));
+        value.unwrap_or_default()
+    }
+
+    fn is_ticked(&self, name: &'static str) -> bool {
+        !self.value(name).is_empty()
+    }
+
+    fn goes_through_pipeline(&self) -> bool {
+        match self.value("way") {
+            "" => self.prefers_pipeline,
+            way => way == "pipeline",
+        }
+    }
 }
 
 pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): RawQuery) -> Page {
-    let params = Params::of_query(query.as_deref());
-    let scope = Scope::of(&params)?;
+    let query = Params::of_query(query.as_deref());
+    let earlier = query.get("id").map(|_| job::find(&console, &query));
+    let earlier = earlier.transpose()?;
+    let submitted = earlier.as_ref().map(|job| &job.work.form);
+    let params = submitted.unwrap_or(&query);
+    let scope = Scope::of(params)?;
     let backend = &console.backend;
     let is_redrive = params.get("action") != Some("discard");
     let pipelines = if is_redrive {
@@ -76,10 +101,13 @@ pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): R
     };
     let payload = match (params.get("action"), scope.sequences.as_slice()) {
         (Some("edit"), [sequence]) => Some(editable_payload(&console, *sequence).await?),
-        _ => None,
+        _ => submitted
+            .and_then(|form| form.verbatim("payload"))
+            .map(str::to_owned),
     };
     render(&Prepare {
         payload,
+        submitted,
         stream: &backend.stream,
         is_redrive,
         scope: &scope,

@@ -31,7 +31,7 @@ pub(in crate::console) fn long(text: &str) -> String {
 }
 
 /// The flags that the form of a redrive has a control for, with its label.
-const CONTROLS: [(&str, &str); 11] = [
+const CONTROLS: [(&str, &str); 12] = [
     ("subject with --to", "subject with “Another subject”"),
     ("--overwrite", "jetsink dlq redrive --overwrite"),
     (
@@ -44,6 +44,7 @@ const CONTROLS: [(&str, &str); 11] = [
         "pass --force-payload",
         "run jetsink dlq redrive with --force-payload",
     ),
+    ("--allow-repeats", "“Allow repeats”"),
     ("--keep-message-id", "“Keep the message ids”"),
     ("--through-pipeline", "“Directly into the sink”"),
     ("--wait", "“Wait for the pipeline”"),

@@ -1,4 +1,4 @@
-// Updates a page while work runs in the background, counts the selected dead letters, and handles keys.
+// Updates a page while work runs in the background, keeps the selected dead letters, and handles keys.
 // Everything else is links and forms.
 "use strict";
 
@@ -12,15 +12,25 @@ const received = new Map(all("[data-live]").map((region) => [region.id, region.i
 // A click is lost if its target is replaced between press and release.
 let isPointerDown = false;
 
+// The history entry keeps the selection by sequence, so that it outlasts a visit to a letter.
+function saveSelection() {
+  const selected = boxes().filter((box) => box.checked).map((box) => box.value);
+  history.replaceState({ selected }, "");
+}
+
+// Ticks the saved letters, or none if the page no longer has all of them.
 function showSelection() {
+  const listed = new Set(boxes().map((box) => box.value));
+  const saved = history.state?.selected ?? [];
+  const selected = saved.every((sequence) => listed.has(sequence)) ? saved : [];
+  boxes().forEach((box) => (box.checked = selected.includes(box.value)));
   const scope = document.getElementById("scope");
-  const page = document.getElementById("select-page");
   if (!scope) return;
-  const count = boxes().filter((box) => box.checked).length;
-  scope.dataset.unselected ??= scope.textContent;
-  scope.textContent = count > 0 ? `${count} selected:` : scope.dataset.unselected;
-  page.checked = count === boxes().length;
-  page.indeterminate = count > 0 && !page.checked;
+  scope.textContent = selected.length > 0 ? `${selected.length} selected:` : "None selected:";
+  all("#selected button").forEach((button) => (button.disabled = selected.length === 0));
+  const page = document.getElementById("select-page");
+  page.checked = selected.length === listed.size;
+  page.indeterminate = selected.length > 0 && !page.checked;
 }
 
 // Identifies a control across two versions of a region.
@@ -30,11 +40,9 @@ function replace(region, next) {
   if (received.get(region.id) === next.innerHTML) return;
   received.set(region.id, next.innerHTML);
   const focused = region.contains(document.activeElement) && identity(document.activeElement);
-  const checked = new Set(boxes().filter((box) => box.checked).map((box) => box.id));
   const scrolled = [...region.querySelectorAll("ul")].map((list) => list.scrollTop);
   region.replaceChildren(...next.childNodes);
   region.querySelectorAll("ul").forEach((list, index) => (list.scrollTop = scrolled[index] ?? 0));
-  boxes().forEach((box) => (box.checked = checked.has(box.id)));
   const controls = [...region.querySelectorAll("a, button, input")];
   controls.find((control) => identity(control) === focused)?.focus({ preventScroll: true });
   showSelection();
@@ -74,16 +82,17 @@ document.addEventListener("click", (event) => {
   if (event.detail > 1 && event.target.closest("#confirm, #stop")) event.preventDefault();
 });
 document.addEventListener("change", ({ target }) => {
+  if (!target.closest("#list")) return;
   if (target.id === "select-page") boxes().forEach((box) => (box.checked = target.checked));
+  saveSelection();
   showSelection();
 });
 document.addEventListener("keydown", (event) => {
   if (event.ctrlKey || event.metaKey || event.altKey || event.target.closest("input, textarea, select")) return;
   all("[aria-keyshortcuts]").find((link) => link.getAttribute("aria-keyshortcuts") === event.key)?.click();
 });
-// The browser restores the checkboxes when the operator comes back to the page.
-window.addEventListener("pageshow", showSelection);
 
+showSelection();
 const mark = document.querySelector(".body mark");
 if (mark) mark.closest(".body").scrollTop = mark.offsetTop - 80;
 setTimeout(poll, POLL_EVERY_MS / 4);

@@ -252,7 +252,7 @@ impl Requests {
                 },
             };
             let message = message
-                .map_err(|_| NatsError::Missing(timeout_text(deadline)))?
+                .map_err(|_| self.timeout_error(deadline))?
                 .ok_or_else(|| NatsError::Connect("the connection is dead".into()))?;
             let ticket = message
                 .subject
@@ -270,6 +270,17 @@ impl Requests {
             )));
         }
         Ok(None)
+    }
+
+    /// A request that is sent after a loss waits in the client, so it fails only by its deadline.
+    fn timeout_error(&self, deadline: Duration) -> NatsError {
+        if !self.connection.is_connected() {
+            return NatsError::Connect("the connection to the server is lost".into());
+        }
+        NatsError::Missing(format!(
+            "no response within {deadline:?}, although the connection is up; check that publishing is permitted and that the \
+             stream confirms messages"
+        ))
     }
 
     /// The first open request that the server has denied. It will get no response.
@@ -294,13 +305,6 @@ impl Requests {
         };
         Some((ticket, response))
     }
-}
-
-fn timeout_text(deadline: Duration) -> String {
-    format!(
-        "no response within {deadline:?}, although the connection is up; check that publishing is permitted and that the stream \
-         confirms messages"
-    )
 }
 
 fn parse_response(kind: Kind, has_no_responders: bool, payload: &[u8]) -> Answer {

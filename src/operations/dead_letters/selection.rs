@@ -40,6 +40,8 @@ pub(crate) struct LetterSelection {
     pub(crate) reason: Vec<String>,
     /// Subject of the original; wildcards * and > as in NATS.
     pub(crate) subject: Vec<SubjectPattern>,
+    /// Subject of the original, in which * and > are ordinary characters.
+    pub(crate) exact_subject: Option<String>,
     /// Stream of the original.
     pub(crate) from_stream: Vec<String>,
     /// Durable that delivered the original.
@@ -62,6 +64,8 @@ pub(crate) struct LetterSelection {
     pub(crate) cause: Vec<String>,
     /// Text in the body of the original.
     pub(crate) body: Vec<String>,
+    /// Whether `body` matches in any letter case.
+    pub(crate) body_ignores_case: bool,
     /// An expression over the original.
     pub(crate) condition: Option<Expression>,
 }
@@ -122,6 +126,7 @@ impl LetterSelection {
                 || subject
                     .iter()
                     .any(|pattern| pattern.matches(&summary.subject)))
+            && one_of(self.exact_subject.as_slice(), Some(&summary.subject))
             && one_of(&self.from_stream, summary.stream.as_ref())
             && one_of(&self.consumer, summary.consumer.as_ref())
             && one_of(&self.key, summary.idempotency_key.as_ref())
@@ -166,17 +171,27 @@ impl LetterSelection {
             return OriginalMatch::Unsearchable;
         }
         let body = original.body.as_deref().unwrap_or_default();
-        if !self.body.is_empty() {
-            let body = String::from_utf8_lossy(body);
-            if !self.body.iter().any(|text| body.contains(text)) {
-                return OriginalMatch::No;
-            }
+        if !self.matches_body(body) {
+            return OriginalMatch::No;
         }
         self.condition
             .as_ref()
             .map_or(OriginalMatch::Yes, |condition| {
                 evaluate(condition, original)
             })
+    }
+
+    fn matches_body(&self, body: &[u8]) -> bool {
+        if self.body.is_empty() {
+            return true;
+        }
+        let (body, mut texts) = (String::from_utf8_lossy(body), self.body.iter());
+        if self.body_ignores_case {
+            let body = body.to_lowercase();
+            texts.any(|text| body.contains(&text.to_lowercase()))
+        } else {
+            texts.any(|text| body.contains(text))
+        }
     }
 
     /// Whether the original's headers match: for each name, one of the values.
@@ -374,6 +389,18 @@ mod tests {
             search.matches_original(&original(None)),
             OriginalMatch::Unsearchable
         );
+    }
+
+    #[test]
+    fn a_body_matches_in_another_letter_case_only_on_request() {
+        for body_ignores_case in [false, true] {
+            let search = LetterSelection {
+                body: vec!["Zoë".into()],
+                body_ignores_case,
+                ..LetterSelection::default()
+            };
+            assert_eq!(search.matches_body("ZOË".as_bytes()), body_ignores_case);
+        }
     }
 
     #[test]

@@ -178,7 +178,7 @@ async fn the_console_waits_for_the_lock_after_the_confirmation_and_can_stop_wait
     let console = Console::start(&rig, &["--stream", "DLQ"]).await;
     let confirm = async || {
         let id = console
-            .preview("action=redrive", "Redrive 3 dead letters?")
+            .preview("action=redrive&all=1", "Redrive 3 dead letters?")
             .await;
         console.post("confirm", &id).await;
         console.shows(&format!("job?{id}"), WAITING).await;

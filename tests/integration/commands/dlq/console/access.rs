@@ -9,7 +9,9 @@ async fn without_the_token_or_from_elsewhere_nothing_is_shown_or_changed() {
     store_letters(&rig, 1..=3).await;
     let console = Console::start(&rig, &["--stream", "DLQ"]).await;
     let question = "Discard 3 dead letters?";
-    let id = console.preview("action=discard&because=x", question).await;
+    let id = console
+        .preview("action=discard&all=1&because=x", question)
+        .await;
     let other = Console::start(&rig, &["--stream", "DLQ"]).await;
     let root = console.root.as_str();
     let shortened = format!("{}/", root.split_at(root.len() - 2).0);
@@ -39,8 +41,8 @@ async fn without_the_token_or_from_elsewhere_nothing_is_shown_or_changed() {
     for (root, headers) in refused {
         for (method, page) in [
             ("GET", ""),
-            ("GET", "letter?sequence=1"),
-            ("GET", "body?sequence=1"),
+            ("GET", "letter?id=1"),
+            ("GET", "body?id=1"),
             ("GET", "console.js"),
             ("GET", "unknown"),
             ("POST", "confirm"),
@@ -76,7 +78,7 @@ async fn without_the_token_or_from_elsewhere_nothing_is_shown_or_changed() {
         assert!(tunnelled.head.contains(header), "{tunnelled:?}");
     }
     assert!(!tunnelled.head.contains("set-cookie") && !tunnelled.body.contains(root));
-    let body = console.get("body?sequence=2").await;
+    let body = console.get("body?id=2").await;
     assert!(
         body.head.contains("content-disposition: attachment"),
         "{body:?}"

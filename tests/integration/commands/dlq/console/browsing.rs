@@ -48,7 +48,7 @@ async fn the_letters_of_one_reason_are_found_among_many_and_redriven_into_the_si
     browser.shows("#now", "Passes the checks").await;
     browser.click("#cause a").await;
     browser.shows("#list", "Redrive…").await;
-    browser.click("button[value=redrive]").await;
+    browser.click("#redrive-all").await;
     browser
         .shows("h1", "Redrive the matching dead letters")
         .await;
@@ -106,9 +106,7 @@ async fn html_in_a_message_stays_text_and_another_site_gets_nothing() {
     check_page(&mut browser, "#list").await;
     browser.click("#groups a[href*=img]").await;
     check_page(&mut browser, ".chip").await;
-    browser
-        .open(&format!("{}letter?sequence=1", console.url))
-        .await;
+    browser.open(&format!("{}letter?id=1", console.url)).await;
     for selector in ["#body", "#headers", "#facts"] {
         check_page(&mut browser, selector).await;
     }
@@ -128,8 +126,7 @@ async fn html_in_a_message_stays_text_and_another_site_gets_nothing() {
     browser.open(&site.url()).await;
     browser.shows("body", "another site").await;
     let url = &console.url;
-    let read =
-        format!("fetch('{url}letter?sequence=1').then((page) => page.text(), () => 'refused')");
+    let read = format!("fetch('{url}letter?id=1').then((page) => page.text(), () => 'refused')");
     assert_eq!(browser.evaluate(&read).await, "refused");
     let form = format!("<form method=post action={url}confirm><button name=id value=1></form>");
     browser

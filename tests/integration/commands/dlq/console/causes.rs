@@ -4,7 +4,7 @@
 use async_nats::HeaderMap;
 
 use super::fixture::{Console, configure, count};
-use crate::support::{Daemon, RigPlan, Settings, records};
+use crate::support::{Daemon, RigPlan, Settings, jetsink, records};
 
 const SCHEMA: &str =
     r#"{"properties":{"items":{"items":{"properties":{"n":{"type":"integer"}}}}}}"#;
@@ -63,7 +63,7 @@ async fn the_cause_is_marked_and_a_corrected_configuration_takes_effect() {
     assert_eq!(letters.len(), 6);
     for (letter, mark) in letters.iter().zip(marks) {
         let html = console
-            .get(&format!("letter?sequence={}", letter.sequence))
+            .get(&format!("letter?id={}", letter.sequence))
             .await
             .body;
         assert!(
@@ -75,7 +75,7 @@ async fn the_cause_is_marked_and_a_corrected_configuration_takes_effect() {
     let misspelt = console.get("?reason=schema_violaton").await;
     assert!(misspelt.status == 400 && misspelt.body.contains("did you mean schema_violation?"));
 
-    let page = format!("letter?sequence={}", letters[0].sequence);
+    let page = format!("letter?id={}", letters[0].sequence);
     configure(&rig, settings.clone().set("sink.no_such_key", 1));
     console.shows(&page, "the configuration is not valid").await;
     configure(&rig, settings.unset("pre_sink_policy"));
@@ -83,7 +83,10 @@ async fn the_cause_is_marked_and_a_corrected_configuration_takes_effect() {
     assert!(html.contains("<mark>2.5</mark>"), "{html}");
     assert_eq!(letters[0].json()["error_position"], "pointer:/items/1/n");
     let id = console
-        .preview("action=redrive&way=pipeline", "Redrive 1 dead letter?")
+        .preview(
+            "action=redrive&all=1&way=pipeline",
+            "Redrive 1 dead letter?",
+        )
         .await;
     let job = format!("job?{id}");
     console
@@ -120,15 +123,44 @@ async fn the_field_of_a_column_is_marked_and_the_row_is_shown_once_it_fits() {
         .await;
     rig.publish_until_dead_letters("src.a", &[1]).await;
     let console = Console::start(&rig, &["-c", &configure(&rig, &with_type("integer"))]).await;
-    let html = console.get("letter?sequence=1").await.body;
+    let html = console.get("letter?id=1").await.body;
     assert!(
         html.contains("<mark>&#34;3 EUR&#34;</mark>") && html.contains("Rejected again"),
         "{html}"
     );
     configure(&rig, &with_type("text"));
-    let html = console.get("letter?sequence=1").await.body;
+    let html = console.get("letter?id=1").await.body;
     assert!(
         html.contains("<dd>3 EUR</dd>") && html.contains("Passes the checks"),
         "{html}"
     );
+}
+
+#[tokio::test]
+async fn the_value_that_breaks_a_constraint_of_sqlite_is_marked() {
+    let rig = RigPlan::unlimited_deliveries().start().await;
+    let database = rig.folder().join("orders.db");
+    let mut settings = rig.settings();
+    settings.merge(&Settings::parse(&format!(
+        r#"
+        [sink]
+        type = "sqlite"
+        sqlite.path = {database:?}
+        sqlite.table = "orders"
+        sqlite.columns.number = {{ from = "payload.id", type = "integer" }}
+        "#
+    )));
+    rig.client.publish("src.a", r#"{"id":7}"#).await;
+    let store = async || jetsink(&settings, &["run", "--until-end"]).await;
+    store().await.assert_success();
+    rusqlite::Connection::open(&database)
+        .unwrap()
+        .execute_batch("CREATE UNIQUE INDEX numbers ON orders (number)")
+        .unwrap();
+    rig.client.publish("src.a", r#"{"id":7}"#).await;
+    rig.client.publish("src.a", r#"{"id":8}"#).await;
+    store().await.assert_success();
+    let console = Console::start(&rig, &["-c", &configure(&rig, &settings)]).await;
+    let html = console.get("letter?id=1").await.body;
+    assert!(html.contains("<mark>7</mark>"), "{html}");
 }

@@ -25,7 +25,7 @@ async fn a_confirmation_takes_the_letters_of_its_preview_once() {
     let console = Console::start(&rig, &flags).await;
 
     let id = console
-        .preview("action=redrive", "Redrive 6 dead letters?")
+        .preview("action=redrive&all=1", "Redrive 6 dead letters?")
         .await;
     store_letters(&rig, 7..=9).await;
     rig.client.delete_many("DLQ", &[2]).await;
@@ -42,7 +42,7 @@ async fn a_confirmation_takes_the_letters_of_its_preview_once() {
     assert_eq!(count(&rig, "SRC").await, 5);
     assert_eq!(rig.dead_letters().await, [7, 8, 9]);
 
-    let form = "action=discard&because=ticket+17";
+    let form = "action=discard&all=1&because=ticket+17";
     let id = console.preview(form, "Discard 3 dead letters?").await;
     console.post("stop", &id).await;
     console.post("confirm", &id).await;
@@ -63,7 +63,7 @@ async fn a_confirmation_takes_the_letters_of_its_preview_once() {
         .await;
 
     let id = console
-        .preview(&format!("{form}&letter=4"), "Discard 1 dead letter?")
+        .preview(&form.replace("all=1", "letter=4"), "Discard 1 dead letter?")
         .await;
     console.post("confirm", &id).await;
     console
@@ -89,7 +89,7 @@ async fn one_job_runs_at_a_time_and_a_stop_leaves_each_message_in_one_place() {
         })
         .await;
     };
-    let (form, question) = ("action=redrive&rate=3", "Redrive 600 dead letters?");
+    let (form, question) = ("action=redrive&all=1&rate=3", "Redrive 600 dead letters?");
     let first = console.preview(form, question).await;
     let second = console.preview(form, question).await;
     console.post("confirm", &first).await;

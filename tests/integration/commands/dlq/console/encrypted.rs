@@ -21,16 +21,16 @@ async fn only_a_console_with_the_key_shows_and_redrives_the_body() {
 
     let without_key = Console::start(&rig, &["-c", &config]).await;
     let page = without_key
-        .shows("letter?sequence=1", "The payload is encrypted")
+        .shows("letter?id=1", "The payload is encrypted")
         .await;
     assert_hidden("the page", page);
-    assert_eq!(without_key.get("body?sequence=1").await.status, 404);
+    assert_eq!(without_key.get("body?id=1").await.status, 404);
 
     let console = Console::start(&rig, &["-c", &config, "--key", &keys.path("a.key")]).await;
-    console.shows("letter?sequence=1", CANARY).await;
-    assert_eq!(console.get("body?sequence=1").await.body, original);
+    console.shows("letter?id=1", CANARY).await;
+    assert_eq!(console.get("body?id=1").await.body, original);
     let id = console
-        .preview("action=redrive", "Redrive 1 dead letter?")
+        .preview("action=redrive&all=1", "Redrive 1 dead letter?")
         .await;
     console.post("confirm", &id).await;
     eventually("the letter is redriven", async || {

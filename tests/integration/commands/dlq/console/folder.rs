@@ -90,7 +90,10 @@ async fn three_pipelines_get_each_message_once_after_a_redrive_from_the_console(
     // Before the correction, the preview of a republish foresees all that needs no destination.
     let console = Console::start(&rig, &["-c", path]).await;
     let id = console
-        .preview("action=redrive&way=publish", "Redrive 13 dead letters?")
+        .preview(
+            "action=redrive&all=1&way=publish",
+            "Redrive 13 dead letters?",
+        )
         .await;
     let html = console.get(&format!("job?{id}")).await.body;
     for text in [
@@ -108,10 +111,10 @@ async fn three_pipelines_get_each_message_once_after_a_redrive_from_the_console(
     assert!(!html.contains("--through-pipeline"), "{html}");
 
     configure(&rig, &webhook, false);
-    let form = console.get("prepare?action=redrive").await.body;
+    let form = console.get("prepare?action=redrive&all=1").await.body;
     assert!(form.contains(r#"value="pipeline" checked"#), "{form}");
     let id = console
-        .preview("action=redrive", "Redrive 13 dead letters?")
+        .preview("action=redrive&all=1", "Redrive 13 dead letters?")
         .await;
     let advice =
         format!("rename {path}/files.toml to {path}/files.toml.off and send the daemon SIGHUP");
@@ -125,7 +128,7 @@ async fn three_pipelines_get_each_message_once_after_a_redrive_from_the_console(
     })
     .await;
     let id = console
-        .preview("action=redrive", "Redrive 13 dead letters?")
+        .preview("action=redrive&all=1", "Redrive 13 dead letters?")
         .await;
     console.post("confirm", &id).await;
     let result = console
@@ -175,6 +178,6 @@ async fn dead_letters_appear_under_the_name_of_their_pipeline() {
         "{html}"
     );
     console
-        .preview("action=redrive&way=publish", "shop.orders (2)")
+        .preview("action=redrive&all=1&way=publish", "shop.orders (2)")
         .await;
 }

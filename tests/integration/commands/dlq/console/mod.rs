@@ -8,3 +8,5 @@ mod editing;
 mod encrypted;
 pub(super) mod fixture;
 mod folder;
+mod results;
+mod selecting;
