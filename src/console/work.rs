@@ -407,6 +407,7 @@ fn route(params: &Params, default_route: RouteChoice) -> Result<RedriveRoute, In
                         cause,
                     })?,
                 keep_message_id: params.get("keep-message-id").is_some(),
+                allow_repeats: params.get("allow-repeats").is_some(),
                 ..PublishOptions::default()
             },
             wait: params.get("wait").map(|_| VERDICT_TIMEOUT),

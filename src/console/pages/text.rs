@@ -31,8 +31,10 @@ pub(in crate::console) fn long(text: &str) -> String {
 }
 
 /// The flags that the form of a redrive has a control for, with its label.
-const CONTROLS: [(&str, &str); 12] = [
+const CONTROLS: [(&str, &str); 14] = [
     ("subject with --to", "subject with “Another subject”"),
+    ("--to SUBJECT", "“Another subject”"),
+    ("--to-stream", "jetsink dlq redrive --to-stream"),
     ("--overwrite", "jetsink dlq redrive --overwrite"),
     (
         "--include-uncertain",

@@ -274,6 +274,8 @@ impl PipelineRedrive {
             {
                 let Rejection { reason, detail, .. } = rejected.rejection();
                 pass.keep(&pending.letter, &refused(*reason, detail));
+            } else if pass.session.stop.is_cancelled() {
+                pass.keep(&pending.letter, "the redrive was stopped");
             } else {
                 pass.outcome.kept += 1;
             }

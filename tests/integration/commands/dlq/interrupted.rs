@@ -112,7 +112,13 @@ async fn a_signal_lets_no_queued_request_begin_and_awaits_the_one_in_flight() {
     let said = says_that_it_stops(&mut redrive).await;
     assert!(said.contains("up to 180s"), "{said}");
     held.release();
-    assert_eq!(ended(redrive).await.stdout, b"redriven 1, kept 4\n");
+    let output = ended(redrive).await;
+    assert_eq!(output.stdout, b"redriven 1, kept 4\n");
+    let notes = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        notes.contains("5: kept: the redrive was stopped"),
+        "{notes}"
+    );
     assert_eq!(endpoint.accepted().len(), 1);
     assert_eq!(rig.dead_letters().await, [2, 3, 4, 5]);
 }

@@ -276,7 +276,7 @@ async fn a_stream_that_a_consumer_could_harm_is_redriven_without_a_lock() {
 }
 
 #[tokio::test]
-async fn a_user_who_lacks_a_permission_of_the_lock_redrives_without_it() {
+async fn a_user_who_lacks_a_permission_of_the_lock_redrives_only_with_no_lock() {
     for verb in ["INFO", "CREATE", "MSG.NEXT"] {
         let plan = RigPlan::default().server(&format!(
             "authorization {{ users: [ {{ user: admin, password: admin }}, {{ user: sender, password: secret, \
@@ -285,7 +285,14 @@ async fn a_user_who_lacks_a_permission_of_the_lock_redrives_without_it() {
         let login = Some(("admin", "admin"));
         let rig = RigPlan { login, ..plan }.start().await;
         store_letters(&rig, 1..=3).await;
-        let ran = dlq(&rig.server, &[&REDRIVE[..], &["--user", "sender"]].concat()).await;
+        let redrive = [&REDRIVE[..], &["--user", "sender"]].concat();
+        let denied = dlq(&rig.server, &redrive).await;
+        assert!(
+            denied.code == Some(1) && denied.err.contains("--no-lock"),
+            "{denied:?}"
+        );
+        assert_eq!(count(&rig, "SRC").await, 0);
+        let ran = dlq(&rig.server, &[&redrive[..], &["--no-lock"]].concat()).await;
         assert!(ran.assert_success().err.contains("has no lock"), "{verb}");
         assert_eq!(count(&rig, "SRC").await, 3);
         assert_eq!(consumers(&rig).await, 0);

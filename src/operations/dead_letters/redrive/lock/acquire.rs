@@ -72,7 +72,7 @@ pub(crate) async fn acquire(
                         consumer.release().await;
                         return Err(DlqError::refused(format!(
                             "nothing was sent, since the redrive may not lock the dead-letter stream: {error}. If no other \
-                             redrive runs, you can pass --no-lock instead"
+                             redrive runs, jetsink dlq redrive --no-lock does without the lock"
                         )));
                     }
                     AfterFailure::RunUnlocked => {

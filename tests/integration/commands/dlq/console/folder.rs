@@ -87,11 +87,16 @@ async fn three_pipelines_get_each_message_once_after_a_redrive_from_the_console(
     }
     assert_eq!(count(&rig, "DLQ").await, 6 + 4 + 3);
 
-    // Before the correction, the preview of a republish foresees all that needs no destination.
     let console = Console::start(&rig, &["-c", path]).await;
+    let repeating = "action=redrive&all=1&way=publish";
+    console
+        .preview(repeating, "“Allow repeats” sends it anyway")
+        .await;
+
+    // Before the correction, the preview of a republish foresees all that needs no destination.
     let id = console
         .preview(
-            "action=redrive&all=1&way=publish",
+            "action=redrive&all=1&way=publish&allow-repeats=on",
             "Redrive 13 dead letters?",
         )
         .await;
@@ -101,10 +106,9 @@ async fn three_pipelines_get_each_message_once_after_a_redrive_from_the_console(
         "6: the payload has N bytes, the limit is N",
         "Checked against the configuration: 13 of 13 dead letters",
         "8, one for each original",
-        "pipeline files would store 2 messages a second time",
-        "pipeline table would store 4 messages a second time",
-        "pipeline webhook would store 5 messages a second time",
-        "“Directly into the sink” is recommended",
+        "pipeline files gets 2 messages a second time",
+        "pipeline table gets 4 messages a second time",
+        "pipeline webhook gets 5 messages a second time",
     ] {
         assert!(html.contains(text), "{text}: {html}");
     }
