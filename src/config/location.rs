@@ -28,6 +28,8 @@ pub struct Location {
     pub(crate) is_fresh_proposal: bool,
     /// Set if the flags of `jetsink run` describe the whole pipeline.
     pub(crate) flag_commands: Option<Box<FlagCommands>>,
+    /// Such a pipeline creates its missing dead-letter stream at its first rejection.
+    pub(crate) creates_letter_stream: bool,
     /// For such a pipeline: the `jetsink dlq ui` for its server and its dead-letter stream.
     pub(crate) console_of_flags: Option<String>,
 }

@@ -13,6 +13,7 @@ use crate::admin::PipelineDescription;
 use crate::config::Settings;
 use crate::nats::{OwnPulls, PollGroups};
 use crate::operations::audit::find_lost_commits;
+use crate::operations::dead_letters::provision::create_letter_stream;
 use crate::pipeline::{Backfill, Pipeline};
 use crate::runner::Turns;
 use crate::telemetry::{Health, Metrics, Spans};
@@ -83,6 +84,9 @@ impl Launch for Launcher {
         }
         pipeline.count_pulls_in(self.own_pulls.clone());
         pipeline.audit_at_start(find_lost_commits);
+        if settings.location.creates_letter_stream {
+            pipeline.create_letter_stream_by(create_letter_stream);
+        }
         pipeline.start(&self.workers);
         let pipeline = Arc::new(pipeline);
         self.pings.add(&pipeline);

@@ -31,6 +31,7 @@ mod received;
 mod rejected;
 mod settlement;
 mod skipped;
+mod stop_note;
 mod turn;
 
 pub use admitted::{Admitted, CommitProof, Committed, WriteOutcome, write, write_until};
@@ -52,4 +53,5 @@ pub use rejected::{DeadLetterProof, DeadLettered, Rejected, Rejection};
 pub use settlement::{Lease, Settlement, SettlementKind};
 pub(crate) use skipped::SkipProof;
 pub use skipped::Skipped;
+pub(crate) use stop_note::{StopNote, StopNotes};
 pub use turn::{Order, Turn, TurnOver, TurnQueue};

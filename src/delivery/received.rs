@@ -23,6 +23,8 @@ pub struct Received {
     handle: Handle,
     /// The reason, if it is already known that the message can only be dead-lettered.
     verdict: Option<Box<Rejection>>,
+    /// How many of its deliveries came before a clean stop.
+    excused_deliveries: u64,
 }
 
 impl Received {
@@ -38,6 +40,7 @@ impl Received {
                 incarnation,
             },
             verdict: None,
+            excused_deliveries: 0,
         }
     }
 
@@ -66,6 +69,16 @@ impl Received {
     #[must_use]
     pub const fn identity(&self) -> Identity {
         self.handle.identity
+    }
+
+    /// The deliveries that count towards `delivery.crash_limit`, this one included.
+    pub(crate) fn counted_deliveries(&self) -> u64 {
+        let deliveries = self.envelope().delivery_count;
+        deliveries.saturating_sub(self.excused_deliveries).max(1)
+    }
+
+    pub(crate) const fn excuse(&mut self, deliveries: u64) {
+        self.excused_deliveries = deliveries;
     }
 
     /// The right to extend the ack wait of this delivery.

@@ -78,7 +78,7 @@ pub(crate) struct WaitLimits {
 pub(crate) enum Exemption {
     /// `delivery.strict` is set.
     Strict,
-    /// There is no dead-letter stream, or that stream can lack or evict the only copy of the
+    /// There is no dead-letter stream, or that stream can lack the only copy of the
     /// payload.
     WouldLosePayload,
 }

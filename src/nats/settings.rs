@@ -39,8 +39,9 @@ pub struct ConsumerSettings {
     /// logging the plan. Needs `mode = "reconcile"`.
     pub apply: bool,
     /// What jetsink does if the stream or the durable is deleted while the daemon runs. With
-    /// `wait`, jetsink reports that it is not ready, and continues when both exist again. With
-    /// `exit`, jetsink exits.
+    /// `wait`, jetsink reports that it is not ready, and continues when both exist again. On an
+    /// interest stream it creates the durable again itself, if `mode` allows that. With `exit`,
+    /// jetsink exits.
     pub on_gone: OnGone,
     /// The tokens of the harms that you accept, as a refusal or a hold prints them. Each permits
     /// only its own loss, so it can stay in the file. See docs/guides/changes.md.
@@ -283,6 +284,11 @@ impl ConsumerSettings {
     /// Whether the daemon may also create a durable that has existed before.
     pub(crate) fn may_create_again(&self) -> bool {
         self.may_create() && self.mode != BindMode::CreateForFirstRun
+    }
+
+    /// Whether a running daemon replaces the deleted durable of an interest stream.
+    pub(crate) fn replaces_deleted(&self) -> bool {
+        self.may_create_again() && self.on_gone == OnGone::Wait
     }
 
     /// Whether the durable is an application's, so that the pipeline has no sink.

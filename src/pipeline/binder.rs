@@ -17,15 +17,15 @@ use super::observer::ConnectionObserver;
 use super::open_sink;
 use super::preflight::{self, wanted_ack_pending};
 use crate::config::Settings;
-use crate::delivery::{DeadLetterPublisher, Sink};
+use crate::delivery::{BoxFuture, DeadLetterPublisher, Sink};
 use crate::disposition::{Death, LeftBehind};
 use crate::jetstream::api::limit;
 use crate::jetstream::preflight::may_drop_large_redeliveries;
 use crate::nats::{
     AdvisoryMemory, AdvisoryReader, AwaitedPublisher, BindPlan, BoundConsumer, Connection,
     ConsumerSettings, IsolatingSource, LetterEncryption, NatsAcker, NatsError, NatsPublisher,
-    NoDeadLetters, OwnPulls, PullSettings, Quarantine, SharedPolls, Watched, advisory_durable,
-    bind,
+    NoDeadLetters, OwnPulls, PullSettings, Quarantine, SharedPolls, StreamCreator, Watched,
+    advisory_durable, bind,
 };
 use crate::runner::{Binding, Durable};
 use crate::sinks::DestinationCheck;
@@ -35,6 +35,11 @@ use crate::telemetry::{Health, Metrics};
 /// How long the connection, and then the sink, can take to close. With the default of 25 s for
 /// `delivery.shutdown_timeout` the stop stays below the 30 s that Kubernetes gives.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Creates the dead-letter stream of these settings. The daemon supplies it, since provisioning
+/// belongs to a higher layer. The error is a text for the operator.
+pub(crate) type LetterStreamCreation =
+    fn(Settings, Connection) -> BoxFuture<'static, Result<(), String>>;
 
 /// A durable that has just been bound.
 pub(super) struct NewBinding {
@@ -67,6 +72,7 @@ pub(super) struct Binder<'a> {
     shared_polls: SharedPolls,
     /// `None` for a watcher, whose durable is an application's.
     record: Option<Arc<RecordKeeper>>,
+    letter_stream_creation: Option<LetterStreamCreation>,
 }
 
 impl<'a> Binder<'a> {
@@ -94,6 +100,7 @@ impl<'a> Binder<'a> {
             own_pulls,
             shared_polls: SharedPolls::default(),
             record: None,
+            letter_stream_creation: None,
         }
     }
 
@@ -107,6 +114,13 @@ impl<'a> Binder<'a> {
     pub(super) fn recording(self, record: Arc<RecordKeeper>) -> Self {
         Self {
             record: (!self.settings.consumer.watches()).then_some(record),
+            ..self
+        }
+    }
+
+    pub(super) fn creating_letter_stream(self, creation: Option<LetterStreamCreation>) -> Self {
+        Self {
+            letter_stream_creation: creation,
             ..self
         }
     }
@@ -295,7 +309,7 @@ impl<'a> Binder<'a> {
             quarantine: Arc::clone(&self.quarantine),
         };
         let consumer = Box::new(ConsumerSettings {
-            record: self.record.as_ref().map(|record| record.encoded()),
+            record: self.record.as_ref().map(|record| record.encoded(is_start)),
             ..self.settings.consumer.clone()
         });
         let mut bound = Box::pin(bind(connection, &consumer, plan)).await?;
@@ -332,7 +346,7 @@ impl<'a> Binder<'a> {
         let publisher = NatsPublisher::new(bound, settings.clone(), self.sink.name());
         let publisher = Arc::new(publisher.with_encryption(Arc::clone(&self.letter_encryption)));
         if self.settings.dead_letter.is_none() {
-            let publisher = Arc::new(AwaitedPublisher::new(publisher));
+            let publisher = Arc::new(AwaitedPublisher::new(publisher, self.stream_creator(bound)));
             tasks.spawn(Box::pin(Arc::clone(&publisher).watch()));
             return Ok(publisher);
         }
@@ -351,6 +365,16 @@ impl<'a> Binder<'a> {
         }
         tasks.spawn(Box::pin(Arc::clone(&publisher).watch()));
         Ok(publisher)
+    }
+
+    fn stream_creator(&self, bound: &BoundConsumer) -> Option<StreamCreator> {
+        let create = self.letter_stream_creation?;
+        let mut settings = self.settings.clone();
+        settings.dead_letter = settings.awaited_dead_letter.take().map(|awaited| *awaited);
+        let connection = bound.connection().clone();
+        Some(Box::new(move || {
+            create(settings.clone(), connection.clone())
+        }))
     }
 }
 

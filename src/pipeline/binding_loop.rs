@@ -24,7 +24,7 @@ use crate::config::Settings;
 use crate::delivery::SourceError;
 use crate::diagnostics::{NotReady, RemedyContext};
 use crate::jetstream::api::limit;
-use crate::nats::{BoundConsumer, NatsError, OnGone};
+use crate::nats::{BoundConsumer, DurableStopNotes, NatsError, OnGone};
 use crate::runner::{BackfillEnd, Ended, RunError, Runner};
 use crate::telemetry::{Health, Metrics};
 
@@ -70,7 +70,6 @@ pub(super) struct BindingLoop<'a> {
     pub(super) runner: Runner,
     pub(super) binder: Binder<'a>,
     pub(super) lost_interest: LostInterest<'a>,
-    pub(super) reloads: watch::Receiver<()>,
     pub(super) settings: &'a Settings,
     pub(super) metrics: &'a Arc<Metrics>,
     pub(super) health: &'a Health,
@@ -115,7 +114,6 @@ impl BindingLoop<'_> {
         };
         let mut rng = Rng::random();
         let mut failures = 0u32;
-        let mut is_reloaded = false;
         loop {
             let began = Instant::now();
             // The number of messages found so far whose delivery ends the connection.
@@ -123,8 +121,8 @@ impl BindingLoop<'_> {
             // Waiting for a server or a durable counts as progress. Otherwise a liveness probe
             // would restart jetsink.
             self.health.progress();
-            let mut end = self.run_binding(std::mem::take(&mut is_reloaded)).await;
-            self.check_interest(&mut end).await;
+            let mut end = self.run_binding().await;
+            let is_urgent = self.check_interest(&mut end).await;
             if let ControlFlow::Break(result) = self.handle_end(&end) {
                 let can_still_store = !matches!(
                     end,
@@ -140,6 +138,9 @@ impl BindingLoop<'_> {
             if !end.keeps_connection() {
                 self.binder.disconnect().await;
             }
+            if is_urgent {
+                continue;
+            }
             // Finding a malformed message that ended the client is progress too.
             let has_progressed = began.elapsed() >= BACKOFF_RESET_INTERVAL
                 || self.binder.quarantine().isolated() > isolated;
@@ -150,7 +151,6 @@ impl BindingLoop<'_> {
             };
             tokio::select! {
                 () = sleep(backoff.delay(failures, &mut rng)) => {}
-                Ok(()) = self.reloads.changed() => is_reloaded = true,
                 // `run_binding` sees the stop too, and stops the runner gracefully.
                 () = self.stop.cancelled() => {}
                 error = self.runner.work_unbound() => {
@@ -161,32 +161,39 @@ impl BindingLoop<'_> {
         }
     }
 
-    /// If something is gone, finds out whether it is the durable of an interest stream.
-    async fn check_interest(&mut self, end: &mut BindingEnd) {
+    /// If something is gone, finds out whether it is the durable of an interest stream. Returns
+    /// whether the next binding must follow at once, to replace it.
+    async fn check_interest(&mut self, end: &mut BindingEnd) -> bool {
         let Some(connection) = self.binder.connection_after_start() else {
-            return;
+            return false;
         };
-        if matches!(
-            end,
-            BindingEnd::Ended(RunError::Ended(SourceError::Gone { .. }))
-        ) {
-            self.lost_interest.check(connection).await;
-        } else if let BindingEnd::NotBound(NatsError::Missing(text)) = end
-            && let Some(problem) = self.lost_interest.check(connection).await
-        {
-            // The usual advice, to choose a start sequence first, would prolong the loss.
-            *text = problem;
+        match end {
+            BindingEnd::Ended(RunError::Ended(SourceError::Gone { .. })) => {
+                if self.lost_interest.is_replaceable(connection).await {
+                    return true;
+                }
+                self.lost_interest.check(connection).await;
+            }
+            BindingEnd::NotBound(NatsError::Missing(text)) => {
+                // The usual advice, to choose a start sequence first, would prolong the loss.
+                if let Some(problem) = self.lost_interest.check(connection).await {
+                    *text = problem;
+                }
+            }
+            // The server may have refused the replacement.
+            BindingEnd::NotBound(NatsError::Api(_) | NatsError::Settings(_))
+                if self.settings.consumer.replaces_deleted() =>
+            {
+                self.lost_interest.check(connection).await;
+            }
+            BindingEnd::Stopped(_) | BindingEnd::Ended(_) | BindingEnd::NotBound(_) => {}
         }
+        false
     }
 
     /// Connects, binds the durable and runs the runner until the binding ends.
-    async fn run_binding(&mut self, is_reloaded: bool) -> BindingEnd {
-        let binding = Box::pin(async {
-            if is_reloaded && let Some(connection) = self.binder.connection_after_start() {
-                self.lost_interest.repair(connection).await;
-            }
-            Box::pin(self.binder.connect_and_bind()).await
-        });
+    async fn run_binding(&mut self) -> BindingEnd {
+        let binding = Box::pin(self.binder.connect_and_bind());
         let bound = tokio::select! {
             biased;
             () = self.stop.cancelled() => None,
@@ -309,19 +316,18 @@ impl BindingLoop<'_> {
                 self.health.clone(),
             ));
         }
+        let stop_notes = reads_stream
+            .then(|| Arc::new(DurableStopNotes::new(&consumer, &self.settings.consumer)) as _);
         self.binder.note_bound(consumer);
-        self.runner.bind_with_pull_bytes(binding, pull_bytes);
-        let ended = if self.backfill.is_some() {
+        self.runner.bind_with(binding, pull_bytes, stop_notes);
+        if self.backfill.is_some() {
             Box::pin(self.run_backfill(watch)).await
         } else {
             if reads_stream {
                 tasks.spawn(Box::pin(async move { match watch.run().await {} }));
             }
             self.runner.run(self.stop).await
-        };
-        // A reload must not undo a deletion that came after it.
-        self.reloads.mark_unchanged();
-        ended
+        }
     }
 
     /// Runs the runner beside the watch, which then looks for losses a last time.

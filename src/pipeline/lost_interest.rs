@@ -1,4 +1,4 @@
-//! The alarm for an interest stream whose durable was deleted, and its repair by a reload.
+//! The alarm for an interest stream whose durable was deleted, if the daemon cannot replace it.
 //!
 //! Such a stream keeps nothing for the pipeline, so each publish is lost until the durable exists
 //! again. Any other stream keeps its messages, and a person must choose where a new durable starts.
@@ -6,10 +6,7 @@
 use std::time::Duration;
 
 use tokio::time::timeout;
-use tracing::{error, info};
 
-use super::creation::create_durable;
-use crate::base::error::chain;
 use crate::config::Settings;
 use crate::diagnostics::Warning;
 use crate::nats::{ApiError, Connection};
@@ -61,21 +58,9 @@ impl<'a> LostInterest<'a> {
         }
     }
 
-    /// Creates the durable of an interest stream as a restart would, if `consumer.mode` allows it.
-    pub(super) async fn repair(&self, connection: &Connection) {
-        // The retention can have changed since the alarm.
-        if !self.settings.consumer.may_create_again()
-            || self.is_lost(connection).await != Some(true)
-        {
-            return;
-        }
-        match Box::pin(create_durable(connection, self.settings)).await {
-            Ok(_) => info!("SIGHUP: the deleted durable exists again"),
-            Err(error) => error!(
-                error = chain(&error),
-                "SIGHUP: jetsink cannot create the deleted durable again"
-            ),
-        }
+    /// Whether the durable is lost, and the next binding will try to replace it.
+    pub(super) async fn is_replaceable(&self, connection: &Connection) -> bool {
+        self.settings.consumer.replaces_deleted() && self.is_lost(connection).await == Some(true)
     }
 
     /// Whether the stream has interest retention and lacks the durable. `None` if the server does

@@ -16,7 +16,7 @@
 //! | `loops.rs` | refuses a sink whose messages would return to the source stream |
 //! | `quiet.rs` | the slower pace of a pipeline that has nothing to do |
 //! | `watcher.rs` | warns of a watched durable that is absent, and of a filling account |
-//! | `lost_interest.rs` | warns of an interest stream whose durable was deleted, and creates that durable at a reload |
+//! | `lost_interest.rs` | warns of an interest stream whose durable was deleted, and is not replaced |
 //! | `memory.rs`, `burst_memory.rs` | how much memory pipelines need; returns the memory of a burst |
 //! | `rule_watch.rs` | turns what `stages/watch/` has counted and proved about rules and paths into findings and warnings |
 //! | `stream_watch.rs`, `interest_watch.rs`, `observer.rs` | turn the state of the stream, its consumers and the events of the connection into metrics and readiness |
@@ -56,7 +56,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, info};
 
 pub(crate) use self::backfill::{Backfill, Outcome, Report, StreamEnds, Until};
-use self::binder::CLOSE_TIMEOUT;
+use self::binder::{CLOSE_TIMEOUT, LetterStreamCreation};
 use self::changes::{LedgerAudit, RecordKeeper, Refusal};
 pub(crate) use self::creation::create_durable;
 use self::deletes::Deletes;
@@ -185,6 +185,7 @@ impl Pipeline {
             own_pulls: OwnPulls::default(),
             shared_polls: SharedPolls::default(),
             start_audit: None,
+            letter_stream_creation: None,
             dead_letter_sequences: dead_letter_sequences.subscribe(),
             reloads: reloads.subscribe(),
             state: state.clone(),
@@ -232,6 +233,14 @@ impl Pipeline {
     pub(crate) fn audit_at_start(&mut self, audit: LedgerAudit) {
         if let Some(task) = &mut self.task {
             task.start_audit = Some(audit);
+        }
+    }
+
+    /// Makes the pipeline create the dead-letter stream that it awaits, at its first rejection. Call
+    /// it before [`start`](Self::start).
+    pub(crate) fn create_letter_stream_by(&mut self, creation: LetterStreamCreation) {
+        if let Some(task) = &mut self.task {
+            task.letter_stream_creation = Some(creation);
         }
     }
 

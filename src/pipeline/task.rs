@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::backfill::Backfill;
-use super::binder::{Binder, CLOSE_TIMEOUT};
+use super::binder::{Binder, CLOSE_TIMEOUT, LetterStreamCreation};
 use super::binding_loop::BindingLoop;
 use super::changes::{LedgerAudit, RecordKeeper};
 use super::clearance::{Clearance, Cleared};
@@ -54,6 +54,7 @@ pub(super) struct Task {
     pub(super) own_pulls: OwnPulls,
     pub(super) shared_polls: SharedPolls,
     pub(super) start_audit: Option<LedgerAudit>,
+    pub(super) letter_stream_creation: Option<LetterStreamCreation>,
     pub(super) dead_letter_sequences: watch::Receiver<Vec<u64>>,
     /// Changes at each successful reload.
     pub(super) reloads: watch::Receiver<()>,
@@ -185,9 +186,9 @@ impl Task {
             binder: binder
                 .sharing(self.shared_polls.clone())
                 .recording(Arc::clone(&self.record))
+                .creating_letter_stream(self.letter_stream_creation)
                 .connected(cleared.connection),
             lost_interest: LostInterest::new(settings, health),
-            reloads: self.reloads.clone(),
             settings,
             metrics: &self.metrics,
             health,

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::Notify;
 
 use super::binding::CurrentBinding;
+use super::clean_stops::CleanStops;
 use super::delays::Delays;
 use super::settings::DeliverySettings;
 use super::unacked::UnackedMessages;
@@ -24,6 +25,7 @@ pub(super) struct RunnerContext {
     pub(super) delays: Delays,
     /// The durable that is bound now, and the connection to it.
     pub(super) binding: CurrentBinding,
+    pub(super) clean_stops: CleanStops,
     /// The free memory that a pull needs: `delivery.batch_bytes`, unless the binding has raised it.
     pub(super) pull_bytes: AtomicUsize,
     /// Every message that is in memory and not settled yet.

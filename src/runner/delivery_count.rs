@@ -2,7 +2,8 @@
 //!
 //! The server counts every delivery, and at `delivery.crash_limit` jetsink dead-letters a message
 //! unread, because the message may be crashing the process. Naks and expired leases raise the count
-//! too, so these rules keep them from pushing a good message to that limit.
+//! too, so these rules keep them from pushing a good message to that limit. The counts here are
+//! those since the last clean stop (`clean_stops.rs`).
 
 /// The highest delivery count that jetsink causes by its own naks.
 const MAX_AFTER_NAKS: u64 = 3;

@@ -37,6 +37,7 @@
 //! | `unacked.rs`, `waiting.rs` | every message in memory: how much there is, whose lease to extend, which deliveries are copies, why it waits |
 //! | `binding.rs`, `limits.rs` | the durable as it is bound now, and the limits that it allows |
 //! | `work.rs`, `returned_histories.rs`, `delivery_count.rs` | a message on its way to the sink, its failures so far, and what its delivery count allows |
+//! | `clean_stops.rs` | keeps the deliveries before a clean stop from counting towards the crash limit |
 //! | `backfill/` | limits the pulls to a range, and ends the loop when it is settled |
 //! | `turns.rs` | after crashes, lets pulls and writes alternate, and the pipelines of a daemon take turns |
 //! | `batch_log.rs` | logs each step of each batch at debug level |
@@ -48,6 +49,7 @@ mod backfill;
 mod barrier;
 mod batch_log;
 mod binding;
+mod clean_stops;
 mod context;
 mod dead_letters;
 mod delays;

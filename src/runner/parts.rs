@@ -6,6 +6,7 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 
 use super::binding::CurrentBinding;
+use super::clean_stops::CleanStops;
 use super::context::RunnerContext;
 use super::dead_letters::{DeadLetters, Parking, PublishQueue};
 use super::delays::Delays;
@@ -58,6 +59,7 @@ impl RunnerParts {
             clock: Arc::clone(clock),
             delays: Delays::new(settings.retry, seed),
             binding: CurrentBinding::new(settings.crash_limit),
+            clean_stops: CleanStops::default(),
             pull_bytes: settings.batch_bytes.into(),
             unacked: UnackedMessages::new(spans.clone()),
             wake_loop: Notify::new(),
@@ -77,8 +79,7 @@ impl RunnerParts {
             .filter(|order| order.survives_failures());
         let checker = Checker::new(gate, max_bytes, key_order, &context, &settler, &parking);
         let rounds = RoundExecutor::new(checker, &context, writer, attribution, &settler, &parking);
-        let unread_settler =
-            UnreadSettler::new(sink, settings.write_timeout, &settler, &parking, metrics);
+        let unread_settler = UnreadSettler::new(sink, &context, &settler, &parking);
 
         Self {
             intake: Intake::new(unread_settler, &context, &settler, &parking),

@@ -58,7 +58,7 @@ pub struct DeliverySettings {
     /// A message that is delivered this many times may be crashing jetsink, so it becomes a dead
     /// letter without being processed. The minimum is 2, but a low limit also catches good
     /// messages, because each crash or lost connection raises the delivery count of every message
-    /// in flight. If the limit is not below the durable's `max_deliver`, jetsink warns and uses
+    /// in flight. Clean stops do not count if jetsink may update its durable. If the limit is not below the durable's `max_deliver`, jetsink warns and uses
     /// `max_deliver` minus one, or `max_deliver` itself if that is 2 or 3.
     /// See docs/internals/guarantees.md#suspected-crashes.
     pub crash_limit: u64,

@@ -66,6 +66,8 @@ struct UnackedMessage {
     binding_number: u64,
     /// How often the message was delivered, its copies included.
     deliveries: u64,
+    /// Those of them that count towards the crash limit.
+    counted_deliveries: u64,
     /// The reason of the rejection, if the message waits for its dead letter, parked or not.
     rejected: Option<ReasonCode>,
     parked: bool,
@@ -220,6 +222,7 @@ impl UnackedMessages {
                     weight,
                     binding_number: *binding_number,
                     deliveries: received.envelope().delivery_count,
+                    counted_deliveries: received.counted_deliveries(),
                     rejected: None,
                     parked: false,
                     has_released_permit: false,
@@ -250,13 +253,15 @@ impl UnackedMessages {
                 entry.last_arrival = now;
                 entry.last_extension = now;
                 entry.deliveries = entry.deliveries.max(received.envelope().delivery_count);
+                entry.counted_deliveries =
+                    entry.counted_deliveries.max(received.counted_deliveries());
                 let replaced = entry.copy.replace(Box::new(received)).is_some();
                 Arrival::Copy { replaced }
             }
         }
     }
 
-    /// Returns how often the message was delivered; `None` when it must stay in memory. It can only
+    /// Returns the counted deliveries of the message; `None` when it must stay in memory. It can only
     /// be given back to the durable that delivered it.
     pub(super) fn deliveries_if_redeliverable(
         &self,
@@ -265,7 +270,8 @@ impl UnackedMessages {
     ) -> Option<u64> {
         let contents = self.lock();
         let entry = contents.entries.get(identity)?;
-        (!entry.only_copy && entry.lease.incarnation() == incarnation).then_some(entry.deliveries)
+        (!entry.only_copy && entry.lease.incarnation() == incarnation)
+            .then_some(entry.counted_deliveries)
     }
 
     /// Returns whether the newest delivery of the message arrived before this time.
@@ -600,7 +606,7 @@ impl UnackedMessages {
             let keeps_lease = entry.rejected.is_some()
                 || now.duration_since(entry.first_arrival) < cap
                 || waiting.has_failed_again(identity)
-                || !may_let_lease_expire(entry.deliveries);
+                || !may_let_lease_expire(entry.counted_deliveries);
             if keeps_lease {
                 entry.last_extension = now;
                 due.push(entry.lease.clone());

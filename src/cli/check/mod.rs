@@ -401,8 +401,7 @@ async fn add_advice(findings: &mut [Finding], connection: &Connection, settings:
         }
         if finding.code == Code::DeadLetterNotConfigured && settings.awaited_dead_letter.is_some() {
             finding.seen =
-                "rejected messages need a dead-letter stream; jetsink run --dlq-init creates it"
-                    .into();
+                "jetsink run creates the dead-letter stream at its first rejection".into();
         }
     }
 }

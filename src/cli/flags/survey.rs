@@ -165,6 +165,7 @@ impl Draft {
 
 /// An earlier time counts too: `--since 2h` means a later time each time that it is repeated.
 fn has_start(durable: &ConsumerConfig, start: Start) -> bool {
+    let durable = durable.first_start();
     match start {
         Start::Sequence(sequence) => durable.opt_start_seq == Some(sequence.unsigned_abs()),
         Start::Time(time) => {

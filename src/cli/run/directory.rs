@@ -29,7 +29,7 @@ pub(super) fn run(arguments: &Arguments, until: Option<Until>) -> Done {
     if until.is_some() {
         directory::require_sink(&directory, "a backfill")?;
     }
-    let preparation = if arguments.dlq_init {
+    let preparation = if arguments.dlq_init == Some(true) {
         dlq_init::for_directory(path)?
     } else {
         Preparation::default()

@@ -38,9 +38,11 @@ pub(super) struct Arguments {
     #[arg(long, conflicts_with = "to")]
     apply: bool,
     /// First create the streams for dead letters and advisories if they are missing, as jetsink dlq
-    /// init does
-    #[arg(long)]
-    dlq_init: bool,
+    /// init does. Otherwise a run with --to creates its dead-letter stream at its first rejection;
+    /// --dlq-init=false creates none
+    #[arg(long, value_name = "BOOL", hide_possible_values = true)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    dlq_init: Option<bool>,
     /// `--propose-columns` has just saved the file, so no person stands behind what it lacks.
     #[arg(long, hide = true, requires = "config")]
     fresh_proposal: bool,
@@ -115,7 +117,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     let display = RunDisplay::new(&[&loaded], list_command);
     let mut preparation = Preparation::default();
     if file.is_some() {
-        if arguments.dlq_init {
+        if arguments.dlq_init == Some(true) {
             preparation = dlq_init::for_file(all_partitions)?;
         }
         display.introduce(&display::describe_job(&loaded.settings), until.is_some());

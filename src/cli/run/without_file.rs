@@ -37,22 +37,25 @@ pub(super) fn require_key_columns(
 }
 
 /// Checks the flags at the server, describes the pipeline on standard error, and loads it.
-/// Also returns the command that lists its dead letters, if they have a stream.
+/// Also returns the command that lists its dead letters, if they have or can get a stream.
+/// `init_flag` is the value of `--dlq-init`.
 pub(super) fn prepare(
     mut draft: Draft,
-    creates_streams: bool,
+    init_flag: Option<bool>,
 ) -> Result<(Loaded, Option<String>), ExitCode> {
     let mut survey = draft.survey()?.map_err(|error| error.report())?;
     draft.refuse_index_of_records()?;
     let mut loaded = draft.load()?;
     draft.record_filter(&mut loaded.settings);
-    if creates_streams {
+    if init_flag == Some(true) {
         dlq_init::for_flags(&loaded.settings)?;
         if survey.dead_letter_stream.is_none() {
             survey = draft.survey()?.map_err(|error| error.report())?;
         }
     }
     survey.await_missing_dead_letter_stream(&mut loaded.settings);
+    let may_create_stream = init_flag != Some(false);
+    loaded.settings.location.creates_letter_stream = may_create_stream;
     output::to_stderr(&describe_pipeline(&loaded.settings, &survey));
     if survey.durable.is_none() && creates_default_table(&loaded.settings)? {
         output::to_stderr(
@@ -61,32 +64,27 @@ pub(super) fn prepare(
     }
     draft.warn_of_destination();
     let list_command = |stream: &String| draft.dlq_command("ls", &[("--stream", stream.clone())]);
-    match &survey.dead_letter_stream {
-        // A terminal gets the command with the summary, if there is something to list.
-        Some(_) if display::replaces_log(&loaded) => {}
-        Some(stream) => output::to_stderr(&format!(
+    // A terminal gets the command with the summary, if there is something to list.
+    if let Some(stream) = &survey.dead_letter_stream
+        && !display::replaces_log(&loaded)
+    {
+        output::to_stderr(&format!(
             "Dead letters go to {} in stream {stream}. List them with:\n{}",
             survey.dead_letter_subject,
             list_command(stream)
-        )),
-        None if creates_streams => {
-            output::to_stderr("Rejected messages will wait for a dead-letter stream.\n")
-        }
-        // A later run says so only if it rejects a message.
-        None if survey.durable.is_some() => {}
-        None => output::to_stderr(
-            "Rejected messages need a dead-letter stream; add --dlq-init to create it.\n",
-        ),
+        ));
     }
-    // Until it exists, the stream can only be expected under the name that `--dlq-init` gives it.
+    // Until it exists, the stream can only be expected under the name that jetsink gives it.
     let usual = || usual_stream_name(&loaded.settings);
     let stream = survey.dead_letter_stream.clone().unwrap_or_else(usual);
+    let list_command =
+        (may_create_stream || survey.dead_letter_stream.is_some()).then(|| list_command(&stream));
     let console = draft.dlq_command("ui", &[("--stream", stream)]);
     loaded.settings.location.console_of_flags = Some(console.trim().to_owned());
     if loaded.settings.sink.chosen().writes_to_stdout() {
         stop_with_reader();
     }
-    Ok((loaded, survey.dead_letter_stream.as_ref().map(list_command)))
+    Ok((loaded, list_command))
 }
 
 fn creates_default_table(settings: &Settings) -> Result<bool, ExitCode> {

@@ -165,12 +165,42 @@ pub(crate) const ADVISORIES_DESCRIPTION: &str =
 pub(crate) const RECORD_KEY: &str = "jetsink.pipeline";
 /// The entry that has the stream sequence up to which a backfill has reported lost messages.
 pub(crate) const REPORTED_LOSS_KEY: &str = "jetsink.reported_loss";
+/// The entry that has the delivery counts at the last clean stop.
+pub(crate) const STOP_NOTE_KEY: &str = "jetsink.clean_stop";
+/// The entry of a durable that has replaced a deleted one, with the [`DurableStart`] of the first.
+pub(crate) const FIRST_START_KEY: &str = "jetsink.first_start";
 /// The name of the consumer with which a redrive locks a dead-letter stream. It reads nothing.
 pub(crate) const REDRIVE_LOCK: &str = "jetsink_redrive_lock";
 /// The ack wait of the advisory durable. jetsink sends in-progress every third of it.
 pub(crate) const ADVISORIES_ACK_WAIT: Duration = Duration::from_secs(30);
 
+/// Where a durable starts, with the server's names. Durables store it as JSON, so its fields must
+/// not change.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub(crate) struct DurableStart {
+    pub(crate) deliver_policy: String,
+    pub(crate) opt_start_seq: Option<u64>,
+    pub(crate) opt_start_time: Option<String>,
+}
+
 impl ConsumerConfig {
+    pub(crate) fn start(&self) -> DurableStart {
+        DurableStart {
+            deliver_policy: self.deliver_policy.clone(),
+            opt_start_seq: self.opt_start_seq,
+            opt_start_time: self.opt_start_time.clone(),
+        }
+    }
+
+    /// The start that the user has chosen. It differs from [`start`](Self::start) if the durable
+    /// continues a deleted one.
+    pub(crate) fn first_start(&self) -> DurableStart {
+        let entry = self.metadata.get(FIRST_START_KEY);
+        entry
+            .and_then(|json| serde_json::from_str(json).ok())
+            .unwrap_or_else(|| self.start())
+    }
+
     /// Whether a pipeline has created the durable. Its record shows that even after the description was
     /// edited.
     pub(crate) fn is_of_pipeline(&self) -> bool {

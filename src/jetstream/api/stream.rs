@@ -213,6 +213,11 @@ impl StreamConfig {
         self.max_msgs_per_subject > 0 && !self.discard_new_per_subject
     }
 
+    /// Whether a new message can remove an older one, by any limit.
+    pub(crate) fn evicts(&self) -> bool {
+        self.evicts_when_full() || self.evicts_per_subject()
+    }
+
     /// Whether it is meant to keep only the last values of each key.
     pub(crate) fn keeps_last_values(&self) -> bool {
         self.max_msgs_per_subject == 1 || bucket_of(&self.name).is_some()

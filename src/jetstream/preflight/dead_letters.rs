@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::eviction::mend_command;
 use super::facts::{Facts, FetchResult, NEARLY_FULL_PERCENT, percent};
 use super::only_copy;
 use super::plan::{Plan, overlaps, time};
@@ -127,31 +128,15 @@ fn check_cycle(letters: &LettersStream<'_>, config: &StreamConfig) -> Option<(St
 }
 
 fn check_discard_policy(config: &StreamConfig, findings: &mut Vec<Finding>) {
-    let StreamConfig {
-        name,
-        max_msgs_per_subject: maximum,
-        ..
-    } = config;
-    if config.evicts_when_full() {
-        let limits = limits(config);
+    let name = &config.name;
+    if config.evicts() {
         let seen = format!(
-            "dead-letter stream {name} discards its oldest messages when it is full ({limits})"
+            "dead-letter stream {name} discards its oldest messages at a limit ({}), so rejected messages wait once it has \
+             {NEARLY_FULL_PERCENT} % of that limit",
+            limits(config)
         );
-        findings.push(Finding::warning(
-            Code::DeadLetterDiscarded,
-            seen,
-            "set its discard policy to new",
-        ));
-    }
-    if config.evicts_per_subject() {
-        let seen = format!(
-            "dead-letter stream {name} keeps {maximum} messages of a subject and discards older ones"
-        );
-        findings.push(Finding::warning(
-            Code::DeadLetterDiscarded,
-            seen,
-            "remove its max_msgs_per_subject",
-        ));
+        let remedy = format!("run: {}", mend_command(config));
+        findings.push(Finding::warning(Code::DeadLetterDiscarded, seen, remedy));
     }
     if config.retention == "workqueue" {
         let seen = format!(

@@ -8,6 +8,7 @@ mod ack_all;
 mod consumer;
 mod creation;
 mod dead_letters;
+mod eviction;
 mod facts;
 mod only_copy;
 mod partitions;
@@ -34,6 +35,7 @@ pub use dead_letters::{
     limits as limits_in_words, loses_messages, may_forget, missing as missing_dead_letter_stream,
 };
 pub(crate) use dead_letters::{enlarge_command, resize_command};
+pub(crate) use eviction::{Footprint, Headroom};
 pub use facts::{
     DeadLetterFacts, Exhausted, Facts, FetchResult, NoJetStream, Outcome, ServerFacts, Trial,
     percent,

@@ -101,6 +101,8 @@ pub struct Connection {
     pub(in crate::nats) link: Arc<Link>,
     /// The state for reading stored messages through a leaf node.
     pub(in crate::nats) leaf_reads: Arc<LeafReads>,
+    /// An update replaces all metadata of a consumer, so two at once would lose an entry.
+    pub(in crate::nats) annotation_lock: Arc<tokio::sync::Mutex<()>>,
     reconnect_delay: Arc<ReconnectDelay>,
     closed: Arc<Notify>,
     /// The number of lost connections so far.
@@ -184,6 +186,7 @@ impl Connection {
             closed,
             losses,
             closing_operation: Arc::default(),
+            annotation_lock: Arc::default(),
             inbox_prefix: settings
                 .inbox_prefix
                 .clone()

@@ -3,6 +3,7 @@
 pub(super) mod awaited;
 mod depth;
 pub(super) mod encryption;
+mod eviction;
 mod loop_rate_limiter;
 pub(super) mod publish;
 mod repeat;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use async_nats::{HeaderMap, HeaderName, Request, RequestErrorKind};
 use parking_lot::RwLock;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, RwLockReadGuard};
 use tracing::{debug, info, warn};
 
 use crate::base::clock::Timestamp;
@@ -18,9 +18,10 @@ use crate::dead_letter::{
 };
 use crate::delivery::{BoxFuture, DeadLetterError, DeadLetterPublisher, PublishReceipt, Rejection};
 use crate::jetstream::api::PubAck;
-use crate::jetstream::preflight::assess_redacted;
+use crate::jetstream::preflight::{Footprint, assess_redacted};
 use crate::message::envelope::Envelope;
 use crate::nats::dead_letters::encryption::LetterEncryption;
+use crate::nats::dead_letters::eviction::EvictionGuard;
 use crate::nats::dead_letters::loop_rate_limiter::LoopRateLimiter;
 use crate::nats::dead_letters::stream::DeadLetterStream;
 use crate::nats::durable::bind::BoundConsumer;
@@ -42,8 +43,9 @@ pub struct NatsPublisher {
     /// verified.
     verified_connection: AtomicU64,
     verification_lock: Mutex<()>,
-    /// Whether the stream evicted by count or size when it was last read.
+    /// Whether the stream evicted by count, size or subject when it was last read.
     pub(super) evicts: AtomicBool,
+    eviction_guard: EvictionGuard,
     /// The name of the sink, for the dead letters of messages that it refused.
     sink: &'static str,
     /// Slows down dead letters that circulate between pipelines.
@@ -75,6 +77,7 @@ impl NatsPublisher {
             verified_connection: AtomicU64::new(0),
             verification_lock: Mutex::default(),
             evicts: AtomicBool::new(false),
+            eviction_guard: EvictionGuard::default(),
             sink,
             loop_limiter: LoopRateLimiter::default(),
             encryption: None,
@@ -205,6 +208,12 @@ impl NatsPublisher {
         }
         self.warn_of_redaction(envelope);
         let subject = self.subject.of(rejection);
+        let _permit = match &stream.name {
+            Some(name) if self.evicts.load(Ordering::Relaxed) => {
+                Some(Box::pin(self.reserve_room(name, &subject, &parts)).await?)
+            }
+            Some(_) | None => None,
+        };
         let mut receipt = Err(DeadLetterError::Unconfirmed);
         for (number, part) in parts.iter().enumerate() {
             receipt = match self.publish_part(&subject, part.clone(), &stream).await {
@@ -236,6 +245,30 @@ impl NatsPublisher {
             encryption.confirm(envelope.identity());
         }
         receipt
+    }
+
+    /// Makes sure that a letter evicts no other. The permit must be held until it is published.
+    async fn reserve_room(
+        &self,
+        stream: &str,
+        subject: &str,
+        parts: &[Part],
+    ) -> Result<RwLockReadGuard<'_, ()>, DeadLetterError> {
+        let letter = parts.iter().fold(Footprint::default(), |letter, part| {
+            let lines = part.headers.iter();
+            let lines = lines.map(|(name, value)| name.len() + value.len());
+            letter.with_message(subject, lines, &part.body)
+        });
+        let pattern = self.subject.pattern();
+        let pattern = pattern.as_ref().map_or(">", |pattern| pattern.as_str());
+        let connection = &self.bound.connection;
+        let read = connection.headroom(stream, pattern);
+        let admit = self.eviction_guard.admit(subject, letter, read);
+        let admitted = connection.link.timeout(self.settings.timeout, admit).await;
+        admitted.unwrap_or_else(|| {
+            let detail = format!("stream {stream} does not say in time how full it is");
+            Err(DeadLetterError::Unavailable(detail))
+        })
     }
 
     /// Warns once if a dead letter redacts values that the source stream will not keep either.
@@ -438,7 +471,7 @@ impl DeadLetterPublisher for NatsPublisher {
     fn preserves_messages(&self) -> bool {
         let record = &self.settings.record;
         let source = self.bound.stream.as_ref();
-        (record.include_payload && !record.allow_body_loss && !self.evicts.load(Ordering::Relaxed))
+        (record.include_payload && !record.allow_body_loss)
             || source.is_some_and(|source| source.config.keeps_what_is_settled())
     }
 }

@@ -7,8 +7,8 @@ use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::diagnostics::{Finding, Level};
 use crate::jetstream::api::{StreamConfig, StreamInfo};
 use crate::jetstream::preflight::{
-    LettersStream, captured_elsewhere, enlarge_command, judge_dead_letter_stream, limits_in_words,
-    missing_dead_letter_stream, percent,
+    Footprint, Headroom, LettersStream, captured_elsewhere, enlarge_command,
+    judge_dead_letter_stream, limits_in_words, missing_dead_letter_stream, percent,
 };
 use crate::nats::client::connect::Connection;
 use crate::nats::dead_letters::publish::NatsPublisher;
@@ -119,8 +119,7 @@ impl NatsPublisher {
                 });
             }
         };
-        let evicts = info.config.evicts_when_full() || info.config.evicts_per_subject();
-        self.evicts.store(evicts, Ordering::Relaxed);
+        self.evicts.store(info.config.evicts(), Ordering::Relaxed);
         let [messages, bytes] = info
             .fills()
             .map(|(_, limit, used)| percent(used, limit.unwrap_or(0)));
@@ -210,6 +209,10 @@ fn unreadable_stream(error: &ApiError) -> DeadLetterStream {
 const MIN_LETTER_BYTES: u64 = 500;
 
 fn describe_if_full(stream: &StreamInfo) -> Option<String> {
+    // Only a letter has a subject, so the limit per subject is checked when it is published.
+    if let Err(crowded) = Headroom::of(stream).admit("", Footprint::default()) {
+        return Some(crowded.to_string());
+    }
     let filled = stream.full(MIN_LETTER_BYTES)?;
     Some(format!(
         "dead-letter stream {} is full: {filled}; raise the limit, or redrive or discard dead letters (jetsink dlq)",

@@ -17,12 +17,13 @@ use crate::message::envelope::{Incarnation, SourceNames};
 use crate::nats::client::connect::Connection;
 use crate::nats::durable::absent;
 use crate::nats::durable::drift::differences;
-use crate::nats::durable::fields::{new_configuration, server_policy};
+use crate::nats::durable::fields::{new_configuration, policy_of};
 use crate::nats::durable::guard::Guard;
 use crate::nats::durable::limits::send_new;
 use crate::nats::durable::metadata;
 use crate::nats::durable::namesake::refuse_name_collision;
 use crate::nats::durable::reconcile::reconcile_at_start;
+use crate::nats::durable::resume::Resumption;
 use crate::nats::durable::sole_client::refuse_other_client;
 use crate::nats::error::{ApiError, NatsError};
 use crate::nats::isolation::quarantine::Quarantine;
@@ -79,6 +80,16 @@ impl BoundConsumer {
         self.guard.incarnation()
     }
 
+    /// The server's latest response about this durable, and not about another of its name.
+    pub(in crate::nats) fn last_seen(&self) -> Arc<ConsumerInfo> {
+        let latest = Arc::clone(&self.guard.responses().borrow().info);
+        if self.guard.is_same(&latest) {
+            latest
+        } else {
+            self.guard.verified_info()
+        }
+    }
+
     /// The earliest time at which its stream is known to have existed, in nanoseconds since 1970;
     /// `None` without the permission to read the stream. A durable is never older than its stream.
     pub(crate) fn stream_exists_since(&self) -> Option<i64> {
@@ -103,7 +114,7 @@ pub struct BindPlan {
     pub last: Option<BoundConsumer>,
     /// The creation time, in nanoseconds, of the stream that this pipeline has bound before. If the
     /// durable of that stream has vanished, it is not created again: its position is lost, and a
-    /// person has to decide where to start.
+    /// person has to decide where to start. Only an interest stream cannot wait for that.
     pub bound_before: Option<i64>,
     /// The creation time of the stream from which an earlier process wrote records to the sink.
     pub fed_by: Option<i64>,
@@ -144,8 +155,10 @@ pub async fn bind(
     if settings.mode == BindMode::Reconcile && plan.bound_before.is_none() {
         reconcile_at_start(connection, settings, plan.wanted_ack_pending).await?;
     }
-    let may_create = may_create(settings, &plan, stream.as_deref());
-    let wanted = may_create.then_some(plan.wanted_ack_pending);
+    let earlier = plan.last.as_ref().zip(stream.as_deref());
+    let resumption = earlier.and_then(|(last, stream)| Resumption::after(last, settings, stream));
+    let may_create = resumption.is_some() || may_create(settings, &plan, stream.as_deref());
+    let wanted = may_create.then_some((plan.wanted_ack_pending, resumption.as_ref()));
     let connects = connection.connects();
     let (info, created_now) = match find_or_create(connection, settings, wanted, stream.as_deref())
         .await
@@ -160,7 +173,15 @@ pub async fn bind(
     if plan.last.is_none() {
         warnings.extend(super::filter_hash::warning(settings, &info.config));
     }
-    if let Some(stream) = stream
+    if created_now && resumption.is_some() {
+        warnings.push(format!(
+            "durable {} was deleted, and jetsink has created it again (deliver_policy: {}). Interest stream {} has \
+             dropped the unsettled and new messages that no other consumer wanted meanwhile",
+            settings.durable,
+            policy_of(&info.config.start()),
+            settings.stream
+        ));
+    } else if let Some(stream) = stream
         .as_ref()
         .filter(|stream| created_now && stream.state.messages > 0)
     {
@@ -245,7 +266,7 @@ fn describe_creation(
     format!(
         "created durable {} (deliver_policy: {}): {} of {} messages that stream {} holds will be delivered",
         settings.durable,
-        server_policy(&info.config),
+        policy_of(&info.config.start()),
         info.num_pending,
         stream.state.messages,
         settings.stream
@@ -328,11 +349,11 @@ pub(super) fn refuse_waiting_work_queue(
 }
 
 /// Returns the durable, and whether this call created it. A missing durable is created only if
-/// `wanted_ack_pending` is set.
+/// `wanted` is set: its `max_ack_pending`, and its start if it replaces a deleted durable.
 async fn find_or_create(
     connection: &Connection,
     settings: &ConsumerSettings,
-    wanted_ack_pending: Option<usize>,
+    wanted: Option<(usize, Option<&Resumption>)>,
     stream: Option<&StreamInfo>,
 ) -> Result<(ConsumerInfo, bool), NatsError> {
     let ConsumerSettings {
@@ -346,14 +367,14 @@ async fn find_or_create(
             .link
             .measure(connection.api.consumer(name, durable))
             .await,
-        wanted_ack_pending,
+        wanted,
     ) {
         (Ok(info), _) => return Ok((info, false)),
-        (Err(ApiError::ConsumerNotFound), Some(wanted)) => {
+        (Err(ApiError::ConsumerNotFound), Some((ack_pending, resumption))) => {
             refuse_what_old_server_ignores(connection, settings)?;
             refuse_imposed_threshold(stream)?;
             refuse_waiting_work_queue(settings, stream)?;
-            return match create(connection, settings, wanted).await {
+            return match create(connection, settings, ack_pending, resumption).await {
                 Ok(info) => Ok((info, true)),
                 Err(ApiError::ConsumerExists) => {
                     Ok((connection.api.consumer(name, durable).await?, false))
@@ -386,8 +407,12 @@ pub(super) async fn create(
     connection: &Connection,
     settings: &ConsumerSettings,
     wanted_ack_pending: usize,
+    resumption: Option<&Resumption>,
 ) -> Result<ConsumerInfo, ApiError> {
     let mut config = new_configuration(settings, wanted_ack_pending);
+    if let Some(resumption) = resumption {
+        resumption.apply(&mut config, connection, settings);
+    }
     if let Some(record) = &settings.record
         && connection.has_room_for(record)
     {

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use crate::base::clock::Timestamp;
 use crate::jetstream::api::PIPELINE_DESCRIPTION;
-use crate::jetstream::api::{ConsumerConfig, nanoseconds};
+use crate::jetstream::api::{ConsumerConfig, DurableStart, nanoseconds};
 use crate::nats::settings::{ConsumerSettings, ConsumerStorage, DeliverPolicy, HeadersOnly};
 
 /// The only supported policy: one client receives everything.
@@ -224,18 +224,18 @@ fn deliver_policy_field(file: &ConsumerSettings, config: &ConsumerConfig) -> Com
         field: Field::DeliverPolicy,
         name: "deliver_policy".into(),
         keys: vec!["deliver_policy", "opt_start_seq", "opt_start_time"],
-        server: server_policy(config),
+        server: policy_of(&config.first_start()),
         file: configured.map(|policy| policy_in_words(policy, sequence, time)),
         json_fields,
     }
 }
 
-pub(super) fn server_policy(config: &ConsumerConfig) -> String {
-    let time = config
+pub(super) fn policy_of(start: &DurableStart) -> String {
+    let time = start
         .opt_start_time
         .as_ref()
         .map(|time| Timestamp(nanoseconds(time)));
-    policy_in_words(&config.deliver_policy, config.opt_start_seq, time)
+    policy_in_words(&start.deliver_policy, start.opt_start_seq, time)
 }
 
 fn policy_in_words(policy: &str, sequence: Option<u64>, time: Option<Timestamp>) -> String {

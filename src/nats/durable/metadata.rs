@@ -45,6 +45,7 @@ impl Connection {
         (stream, durable): (&str, &str),
         notes_for: impl FnOnce(&ConsumerInfo) -> ConsumerNotes,
     ) -> Result<(), MetadataError> {
+        let _one_at_a_time = self.annotation_lock.lock().await;
         let info = format!("CONSUMER.INFO.{stream}.{durable}");
         let consumer = self.api.call::<WholeConsumer>(&info, &Value::Null);
         let (source, WholeConsumer { facts, mut config }) =

@@ -17,6 +17,8 @@ pub(super) mod plan;
 mod quorum;
 pub(super) mod reconcile;
 mod resends;
+mod resume;
 mod settled;
 pub(super) mod sole_client;
+pub(super) mod stop_notes;
 pub(super) mod watch;

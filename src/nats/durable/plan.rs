@@ -9,7 +9,9 @@ use serde_json::{Map, Value};
 
 use crate::base::closed_set::closed_set;
 use crate::diagnostics::Finding;
-use crate::jetstream::api::{RECORD_KEY, REPORTED_LOSS_KEY, WholeConsumer};
+use crate::jetstream::api::{
+    FIRST_START_KEY, RECORD_KEY, REPORTED_LOSS_KEY, STOP_NOTE_KEY, WholeConsumer,
+};
 use crate::nats::durable::bind::is_before_2_10;
 use crate::nats::durable::drift::unusable;
 use crate::nats::durable::fields::{Compared, Field, compare, in_words, new_configuration};
@@ -265,8 +267,13 @@ fn add_remaining_fields(
         .and_then(Value::as_object)
         .into_iter()
         .flatten();
-    let is_internal =
-        |key: &str| key.starts_with("_nats") || [RECORD_KEY, REPORTED_LOSS_KEY].contains(&key);
+    let own_keys = [
+        RECORD_KEY,
+        REPORTED_LOSS_KEY,
+        STOP_NOTE_KEY,
+        FIRST_START_KEY,
+    ];
+    let is_internal = |key: &str| key.starts_with("_nats") || own_keys.contains(&key);
     let metadata = metadata.filter(|(key, _)| !is_internal(key));
     let metadata = metadata.map(|(key, value)| (format!("metadata.{key}"), value));
     let others = durable.config.iter().filter(|(key, _)| !is_named(key));

@@ -185,7 +185,14 @@ impl Reconciler {
             ));
         }
         let Some(before) = before else {
-            return match create(&self.connection, &self.settings, self.wanted_ack_pending).await {
+            return match create(
+                &self.connection,
+                &self.settings,
+                self.wanted_ack_pending,
+                None,
+            )
+            .await
+            {
                 Ok(_) => self.verify(None).await.map(|_| Applied::Created.into()),
                 Err(ApiError::ConsumerExists) => Err(self
                     .changed_error("was created by somebody else; nothing was done: plan again")),

@@ -18,6 +18,7 @@ use crate::base::input::{InputError, Lines};
 use crate::base::json;
 use crate::base::subject::{SubjectPattern, is_service};
 use crate::dead_letter::{Form, ParseError, is_newer, summarise};
+use crate::jetstream::preflight::{Footprint, Headroom};
 use crate::message::envelope::{Headers, is_command};
 use crate::nats::{
     Answer, NatsError, ReadAhead, Requests, StreamMessage, Ticket, WrongStream,
@@ -77,6 +78,7 @@ struct LetterImporter<'a> {
     /// Reads stored messages in batches, to compare them with the imported messages.
     reads: ReadAhead,
     destinations: DestinationStreams,
+    headroom: Headroom,
     outcome: ImportCounts,
 }
 
@@ -86,6 +88,7 @@ impl ImportRequest {
             requests: Requests::open(&session.connection).await?,
             reads: ReadAhead::new(&session.connection),
             destinations: DestinationStreams::new(&session.connection, session.request_timeout),
+            headroom: read_headroom(session).await?,
             session,
             outcome: ImportCounts::default(),
         };
@@ -97,6 +100,11 @@ impl ImportRequest {
             ended,
         })
     }
+}
+
+async fn read_headroom(session: &DlqSession) -> Result<Headroom, NatsError> {
+    let stream = session.pages.stream();
+    Ok(session.connection.headroom(stream, ">").await?)
 }
 
 pub(crate) fn unreadable(source: &str, error: &InputError) -> DlqError {
@@ -137,6 +145,10 @@ impl LetterImporter<'_> {
             self.import(group).await?;
             if !has_more? {
                 return Ok(());
+            }
+            if self.headroom.is_limited() {
+                // Daemons can publish to the stream too.
+                self.headroom = read_headroom(self.session).await?;
             }
         }
     }
@@ -256,7 +268,8 @@ impl LetterImporter<'_> {
     }
 
     /// Publishes a message, and returns the ticket that identifies the server's response. Returns
-    /// `None` without publishing if the stream still has the exported message.
+    /// `None` without publishing if the stream still has the exported message. Ends the import
+    /// before a message that could evict another.
     async fn publish(&mut self, entry: &ImportedMessage) -> Result<Option<Ticket>, DlqError> {
         if let Some((sequence, stored_at)) = entry.exported_as
             && let Some(stored) = self.read(sequence).await?
@@ -267,6 +280,12 @@ impl LetterImporter<'_> {
         if !self.may_capture(&entry.subject).await {
             return Err(DlqError::kept(self.not_captured()));
         }
+        let lines = entry.headers.iter();
+        let lines = lines.map(|(name, value)| name.len() + value.len());
+        let footprint = Footprint::default().with_message(&entry.subject, lines, &entry.body);
+        self.headroom
+            .admit(&entry.subject, footprint)
+            .map_err(|error| DlqError::refused(format!("the import has stopped: {error}")))?;
         let sent = self
             .requests
             .publish(&entry.subject, &entry.headers, entry.body.clone());

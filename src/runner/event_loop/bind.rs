@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use tokio::time::Instant;
 
 use super::Runner;
-use crate::delivery::Sink;
+use crate::delivery::{Sink, StopNotes};
 use crate::runner::binding::{ActiveBinding, Binding};
 use crate::runner::dead_letters::PublishQueue;
 use crate::runner::limits::{
@@ -16,12 +16,18 @@ use crate::runner::limits::{
 impl Runner {
     /// Continues with this binding of the durable. Lowers limits to what the durable allows.
     pub fn bind(&mut self, binding: Binding) {
-        self.bind_with_pull_bytes(binding, self.context.settings.batch_bytes);
+        self.bind_with(binding, self.context.settings.batch_bytes, None);
     }
 
     /// As [`bind`](Self::bind), for a source whose pulls need this much free memory. The memory
-    /// must grow with the pulls, or none could be sent.
-    pub(crate) fn bind_with_pull_bytes(&mut self, binding: Binding, pull_bytes: usize) {
+    /// must grow with the pulls, or none could be sent. Without `stop_notes`, clean stops count
+    /// towards the crash limit.
+    pub(crate) fn bind_with(
+        &mut self,
+        binding: Binding,
+        pull_bytes: usize,
+        stop_notes: Option<Arc<dyn StopNotes>>,
+    ) {
         self.context.pull_bytes.store(pull_bytes, Ordering::Relaxed);
         let Binding {
             source,
@@ -32,6 +38,9 @@ impl Runner {
         } = binding;
         let now = Instant::now();
         let crash_limit = fit_crash_limit(self.context.settings.crash_limit, durable.max_deliver);
+        self.context
+            .clean_stops
+            .bind(stop_notes, &durable, crash_limit);
         let settings = &self.context.settings;
         let (batch_size, bounds) = fit_memory(settings, pull_bytes, durable.max_ack_pending);
         let ordinary = BatchLimits {

@@ -408,8 +408,9 @@ impl Runner {
     }
 
     /// Takes the result of a pull, which can be empty, and passes the messages to the intake.
-    fn accept_deliveries(&mut self, deliveries: Vec<Received>) {
+    fn accept_deliveries(&mut self, mut deliveries: Vec<Received>) {
         let now = Instant::now();
+        self.context.clean_stops.excuse(&mut deliveries);
         if deliveries.is_empty() {
             self.probation_turn.note_empty_pull(now);
         } else {

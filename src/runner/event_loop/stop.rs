@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout_at};
 use tracing::debug;
 
 use super::Runner;
+use crate::runner::clean_stops::CleanStops;
 use crate::runner::outcome::{Ended, RunError};
 use crate::runner::unacked::MemoryLoad;
 use crate::runner::unfinished::UnfinishedMessages;
@@ -22,6 +23,8 @@ use crate::runner::unfinished::UnfinishedMessages;
 const PRESENCE_CHECK_TIME: Duration = Duration::from_secs(1);
 /// How long the stop tries to give up the pin, within `delivery.shutdown_timeout`.
 const UNPIN_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long the stop waits to store its note.
+const NOTE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Batches that need several writes are continued for this fraction of the timeout.
 const SENDING_TIME_DIVISOR: u32 = 3;
 
@@ -60,10 +63,14 @@ impl Runner {
         }
         self.output.skip_routine_probe();
 
+        // Another daemon can get a returned message at once, and must find the note by then.
+        note_clean_stop(&self.context.clean_stops, now + shutdown_timeout / 4).await;
         let (drained, unfinished) = self
             .drain_and_check_stream(drain_deadline, final_deadline)
             .await?;
         unfinished.report(&self.context.metrics);
+        // The open pulls can have brought further redeliveries.
+        note_clean_stop(&self.context.clean_stops, final_deadline).await;
         let unpin_deadline = (Instant::now() + UNPIN_TIMEOUT).min(final_deadline);
         // If this fails, the server ends the pin after `priority_timeout`.
         let _timed_out = timeout_at(unpin_deadline, self.intake.unpin()).await;
@@ -173,4 +180,10 @@ impl Runner {
         }
         self.intake.is_idle() && output.is_idle && batches.messages + parked.messages <= may_stay
     }
+}
+
+/// Stores the note of this stop. If that fails, the stop counts towards the crash limit.
+async fn note_clean_stop(clean_stops: &CleanStops, deadline: Instant) {
+    let deadline = deadline.min(Instant::now() + NOTE_TIMEOUT);
+    let _timed_out = timeout_at(deadline, clean_stops.write()).await;
 }

@@ -25,6 +25,7 @@ impl Runner {
             self.context.activity.wake();
             return Ok(());
         };
+        self.context.clean_stops.note_ack_floor(facts.ack_floor);
         self.intake.note_durable(&facts, &mut self.output);
         self.note_activity(&facts, now);
         self.make_room_if_starved(&facts, now);

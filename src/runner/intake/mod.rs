@@ -51,7 +51,8 @@ pub(super) struct Intake {
     /// Whether the stream of the bound durable, or of the last one, makes deletion markers.
     stream_makes_markers: bool,
     sink_takes_markers: bool,
-    /// Messages for which the sink did not say in time whether it has them.
+    /// Messages that are routed again: the sink did not say in time whether it has them, or they
+    /// turned out to be below the crash limit.
     pending_lookups: Vec<Received>,
     /// The tasks that settle markers and unread messages. A task returns its message if it could
     /// not decide.
@@ -164,8 +165,13 @@ impl Intake {
                 let Some(received) = result.map_err(|error| RunError::task_failed(&error))? else {
                     return Ok(IntakeEvent::Handled);
                 };
+                let event = if self.must_stay_unread(&received) {
+                    IntakeEvent::SinkUnresponsive
+                } else {
+                    IntakeEvent::Handled
+                };
                 self.pending_lookups.push(*received);
-                Ok(IntakeEvent::SinkUnresponsive)
+                Ok(event)
             }
             response = self.catch_up.next_response() => {
                 Ok(response?.map_or(IntakeEvent::Handled, IntakeEvent::CatchUpResponse))
@@ -222,16 +228,14 @@ impl Intake {
     fn count(&mut self, deliveries: &[Received], now: Instant) {
         let metrics = &self.context.metrics;
         // Messages without a consumer sequence were read from the stream, not delivered.
-        let counts = deliveries
+        let delivered = deliveries
             .iter()
-            .map(Received::envelope)
-            .filter(|envelope| envelope.consumer_sequence > 0)
-            .map(|envelope| envelope.delivery_count);
-        self.crash_loop_guard
-            .note_pull(counts.clone().max().unwrap_or(0), now);
-        metrics.messages_received.add(counts.clone().count());
-        let redeliveries = counts.filter(|count| *count > 1).count();
-        metrics.redeliveries_received.add(redeliveries);
+            .filter(|received| received.envelope().consumer_sequence > 0);
+        let highest = delivered.clone().map(Received::counted_deliveries).max();
+        self.crash_loop_guard.note_pull(highest.unwrap_or(0), now);
+        metrics.messages_received.add(delivered.clone().count());
+        let redeliveries = delivered.filter(|received| received.envelope().delivery_count > 1);
+        metrics.redeliveries_received.add(redeliveries.count());
         // A delivery knows the backlog better than the last response to CONSUMER.INFO.
         let mut envelopes = deliveries.iter().map(Received::envelope);
         if let Some(newest) = envelopes.rfind(|envelope| envelope.consumer_sequence > 0) {
@@ -283,20 +287,18 @@ impl Intake {
         // A verdict is a rejection that the source has attached, as for a message past
         // `max_deliver`.
         let reason = received.verdict().map(|verdict| verdict.reason);
-        let is_at_crash_limit =
-            received.envelope().delivery_count >= self.context.binding.crash_limit();
         if reason == Some(ReasonCode::UndeliverableMessage) {
             // No client can receive it, so no sink has it.
             match received.into_rejected() {
                 Ok(rejected) => self.parking.reject(rejected),
                 Err(received) => output.push(*received, now),
             }
-        } else if reason.is_some() || is_at_crash_limit {
+        } else if self.must_stay_unread(&received) {
             let unread_settler = Arc::clone(&self.unread_settler);
             self.tasks
                 .spawn(async move { unread_settler.settle(received).await.err() });
         } else if let Some(received) = self.catch_up.hold(received, now) {
-            let deliveries = received.envelope().delivery_count;
+            let deliveries = received.counted_deliveries();
             if !self.is_on_probation() {
                 output.push(received, now);
             } else if self.crash_loop_guard.is_suspect(deliveries) {
@@ -305,6 +307,11 @@ impl Intake {
                 self.probation_batch.push(received, now);
             }
         }
+    }
+
+    fn must_stay_unread(&self, received: &Received) -> bool {
+        received.verdict().is_some()
+            || received.counted_deliveries() >= self.context.binding.crash_limit()
     }
 
     /// The state that decides on probation whether to pull or to write. `is_urgent`: the output
@@ -358,7 +365,7 @@ impl Intake {
         self.catch_up.restart(output);
     }
 
-    /// Routes the messages again for which the sink did not say whether it has them.
+    /// Routes `pending_lookups` again.
     pub(super) fn retry_sink_lookups(&mut self, output: &mut Output, now: Instant) {
         for received in std::mem::take(&mut self.pending_lookups) {
             self.route(received, output, now);

@@ -3,7 +3,6 @@
 //! it.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use tracing::warn;
 
@@ -11,34 +10,30 @@ use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::delivery::{Recalled, Received, Rejection, Sink};
 use crate::message::envelope::Body;
 use crate::runner::batch_log;
+use crate::runner::context::RunnerContext;
 use crate::runner::dead_letters::{Parking, RejectionEvent};
 use crate::runner::settlement::Settler;
-use crate::telemetry::Metrics;
 
 /// Decides about messages by asking the sink, without reading them.
 pub(in crate::runner) struct UnreadSettler {
     sink: Arc<dyn Sink>,
-    /// How long the sink can take to say whether it has a message.
-    timeout: Duration,
+    context: Arc<RunnerContext>,
     settler: Arc<Settler>,
     parking: Arc<Parking>,
-    metrics: Arc<Metrics>,
 }
 
 impl UnreadSettler {
     pub(in crate::runner) fn new(
         sink: &Arc<dyn Sink>,
-        timeout: Duration,
+        context: &Arc<RunnerContext>,
         settler: &Arc<Settler>,
         parking: &Arc<Parking>,
-        metrics: &Arc<Metrics>,
     ) -> Self {
         Self {
             sink: Arc::clone(sink),
-            timeout,
+            context: Arc::clone(context),
             settler: Arc::clone(settler),
             parking: Arc::clone(parking),
-            metrics: Arc::clone(metrics),
         }
     }
 
@@ -52,9 +47,15 @@ impl UnreadSettler {
     /// Otherwise the message is dead-lettered.
     ///
     /// # Errors
-    /// Returns the message if the sink does not say in time whether it has the message.
-    pub(super) async fn settle(&self, received: Received) -> Result<(), Box<Received>> {
-        let received = match received.recall(&*self.sink, self.timeout).await {
+    /// Returns the message if a clean stop of another daemon has brought it below the crash limit,
+    /// or if the sink does not say in time whether it has the message.
+    pub(super) async fn settle(&self, mut received: Received) -> Result<(), Box<Received>> {
+        let clean_stops = &self.context.clean_stops;
+        if received.verdict().is_none() && clean_stops.excuse_again(&mut received).await {
+            return Err(Box::new(received));
+        }
+        let timeout = self.context.settings.write_timeout;
+        let received = match received.recall(&*self.sink, timeout).await {
             Recalled::Stored(committed) => {
                 batch_log::found_in_sink(&committed);
                 self.settler.acknowledge(vec![committed]).await;
@@ -65,7 +66,8 @@ impl UnreadSettler {
         };
         match received.into_rejected() {
             Ok(rejected) => {
-                self.metrics
+                self.context
+                    .metrics
                     .messages_lost
                     .add(usize::from(rejected.envelope().body == Body::Lost));
                 self.parking
@@ -77,8 +79,7 @@ impl UnreadSettler {
                     stream_sequence = received.identity().sequence,
                     subject = received.envelope().subject,
                     deliveries,
-                    "the message was delivered delivery.crash_limit times and perhaps crashes jetsink, unless repeated runs \
-                     without a dead-letter stream have left it unsettled: jetsink publishes a dead letter without reading it"
+                    "the message has reached delivery.crash_limit and perhaps crashes jetsink, so it gets a dead letter without being read"
                 );
                 self.parking.reject(received.reject_unread(Rejection {
                     stage: Stage::Delivery,
@@ -86,7 +87,7 @@ impl UnreadSettler {
                     error_type: ErrorType::UndeliverableMessage,
                     detail: format!(
                         "delivered {deliveries} times and never settled; dead-lettered unread. Crashes cause \
-                         this, and so do repeated runs while the sink fails or the dead-letter stream is missing"
+                         this, and so do restarts that jetsink cannot note in the durable"
                     ),
                     quote: None,
                     position: None,

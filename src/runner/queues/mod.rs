@@ -83,7 +83,7 @@ impl Queues {
 
     fn is_written_alone(&self, received: &Received) -> bool {
         let is_older = |suspect: &Received| suspect.identity() < received.identity();
-        received.envelope().delivery_count >= self.suspect_from
+        received.counted_deliveries() >= self.suspect_from
             || (self.keeps_suspects_in_order && self.suspects.front().is_some_and(is_older))
     }
 

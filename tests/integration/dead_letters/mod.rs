@@ -2,6 +2,7 @@
 
 mod advisories;
 mod command_headers;
+mod eviction;
 pub(crate) mod max_deliver;
 mod settings;
 mod size;

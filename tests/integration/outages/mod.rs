@@ -1,6 +1,7 @@
 //! The server, the link or the sink fails while the daemon runs. No message may be lost.
 
 mod ack_denied;
+mod clean_restarts;
 mod deleted_source;
 mod gone_backwards;
 mod lost_interest;

@@ -25,7 +25,8 @@ pub(super) fn run_file(
         Ok(program) => {
             let mut command = Command::new(program);
             command.arg0(std::env::args_os().next().unwrap_or_default());
-            command.args(["run", "--dlq-init", "--config"]).arg(path);
+            command.args(["run", "--config"]).arg(path);
+            command.args((arguments.dlq_init != Some(false)).then_some("--dlq-init"));
             command.args(is_fresh.then_some("--fresh-proposal"));
             command
                 .args(until.map(end_flag))

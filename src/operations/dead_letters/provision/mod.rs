@@ -18,7 +18,9 @@ pub(crate) use self::request::{ProvisionRequest, usual_stream_name};
 use self::streams::{DEAD_LETTERS_NEED, StreamPlan, is_shared};
 use super::DlqError;
 use crate::base::error::chain;
+use crate::base::text::on_one_line;
 use crate::config::Settings;
+use crate::delivery::BoxFuture;
 use crate::jetstream::api::{AccountInfo, version};
 use crate::nats::ApiError;
 use crate::nats::{
@@ -124,6 +126,27 @@ impl ProvisionRequest {
         let capturing = find_capturing_stream(connection, subject).await?;
         Ok(capturing.is_none().then_some(name))
     }
+}
+
+/// Creates the dead-letter stream of a running pipeline, unless a stream captures its subject.
+pub(crate) fn create_letter_stream(
+    settings: Settings,
+    connection: Connection,
+) -> BoxFuture<'static, Result<(), String>> {
+    Box::pin(async move {
+        let request = ProvisionRequest {
+            accepts_existing: true,
+            without_advisories: true,
+            ..ProvisionRequest::default()
+        };
+        let reader = FactsReader::new(&connection, settings.connection.request_timeout);
+        let report = request.run(&connection, &reader, Some(&settings)).await;
+        let error = match report {
+            Ok(report) => report.errors.into_iter().next(),
+            Err(error) => Some(error),
+        };
+        error.map_or(Ok(()), |error| Err(on_one_line(&chain(&error))))
+    })
 }
 
 /// The stream that already captures the dead letters of the configuration. The daemon also finds it

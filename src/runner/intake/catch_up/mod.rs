@@ -185,7 +185,7 @@ impl CatchUp {
         let CatchUpState::Waiting(wait) = &mut self.state else {
             return Some(received);
         };
-        wait.note_collected(received.envelope().delivery_count, now);
+        wait.note_collected(received.counted_deliveries(), now);
         self.collected.push(received);
         None
     }
@@ -366,7 +366,7 @@ impl CatchUp {
             // Another message could crash the process while these are in memory, so they go first.
             let mut messages = std::mem::take(&mut self.collected);
             messages.sort_by_key(|received| {
-                let may_wait = rules.may_collect(received.envelope().delivery_count);
+                let may_wait = rules.may_collect(received.counted_deliveries());
                 (may_wait, received.identity())
             });
             output.push_suspects(messages);

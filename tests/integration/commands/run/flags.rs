@@ -57,10 +57,10 @@ async fn the_printed_commands_prepare_and_list_dead_letters() {
     shell.publish("orders.new", 1).await;
     let line = "JETSINK_SIZE_POLICY__MAX_PAYLOAD_BYTES=4B JETSINK_CONSUMER__ACK_WAIT=2s \
                 jetsink run --stream ORDERS --to archive --until-end";
-    let first = shell.run(line).await;
+    let first = shell.run(&format!("{line} --dlq-init=false")).await;
     assert_ended(&first, 1, "there is no dead-letter stream");
     assert!(!first.err.contains("dead_letter: not"), "{}", first.err);
-    assert_ended(&first, 1, "add --dlq-init to create it");
+    assert_ended(&first, 1, "again with --dlq-init");
     let second = shell.run(&format!("{line} --dlq-init")).await;
     assert_ended(&second, 0, "0 stored, 0 skipped, 1 dead letter");
     let list = printed_command(&second);
@@ -171,7 +171,7 @@ async fn a_dead_letter_stream_that_is_created_later_is_used_without_a_restart() 
     endpoint.answer(|_| StatusCode::BAD_REQUEST.into_response());
     shell.publish("orders.new", 3).await;
     let job = shell.start(&format!(
-        "exec jetsink run --stream ORDERS --durable w --to {}",
+        "exec jetsink run --stream ORDERS --durable w --dlq-init=false --to {}",
         endpoint.url()
     ));
     job.logs("dead_letter_publish_failed").await;

@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
 use rustix::process::Signal;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::support::shell::{Shell, assert_ended};
 use crate::support::{DEADLINE, Endpoint, ServerKind, free_port, on_both, request, sequences};
@@ -26,7 +26,7 @@ async fn each_run_stores_all_good_messages_and_the_advised_flag_finishes_the_job
         let line = format!("{BACKFILL} --to archive");
         for last in [3001, 6001] {
             shell.publish("orders.new", 3000).await;
-            let ran = shell.run(&line).await;
+            let ran = shell.run(&format!("{line} --dlq-init=false")).await;
             assert_ended(&ran, 1, "Only rejected messages are left");
             assert_ended(&ran, 1, "again with --dlq-init");
             assert_eq!(sequences(&shell.path("archive")), Vec::from_iter(2..=last));
@@ -36,6 +36,61 @@ async fn each_run_stores_all_good_messages_and_the_advised_flag_finishes_the_job
         assert_eq!(shell.client.messages("ORDERS_DLQ").await.len(), 1);
     })
     .await;
+}
+
+async fn stream_names(shell: &Shell) -> Value {
+    shell.client.api("STREAM.NAMES", &json!({})).await["streams"].clone()
+}
+
+#[tokio::test]
+async fn the_first_rejection_creates_the_stream_and_nothing_is_said_before() {
+    on_both(async |kind| {
+        let shell = Shell::new(kind).await;
+        shell.publish("orders.new", 3).await;
+        let line = format!("{BACKFILL} --to archive");
+        let ran = shell.run(&line).await;
+        assert_ended(&ran, 0, "3 stored");
+        assert!(!ran.err.contains("dead-letter stream"), "{}", ran.err);
+        assert_eq!(stream_names(&shell).await, json!(["ORDERS"]));
+
+        publish_too_large(&shell, 40).await;
+        let jobs = [line, format!("{BACKFILL} --to other")].map(|line| shell.start(&line));
+        for job in jobs {
+            assert_ended(&job.ends().await, 0, "40 dead letters");
+        }
+        assert_eq!(stream_names(&shell).await, json!(["ORDERS", "ORDERS_DLQ"]));
+        assert_eq!(shell.client.messages("ORDERS_DLQ").await.len(), 80);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_failed_creation_is_explained_once_and_the_messages_stay() {
+    let shell = Shell::new(ServerKind::New).await;
+    let namesake = json!({ "name": "ORDERS_DLQ", "subjects": ["elsewhere"] });
+    shell.client.create_stream(&namesake).await;
+    publish_too_large(&shell, 5).await;
+    let ran = shell
+        .run(&format!("{BACKFILL} --to archive --durable d"))
+        .await;
+    assert_ended(&ran, 1, "stream ORDERS_DLQ exists");
+    let lines = ran.err.matches("cannot create the dead-letter stream");
+    assert_eq!(lines.count(), 1, "{}", ran.err);
+    let durable = shell.client.consumer_info("ORDERS", "d").await;
+    assert_eq!(durable["num_ack_pending"], 5);
+}
+
+#[tokio::test]
+async fn no_stream_is_created_for_letters_that_would_lose_the_only_copy() {
+    let shell = Shell::new(ServerKind::New).await;
+    let queue = json!({ "name": "JOBS", "subjects": ["jobs"], "retention": "workqueue" });
+    shell.client.create_stream(&queue).await;
+    shell.client.publish("jobs", vec![b'x'; 17]).await;
+    let line = BACKFILL.replace("ORDERS", "JOBS");
+    let flags = "--to archive --durable d --set dead_letter.include_payload=false";
+    let ran = shell.run(&format!("{line} {flags}")).await;
+    assert_ended(&ran, 1, "would lack the only copy");
+    assert_eq!(shell.client.messages("JOBS").await.len(), 1);
 }
 
 #[tokio::test]
@@ -57,7 +112,9 @@ async fn a_backfill_ends_when_rejected_messages_prevent_further_pulls() {
             "prevent further pulls",
         ),
     ] {
-        let line = format!("{BACKFILL} --to {name} --set delivery.batch_size=10 --set {setting}");
+        let line = format!(
+            "{BACKFILL} --dlq-init=false --to {name} --set delivery.batch_size=10 --set {setting}"
+        );
         assert_ended(&shell.run(&line).await, 1, text);
     }
 }
@@ -69,7 +126,10 @@ async fn a_backfill_does_not_wait_for_ever_for_a_sink_that_refuses_everything() 
     endpoint.answer(|_| StatusCode::BAD_REQUEST.into_response());
     shell.publish("orders.new", 40).await;
     let ran = shell
-        .run(&format!("{BACKFILL} --to {}", endpoint.url()))
+        .run(&format!(
+            "{BACKFILL} --dlq-init=false --to {}",
+            endpoint.url()
+        ))
         .await;
     assert_ended(&ran, 1, "there is no dead-letter stream");
 }
@@ -91,9 +151,8 @@ async fn the_flag_keeps_an_existing_stream_and_jobs_without_a_file_share_their_a
             ran.err
         );
     }
-    let names = shell.client.api("STREAM.NAMES", &json!({})).await;
     assert_eq!(
-        names["streams"],
+        stream_names(&shell).await,
         json!(["ORDERS", "OWN", "advisories-pipelines"])
     );
 }
