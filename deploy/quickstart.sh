@@ -131,6 +131,7 @@ mask = ["payload.email"]
 [dead_letter]
 subject = "dlq.orders.archive"
 stream = "ORDERS_DLQ"
+include_payload = false
 
 [sink]
 type = "$sink"

@@ -12,6 +12,7 @@ use serde_json::{Map, Value};
 
 use super::problem::printable;
 use crate::base::subject::SubjectPattern;
+use crate::dead_letter::Redaction;
 
 const HIDING_STEPS: [&str; 3] = ["hash", "mask", "remove"];
 
@@ -19,7 +20,8 @@ const HIDING_STEPS: [&str; 3] = ["hash", "mask", "remove"];
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DroppedRules {
     pub(crate) section: &'static str,
-    /// The paths that are no longer hidden, or the subjects that are no longer encrypted.
+    /// The paths that are no longer hidden, the subjects that are no longer encrypted, or the parts
+    /// that dead letters no longer leave out.
     pub(crate) lost: Vec<String>,
     protection: &'static str,
     base: PathBuf,
@@ -43,7 +45,7 @@ pub(super) fn replaced_sections(
     values: &Map<String, Value>,
     base: &Map<String, Value>,
 ) -> Map<String, Value> {
-    let names = ["transform", "encryption"].into_iter();
+    let names = ["transform", "encryption", "dead_letter"].into_iter();
     let replaced = names.filter(|name| values.contains_key(*name));
     replaced
         .filter_map(|name| Some((name.to_owned(), base.get(name)?.clone())))
@@ -93,6 +95,11 @@ pub(super) fn rules_of(
     let losses = [
         ("transform", "hidden", paths),
         ("encryption", "encrypted", subjects),
+        (
+            "dead_letter",
+            "left out",
+            shown_in_letters(values, replaced),
+        ),
     ];
     let losses = losses.into_iter().filter(|(_, _, lost)| !lost.is_empty());
     let dropped = losses.map(|(section, protection, lost)| DroppedRules {
@@ -102,6 +109,30 @@ pub(super) fn rules_of(
         base: base.to_owned(),
     });
     dropped.collect()
+}
+
+/// What the replaced `[dead_letter]` leaves out, and the new one does not mention.
+fn shown_in_letters(values: &Map<String, Value>, replaced: &Map<String, Value>) -> Vec<String> {
+    let (Some(own), Some(base)) = (values.get("dead_letter"), replaced.get("dead_letter")) else {
+        return Vec::new();
+    };
+    let mut shown = Vec::new();
+    for (key, part) in [
+        ("include_payload", "the payload"),
+        ("include_headers", "the headers"),
+    ] {
+        if base.get(key) == Some(&Value::Bool(false)) && own.get(key).is_none() {
+            shown.push(part.to_owned());
+        }
+    }
+    if own.get("include_headers") != Some(&Value::Bool(false)) {
+        let listed = texts(own.get("redact_headers")).chain(texts(own.get("keep_headers")));
+        let (listed, usual) = (Redaction::new(listed), Redaction::default());
+        let dropped = texts(base.get("redact_headers"))
+            .filter(|name| !listed.covers(name) && !usual.covers(name));
+        shown.extend(dropped.map(|name| format!("the header {}", printable(name))));
+    }
+    shown
 }
 
 fn rules<'a>(
@@ -143,6 +174,7 @@ mod tests {
     const BASE: &str = r#"
         transform.rules = [{ subject = "orders.>", mask = ["payload.card"], remove = "payload.pin" }]
         encryption.rules = [{ subject = "news.>", enabled = false }, { subject = "patients.>" }]
+        dead_letter = { include_payload = false, redact_headers = ["Cookie", "X-User"] }
     "#;
 
     fn lost(values: &str) -> Vec<String> {
@@ -168,12 +200,18 @@ mod tests {
             lost("encryption.rules = [{ subject = 'news.>', enabled = false }]"),
             ["encrypted: patients.>"]
         );
+        assert_eq!(
+            lost("dead_letter.subject = 'dlq'"),
+            ["left out: the payload, the header X-User"]
+        );
     }
 
     #[test]
     fn repeated_exempted_and_filtered_messages_are_not_lost() {
         for values in [
             "",
+            "dead_letter = { include_payload = true, redact_headers = ['x-user'] }",
+            "dead_letter = { include_payload = false, include_headers = false }",
             "transform.rules = [{ keep = 'true', mask = ['payload.card', 'payload.pin'] }]",
             "encryption.rules = [{ subject = 'patients.>', enabled = false }]",
             "transform.allow_skip_loss = true\nconsumer.filter_subjects = ['logs.>']",

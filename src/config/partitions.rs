@@ -80,6 +80,7 @@ impl Settings {
             rule_context: self.rule_context.clone(),
             has_sink_per_instance: self.has_sink_per_instance,
             has_written_url: self.has_written_url,
+            has_payload_choice: self.has_payload_choice,
             dropped_rules: self.dropped_rules.clone(),
             admin: self.admin.clone(),
             logging: self.logging.clone(),

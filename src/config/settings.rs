@@ -43,6 +43,8 @@ pub struct Settings {
     pub has_sink_per_instance: bool,
     /// The sink's URL is written in the file, and does not come from a secret, a variable or `--set`.
     pub(crate) has_written_url: bool,
+    /// `dead_letter.include_payload` is set, and does not just have its default.
+    pub(crate) has_payload_choice: bool,
     /// The rules of an extended file that a section of this file replaces.
     pub(crate) dropped_rules: Vec<super::DroppedRules>,
     /// `[admin]`.

@@ -13,8 +13,6 @@ const WITH_PLACEHOLDERS: [&str; 5] = [
     "status_topic",
     "warehouse",
 ];
-/// Lists of headers that must not be passed on.
-const HIDDEN_HEADERS: [&str; 2] = ["redact_headers", "omit_headers"];
 /// Keys that name a field of an HTTP response.
 const RESPONSE_FIELDS: [&str; 2] = ["error_field", "success_field"];
 
@@ -43,12 +41,6 @@ pub(super) fn warning(path: &str, text: &str, form: Form) -> Option<&'static str
         )
     } else if is_destination && text.contains("%Y") {
         Some("a time format is not expanded here; for directories by time, use partition")
-    } else if HIDDEN_HEADERS.contains(&name) && text.contains('*') {
-        Some(
-            "* is not a wildcard here, so the headers that it would match are passed on; list each name",
-        )
-    } else if HIDDEN_HEADERS.contains(&name) && text.contains(['"', '{', '}', ',', ' ']) {
-        Some("is not a header name, so it hides no header; list each name alone")
     } else if RESPONSE_FIELDS.contains(&name)
         && (text.starts_with(['.', '/']) || text.starts_with("$.") || text.contains('['))
     {

@@ -12,7 +12,7 @@ use super::watcher;
 use super::written::{Findings, Places, Written, place_of};
 use crate::base::subject::SubjectPattern;
 use crate::base::value::{ByteSize, Checks, Mistake};
-use crate::dead_letter::{Format, Redaction};
+use crate::dead_letter::Format;
 use crate::nats::{AckPolicy, HeadersOnly, PublisherSettings};
 use crate::runner::TemporaryFailureAction;
 use crate::sinks::SinkTable;
@@ -69,10 +69,11 @@ pub(super) fn validate(
         let signature = &sections.message_authenticity.headers;
         sections.encryption.read(signature, checks)
     });
-    let dead_letter = dead_letter(&sections, &mut validator).map(|letters| PublisherSettings {
-        has_transform: !(transform.is_off() && encryption.is_off()),
-        ..letters
-    });
+    let dead_letter =
+        dead_letter(&sections, &transform, &mut validator).map(|letters| PublisherSettings {
+            has_transform: !(transform.is_off() && encryption.is_off()),
+            ..letters
+        });
     if transform.makes_deletes() {
         sections.sink.chosen_mut().expect_deletes();
     }
@@ -106,10 +107,6 @@ pub(super) fn validate(
         let filters = &sections.consumer.filter_subjects;
         mirrors::check(&transform, filters, sink.chosen().record_key(), checks);
         check_encryption(&sections, &encryption, &sink, dead_letter.as_ref(), checks);
-        if let Some(letters) = &dead_letter {
-            let are_encrypted = encryption.covers_all(&sections.consumer.filter_subjects);
-            warn_of_originals(&transform, letters, are_encrypted, checks);
-        }
     });
     sections.delivery.backlog_strategy = backlog_strategy(&sections, places);
     let Sections {
@@ -176,6 +173,7 @@ pub(super) fn validate(
         rule_context,
         has_sink_per_instance,
         has_written_url,
+        has_payload_choice: places.contains_key("dead_letter.include_payload"),
         dropped_rules: std::mem::take(&mut validator.findings.dropped_rules),
         admin,
         logging,
@@ -492,44 +490,6 @@ fn check_encryption(
         &format!("promises the original payload, which encryption.rules[{index}] encrypts"),
         "remove it",
     );
-    let signature = &sections.message_authenticity.headers.signature;
-    let shows_signatures = record.include_headers && !record.redact_headers.covers(signature);
-    if shows_signatures
-        && sections
-            .message_authenticity
-            .rules
-            .iter()
-            .any(|rule| rule.enabled)
-    {
-        checks.warn(format!(
-            "dead letters have the header {signature}, which lets a reader confirm a guess of an encrypted payload: add it to \
-             dead_letter.redact_headers"
-        ));
-    }
-}
-
-/// Warns where a dead letter, which has the original message, shows what a transform hides.
-fn warn_of_originals(
-    transform: &TransformSettings,
-    letters: &PublisherSettings,
-    are_encrypted: bool,
-    checks: &mut Checks<'_>,
-) {
-    let record = &letters.record;
-    let is_chosen = checks.is_written("dead_letter.include_payload");
-    if !is_chosen && !are_encrypted && transform.redacts_body() {
-        checks.warn(
-            "dead letters have the original payload, with the values that transform hides: set \
-             dead_letter.include_payload to false, or to true if only the right people can read their stream",
-        );
-    }
-    let mut hidden = transform.redacted_headers();
-    let shown = hidden.find(|name| record.include_headers && !record.redact_headers.covers(name));
-    if let Some(name) = shown {
-        checks.warn(format!(
-            "dead letters have the header {name}, which transform hides: add it to dead_letter.redact_headers"
-        ));
-    }
 }
 
 /// Warns about filters of the durable that no rule covers, where messages without a rule are rejected.
@@ -556,7 +516,11 @@ fn warn_of_rejected(
     }
 }
 
-fn dead_letter(sections: &Sections, validator: &mut Validator<'_>) -> Option<PublisherSettings> {
+fn dead_letter(
+    sections: &Sections,
+    transform: &TransformSettings,
+    validator: &mut Validator<'_>,
+) -> Option<PublisherSettings> {
     let mut letters = sections.dead_letter.letters.clone();
     let is_written = validator.checks(ROOT).is_written("dead_letter");
     validator.section("dead_letter", |checks| {
@@ -571,10 +535,12 @@ fn dead_letter(sections: &Sections, validator: &mut Validator<'_>) -> Option<Pub
                  that it is not ready",
             );
         }
-        if !checks.is_written("redact_headers") {
-            letters.record.redact_headers =
-                Redaction::usual(&sections.message_authenticity.headers.signature);
-        }
+        let listed = sections.dead_letter.letters.record.redact_headers.names();
+        let listed = listed.iter().filter(|_| checks.is_written("redact_headers"));
+        letters.record.resolve_redaction(
+            listed.map(String::as_str).chain(transform.redacted_headers()),
+            &sections.message_authenticity.headers.signature,
+        );
     });
     if letters.subject.is_empty() {
         return None;

@@ -135,6 +135,7 @@ pub(crate) fn render_with(
     settings: &RecordSettings,
     budget: SizeBudget,
 ) -> Result<Vec<Part>, TooLarge> {
+    let settings = &*settings.for_source(budget.source_keeps_body);
     // A dead letter of a dead letter must not grow with each nesting, so deep letters are *flat*:
     // they keep the payload as it is, without base64.
     let nested_settings = match depth(letter.envelope) {

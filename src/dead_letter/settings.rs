@@ -1,5 +1,7 @@
 //! What a dead letter has (`[dead_letter]`).
 
+use std::borrow::Cow;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -28,11 +30,17 @@ pub struct RecordSettings {
     pub include_error: bool,
     /// Include the original headers.
     pub include_headers: bool,
-    /// Headers whose values are redacted; case is ignored. The default also includes the header
-    /// that `message_authenticity.signature_header` names.
+    /// Headers whose values are redacted; case is ignored. Your list adds to the default list, as do
+    /// the headers that the transform hides. See docs/reference/formats.md#redacted-headers.
     pub redact_headers: Redaction,
-    /// Include the original payload. If the source stream deletes settled messages (a work queue or an
-    /// interest stream), `false` also needs `allow_body_loss`.
+    /// Headers whose values stay, although the default list or the transform hides them.
+    pub keep_headers: Vec<String>,
+    /// The header of signatures, which is redacted unless a redrive would need it. Not a key.
+    #[serde(skip)]
+    pub signature_header: Option<String>,
+    /// Include the original payload. A pipeline that hides values must set this, or encrypt its dead
+    /// letters. If the source stream deletes settled messages (a work queue or an interest stream),
+    /// `false` also needs `allow_body_loss`.
     pub include_payload: bool,
     /// Allow dead letters without a payload even if the source stream deletes settled messages. The
     /// payload is then lost.
@@ -46,6 +54,8 @@ impl Default for RecordSettings {
             include_error: true,
             include_headers: true,
             redact_headers: Redaction::default(),
+            keep_headers: Vec::new(),
+            signature_header: None,
             include_payload: true,
             allow_body_loss: false,
         }
@@ -55,18 +65,30 @@ impl Default for RecordSettings {
 /// Bytes of all names together, as a dead letter lists them.
 const MAX_REDACTED_BYTES: usize = 4096;
 
+/// The usual headers that give access.
+const CREDENTIAL_HEADERS: [&str; 5] = [
+    "Authorization",
+    "Proxy-Authorization",
+    "Cookie",
+    "Set-Cookie",
+    "X-Api-Key",
+];
+
 impl RecordSettings {
     /// Finds texts that are not header names, and a list that is too long.
     pub fn check_values(&self, checks: &mut Checks<'_>) {
         let names = self.redact_headers.names();
-        for (index, name) in names.iter().enumerate() {
-            checks.require(
-                name.bytes()
-                    .all(|byte| byte.is_ascii_graphic() && !matches!(byte, b':' | b',')),
-                &[&format!("redact_headers[{index}]")],
-                "is not the name of a header",
-                "write visible ASCII characters without a colon, a comma or a space",
-            );
+        checks.header_names("redact_headers", names);
+        checks.header_names("keep_headers", &self.keep_headers);
+        if checks.is_written("redact_headers") {
+            for (index, name) in self.keep_headers.iter().enumerate() {
+                checks.require(
+                    !self.redact_headers.covers(name),
+                    &[&format!("keep_headers[{index}]")],
+                    "is also in redact_headers",
+                    "remove it from one of the lists",
+                );
+            }
         }
         checks.require(
             names.iter().map(|name| name.len() + 2).sum::<usize>() <= MAX_REDACTED_BYTES,
@@ -74,6 +96,38 @@ impl RecordSettings {
             "is too long: each dead letter lists the names of its redacted headers",
             "shorten the list to at most 4096 bytes",
         );
+    }
+
+    /// Makes `redact_headers` the list in effect: the credentials and the `added` names, without
+    /// those in `keep_headers`.
+    pub(crate) fn resolve_redaction<'a>(
+        &mut self,
+        added: impl Iterator<Item = &'a str>,
+        signature_header: &str,
+    ) {
+        let kept = Redaction::new(&self.keep_headers);
+        let mut redacted = Redaction { names: Vec::new() };
+        for name in CREDENTIAL_HEADERS.into_iter().chain(added) {
+            if !kept.covers(name) && !redacted.covers(name) {
+                redacted.names.push(name.to_owned());
+            }
+        }
+        let is_decided = kept.covers(signature_header) || redacted.covers(signature_header);
+        self.signature_header = (!is_decided).then(|| signature_header.to_owned());
+        self.redact_headers = redacted;
+    }
+
+    /// These settings for one source stream. A letter that is the only copy of its payload keeps
+    /// the signature, without which the pipeline would reject a redriven message.
+    pub(crate) fn for_source(&self, keeps_settled: bool) -> Cow<'_, Self> {
+        let mut settings = Cow::Borrowed(self);
+        if let Some(signature) = &self.signature_header
+            && (keeps_settled || !self.include_payload)
+        {
+            let names = &mut settings.to_mut().redact_headers.names;
+            names.push(signature.clone());
+        }
+        settings
     }
 
     /// For dead letters that come back again and again. Neither base64 nor the headers of earlier letters make them larger
@@ -107,14 +161,7 @@ impl Redaction {
     /// The usual headers that give access, and the header of signatures.
     #[must_use]
     pub fn usual(signature_header: &str) -> Self {
-        let usual = [
-            "Authorization",
-            "Proxy-Authorization",
-            "Cookie",
-            "Set-Cookie",
-            "X-Api-Key",
-        ];
-        Self::new(usual.into_iter().chain([signature_header]))
+        Self::new(CREDENTIAL_HEADERS.into_iter().chain([signature_header]))
     }
 
     /// The names of the headers whose values are redacted.

@@ -306,6 +306,9 @@ codes! {
     /// headers, or a signature that a redrive needs. A daemon also warns at the first letter with a
     /// redacted header, if a limit or the settlement will remove the original.
     DeadLetterOnlyCopy = "dead_letter_only_copy", "refusal or warning";
+    /// The transform hides values that dead letters would show, and `dead_letter.include_payload`
+    /// is not set.
+    DeadLetterUnmasked = "dead_letter_unmasked", "refusal";
     /// The transform skips messages with `keep` or `where`, and the stream deletes settled messages
     /// or cannot be read.
     SkipOnlyCopy = "skip_only_copy", "refusal";

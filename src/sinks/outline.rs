@@ -44,6 +44,8 @@ pub struct TableOutline {
     pub(crate) limits: ColumnLimits,
     /// The names that this sink needs itself, beside those that every table has.
     pub(crate) reserved: Vec<String>,
+    /// The setting `keep_headers`.
+    pub(crate) keep_headers: Vec<String>,
     /// The configured columns, in the order of the file.
     pub(crate) values: Vec<(String, RowExpression)>,
     /// The options of those columns that have any.

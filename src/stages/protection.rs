@@ -137,6 +137,28 @@ impl Protection {
         exposed
     }
 
+    /// The hidden values of the payloads that are not encrypted. `needs_encryption_rule`: a message
+    /// without such a rule does not get into the pipeline.
+    pub(crate) fn hidden_in_plain_payloads(
+        &self,
+        reach: &ReachableSubjects,
+        needs_encryption_rule: bool,
+    ) -> ProtectedValues {
+        let mut values = ProtectedValues::default();
+        let fallback = HidingRule::hiding_nothing();
+        for subjects in self.regions(self, reach) {
+            let encryption = first_rule(&self.encrypted, &subjects);
+            if encryption.map_or(needs_encryption_rule, |rule| !rule.exempt) {
+                continue;
+            }
+            let rules = self.rules_for(&subjects, &fallback);
+            for value in rules.into_iter().flat_map(HidingRule::hidden_in_payload) {
+                add_pattern(values.hidden.entry(value).or_default(), &subjects);
+            }
+        }
+        values
+    }
+
     /// Replaces each path by a short digest.
     pub(crate) fn digest_names(&mut self) {
         self.hidden.iter_mut().for_each(HidingRule::digest_names);
@@ -172,8 +194,14 @@ impl Protection {
 }
 
 fn guards(rules: &[GuardedSubject], subjects: &SubjectPattern) -> bool {
-    let first = rules.iter().find(|rule| rule.subject.covers(subjects));
-    first.is_some_and(|rule| !rule.exempt)
+    first_rule(rules, subjects).is_some_and(|rule| !rule.exempt)
+}
+
+fn first_rule<'a>(
+    rules: &'a [GuardedSubject],
+    subjects: &SubjectPattern,
+) -> Option<&'a GuardedSubject> {
+    rules.iter().find(|rule| rule.subject.covers(subjects))
 }
 
 /// Keeps only the widest patterns.

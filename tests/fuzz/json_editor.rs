@@ -58,23 +58,42 @@ fn edited(mut body: Value) -> Option<Value> {
     }
     body["s"]["t"] = body["v"].clone();
     redact(&mut body)?;
-    match body.get_mut("a") {
-        Some(Value::Array(items)) => items.iter_mut().try_for_each(redact)?,
-        Some(other) if !is_blank(other) => return None,
-        Some(_) | None => {}
+    for key in spellings(&body, "a") {
+        match &mut body[key] {
+            Value::Array(items) => items.iter_mut().try_for_each(redact)?,
+            other if !is_blank(other) => return None,
+            _ => {}
+        }
     }
     Some(body)
 }
 
 fn redact(value: &mut Value) -> Option<()> {
+    let (removed, masked) = (spellings(value, "r"), spellings(value, "m"));
     let Some(fields) = value.as_object_mut() else {
         return is_blank(value).then_some(());
     };
-    fields.remove("r");
-    if let Some(masked) = fields.get_mut("m").filter(|masked| !masked.is_null()) {
-        *masked = json!("***");
+    fields.retain(|key, _| !removed.contains(key));
+    for (key, value) in fields {
+        if masked.contains(key) && !value.is_null() {
+            *value = json!("***");
+        }
     }
     Some(())
+}
+
+/// The keys that a name in a path matches: the exact key, or else those in another letter case.
+fn spellings(value: &Value, name: &str) -> Vec<String> {
+    if value.get(name).is_some() {
+        return vec![name.to_owned()];
+    }
+    let keys = value
+        .as_object()
+        .into_iter()
+        .flat_map(serde_json::Map::keys);
+    keys.filter(|key| key.to_lowercase() == name)
+        .cloned()
+        .collect()
 }
 
 fn is_blank(value: &Value) -> bool {

@@ -48,6 +48,7 @@ fn gzip(body: &[u8]) -> Vec<u8> {
 
 fn with_rules(rig: &Rig, rules: &str) -> Settings {
     let mut settings = rig.settings();
+    settings.set("dead_letter.include_payload", true);
     settings.merge(&Settings::parse(rules));
     settings
 }

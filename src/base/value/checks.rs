@@ -109,6 +109,24 @@ impl<'a> Checks<'a> {
         }
     }
 
+    /// Refuses each text in the list `key` that is not the exact name of one header.
+    pub(crate) fn header_names(&mut self, key: &str, names: &[String]) {
+        let is_allowed = |byte: u8| byte.is_ascii_graphic() && !b":,\"{}".contains(&byte);
+        for (index, name) in names.iter().enumerate() {
+            let key = format!("{key}[{index}]");
+            if name.contains('*') {
+                let what = "has a *, but header names cannot have wildcards";
+                self.refuse(&key, what, "list each header");
+            } else if !name.bytes().all(is_allowed) {
+                self.refuse(
+                    &key,
+                    "is not the name of a header",
+                    "list each name alone, in visible ASCII characters without a colon, a comma, quotes or braces",
+                );
+            }
+        }
+    }
+
     /// Notes that a required key is missing.
     pub fn missing(&mut self, key: &str, remedy: &str) {
         self.refuse(key, "is missing", remedy);

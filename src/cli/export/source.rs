@@ -13,7 +13,7 @@ use crate::cli::output::to_stderr;
 use crate::cli::{ConfigFile, EXIT_CONFIG, connect, directory, fail, missing_stream, report};
 use crate::config::{self, Assignment, Settings};
 use crate::nats::{Connection, ConnectionSettings, NatsError};
-use crate::pipeline::changes::{check_file, lost_protection};
+use crate::pipeline::changes::{check_shared_rules, lost_protection};
 
 /// Where the messages come from.
 pub(super) enum ExportSource {
@@ -49,7 +49,7 @@ impl ExportSource {
             report(&error);
             ExitCode::from(EXIT_CONFIG)
         })?;
-        check_file(&settings).map_err(|refusal| fail(EXIT_CONFIG, &refusal.to_string()))?;
+        check_shared_rules(&settings).map_err(|refusal| fail(EXIT_CONFIG, &refusal.to_string()))?;
         if !arguments.set.is_empty() {
             warn_of_replaced_rules(&file, &settings);
         }

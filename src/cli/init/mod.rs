@@ -27,11 +27,11 @@ use super::flags::{
     Draft, EXIT_USAGE, FormatFlag, PipelineFlags, Secrets, Survey, SurveyError, Text, shell_word,
     variables_alone,
 };
-use super::{DEFAULT_CONFIG, Done, fail, heading, output, with_connection};
+use super::{DEFAULT_CONFIG, Done, EXIT_CONFIG, fail, heading, output, with_connection};
 use crate::base::error::chain;
 use crate::config::Loaded;
 use crate::jetstream::preflight::{never_exhausts, unwatchable};
-use crate::pipeline::changes::check_settings;
+use crate::pipeline::changes::{check_letters, check_settings};
 
 #[derive(Debug, Args)]
 #[command(
@@ -157,6 +157,7 @@ fn write_one_file(arguments: &Arguments) -> Done {
         );
     };
     draft.may_lack_columns = true;
+    require_payload_choice(&draft)?;
     let has_dead_letter_stream = match draft.survey()? {
         Ok(survey) => match &arguments.watch {
             // A watcher also needs the advisory stream.
@@ -236,6 +237,12 @@ pub(super) fn save(out: &Path, toml: &str, loaded: &Loaded) -> Result<(), ExitCo
         output::to_stderr(&format!("{advice}\n"));
     }
     Ok(())
+}
+
+/// Refuses flags that hide values and leave open what dead letters show, before a file has them.
+pub(super) fn require_payload_choice(draft: &Draft) -> Result<(), ExitCode> {
+    check_letters(&draft.load()?.settings)
+        .map_err(|refusal| fail(EXIT_CONFIG, &refusal.to_string()))
 }
 
 fn warn_of_new_durable(draft: &Draft) -> Result<(), ExitCode> {

@@ -341,7 +341,8 @@ fn refuse_unfit_values(trial: &ProposalTrial) -> Result<(), ExitCode> {
     };
     let text = format!(
         "{}.\nGive such a column another value with --column NAME=EXPRESSION, or change its type in the table. To leave \
-         it out, remove its field with --set 'transform.rules=[{{ remove = [\"payload.FIELD\"] }}]'",
+         it out, remove its field with --set 'transform.rules=[{{ remove = [\"payload.FIELD\"] }}]' \
+         --set dead_letter.include_payload=true",
         on_one_line(&refusals)
     );
     Err(fail(EXIT_CONFIG, &text))

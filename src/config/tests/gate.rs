@@ -644,28 +644,36 @@ fn dead_letter_settings_choose_redaction_and_subject() {
         let lines = format!("[dead_letter]\nsubject = \"dlq\"\n{lines}");
         settings(&lines).dead_letter.unwrap()
     };
-    let usual = dead_letter("[message_authenticity]\nsignature_header = \"Sig\"")
-        .record
-        .redact_headers;
-    let expected = [
-        "Authorization",
-        "Proxy-Authorization",
-        "Cookie",
-        "Set-Cookie",
-        "X-Api-Key",
-        "Sig",
-    ];
-    assert_eq!(usual.names(), expected);
+    let redacted = |lines: &str, source_keeps_messages: bool| {
+        let record = dead_letter(lines).record;
+        let record = record.for_source(source_keeps_messages);
+        record.redact_headers.names().join(" ")
+    };
+    let usual = "Authorization Proxy-Authorization Cookie Set-Cookie X-Api-Key";
+    let signed = "[message_authenticity]\nsignature_header = 'Sig'";
+    for (lines, source_keeps_messages, added) in [
+        ("", true, " Sig"),
+        ("", false, ""),
+        ("include_payload = false", false, " Sig"),
+        ("redact_headers = []", true, " Sig"),
+        ("redact_headers = ['Sig']", false, " Sig"),
+        ("redact_headers = ['cookie', 'X-User']", false, " X-User"),
+        ("keep_headers = ['sig']", true, ""),
+        ("[[transform.rules]]\nmask = ['headers.A']", false, " a"),
+        (
+            "keep_headers = ['A']\n[[transform.rules]]\nmask = ['headers.A']",
+            false,
+            "",
+        ),
+    ] {
+        let names = redacted(&format!("{lines}\n{signed}"), source_keeps_messages);
+        assert_eq!(names, format!("{usual}{added}"), "{lines}");
+    }
     assert_eq!(
-        dead_letter("redact_headers = []")
-            .record
-            .redact_headers
-            .names(),
-        [""; 0]
+        redacted("keep_headers = ['authorization', 'COOKIE']", false),
+        "Proxy-Authorization Set-Cookie X-Api-Key"
     );
-    let own =
-        dead_letter("redact_headers = [\"X-Secret\"]\nsubject_tokens = [\"stage\", \"consumer\"]");
-    assert_eq!(own.record.redact_headers.names(), ["X-Secret"]);
+    let own = dead_letter("subject_tokens = [\"stage\", \"consumer\"]");
     assert_eq!(
         own.subject_tokens,
         [SubjectToken::Stage, SubjectToken::Consumer]
@@ -728,6 +736,16 @@ fn the_breaker_needs_both_numbers() {
             &dead_letter("redact_headers = [\"a b\"]"),
             "dead_letter.redact_headers[0]",
             "name of a header",
+        ),
+        (
+            &dead_letter("redact_headers = ['X-Secret-*']"),
+            "dead_letter.redact_headers[0]",
+            "wildcards",
+        ),
+        (
+            &dead_letter("redact_headers = ['A']\nkeep_headers = ['a']"),
+            "dead_letter.keep_headers[0]",
+            "also in redact_headers",
         ),
         (
             &dead_letter(&many),

@@ -111,7 +111,6 @@ fn a_value_that_does_something_else_than_it_says_gets_a_warning() {
         ),
         ("sink.file.directory", "s3://bucket", "is a local path"),
         ("sink.file.directory", "/data/%Y/%m", "use partition"),
-        ("sink.mqtt.omit_headers", "X-Secret-*", "not a wildcard"),
         ("sink.http.response.error_field", "$.errors[0]", "only dots"),
         ("delivery.linger", "1,000ms", "decimal point"),
         (

@@ -47,7 +47,7 @@ pub fn assess(stream: &str, keeps: Option<bool>, left_out: LeftOut) -> Vec<Findi
             "{seen}, and dead_letter.redact_headers removes the signature from dead letters: a rejected signed message cannot be \
              redriven with its signature"
         );
-        let remedy = "set dead_letter.redact_headers to a list without the signature header";
+        let remedy = "remove the signature header from dead_letter.redact_headers";
         findings.push(Finding::warning(Code::DeadLetterOnlyCopy, seen, remedy));
     }
     findings
@@ -73,7 +73,7 @@ pub(crate) fn assess_redacted(source: &StreamConfig, headers: &[&str]) -> Option
     Some(Finding::warning(
         Code::DeadLetterOnlyCopy,
         format!("a dead letter leaves out the values of {headers}, and {loss}"),
-        "if a redrive needs them, set dead_letter.redact_headers to a list without these headers",
+        "if a redrive needs them, list them in dead_letter.keep_headers",
     ))
 }
 

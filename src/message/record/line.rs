@@ -15,6 +15,7 @@ use super::time_text::TimeText;
 use crate::base::json;
 use crate::disposition::Refusal;
 use crate::message::envelope::{Body, Envelope, Headers, Metadata, Origin};
+use crate::message::record::HeaderFilter;
 
 /// Estimated size of a full record without subject, headers and payload.
 pub(crate) const BYTES_PER_RECORD: usize = 256;
@@ -28,6 +29,8 @@ pub(crate) struct RecordEncoder {
     content: RecordContent,
     /// Whether a full record must let `restore` rebuild the exact payload.
     is_archive: bool,
+    /// Chooses the headers of a full record.
+    pub(crate) header_filter: HeaderFilter,
     payload: PayloadWriter,
     time: TimeText,
     text: String,
@@ -38,6 +41,7 @@ impl RecordEncoder {
         Self {
             content,
             is_archive: false,
+            header_filter: HeaderFilter::All,
             payload: PayloadWriter::new(mode),
             time: TimeText::default(),
             text: String::new(),
@@ -165,7 +169,8 @@ impl RecordEncoder {
         out.extend_from_slice(b",\"idempotency_key\":");
         Self::write_idempotency_key(envelope, out);
         out.extend_from_slice(b",\"headers\":");
-        self.write_headers(&envelope.headers, out);
+        let headers = self.header_filter.apply(&envelope.headers);
+        self.write_headers(&headers, out);
         write_metadata(&envelope.metadata, out);
         self.write_origin(envelope, out);
         Self::write_mqtt(envelope, out);

@@ -64,6 +64,7 @@ use self::types::completed_options;
 use super::preview::{PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck};
 use super::sample::{self, SampleRequest};
 use crate::base::json;
+use crate::base::secret::names_credential;
 use crate::base::subject::SubjectPattern;
 use crate::base::text::counted;
 use crate::base::value::ColumnOptions;
@@ -139,6 +140,18 @@ pub(crate) struct ColumnProposer {
     needs_table: bool,
 }
 
+/// The headers that dead letters redact, apart from those that reach the sink already hidden.
+fn secret_headers(settings: &Settings) -> Redaction {
+    let awaited = settings.awaited_dead_letter.as_deref();
+    let Some(letters) = settings.dead_letter.as_ref().or(awaited) else {
+        return Redaction::default();
+    };
+    let hidden = Redaction::new(settings.gate.transform.redacted_headers());
+    let redacted = letters.record.redact_headers.names().iter();
+    let redacted = redacted.chain(&letters.record.signature_header);
+    Redaction::new(redacted.filter(|name| !hidden.covers(name)))
+}
+
 impl ColumnProposer {
     /// Prepares a proposal for the configured sink. It reads no secret keys: the transform masks
     /// values instead of hashing them, which gives the same type.
@@ -176,13 +189,8 @@ impl ColumnProposer {
             )
         };
         let has_transform = !settings.gate.transform.is_off();
-        let awaited = settings.awaited_dead_letter.as_deref();
-        let secret_headers = match settings.dead_letter.as_ref().or(awaited) {
-            Some(letters) => letters.record.redact_headers.clone(),
-            None => Redaction::default(),
-        };
         Ok(Self {
-            secret_headers,
+            secret_headers: secret_headers(settings),
             mirrors_buckets: false,
             follows_source: false,
             has_row_choice: false,
@@ -535,9 +543,11 @@ impl ColumnProposer {
 
     /// Whether a header gets a column. Headers of NATS or jetsink, and secret headers, do not.
     fn is_proposed(&self, header: &str) -> bool {
-        !(is_command(header)
-            || header.starts_with("Jetsink-")
-            || self.secret_headers.covers(header))
+        let is_secret = names_credential(header) || self.secret_headers.covers(header);
+        let mut kept = self.table.keep_headers.iter();
+        !is_command(header)
+            && !header.starts_with("Jetsink-")
+            && (!is_secret || kept.any(|kept| kept.eq_ignore_ascii_case(header)))
     }
 
     /// Adds the body, headers and array items of one message to the sample.

@@ -261,7 +261,7 @@ impl MessageSample {
         let mut lines = self.lines(table, is_bucket).finish();
         if self.has_more_headers {
             lines.add_comment(
-                "Further headers have no column. headers = \"headers\" keeps all, including secret ones.",
+                "Further headers have no column. headers = \"headers\" keeps them in one.",
             );
         }
         if self.keeps_whole_body(is_bucket) {

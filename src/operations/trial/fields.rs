@@ -74,12 +74,6 @@ impl SampledPaths {
         });
         Some(parts.collect::<Vec<_>>().join("."))
     }
-
-    /// The fields that differ from this path only in the case of letters.
-    pub(super) fn in_other_case<'a>(&'a self, path: &'a str) -> impl Iterator<Item = &'a String> {
-        let fields = self.0.iter();
-        fields.filter(move |field| *field != path && field.eq_ignore_ascii_case(path))
-    }
 }
 
 /// Returns the number of typos between two paths, or `None` if their roots differ or their last

@@ -96,8 +96,6 @@ struct SampleTrial {
     nulls: Vec<(String, u64)>,
     /// The fields before and after the transform.
     fields: SampledPaths,
-    /// The fields after the transform.
-    stored_fields: SampledPaths,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -125,7 +123,6 @@ impl SampleTrial {
             rows: 0,
             nulls: Vec::new(),
             fields: SampledPaths::default(),
-            stored_fields: SampledPaths::default(),
         })
     }
 
@@ -148,7 +145,6 @@ impl SampleTrial {
         }
         if let Some(body) = &preview.plain_body {
             self.fields.add_body(body);
-            self.stored_fields.add_body(body);
         }
         self.all.add(&preview.outcome);
         // After an exclusive rule has matched, the later rules of its section do not apply.
@@ -227,7 +223,6 @@ impl SampleTrial {
             } else {
                 counts.extend(describe_matches(reading));
             }
-            mismatches.extend(self.left_in_other_case(reading, &readings));
         }
         if self.rows > 0 {
             let nulls = self
@@ -281,24 +276,6 @@ impl SampleTrial {
             Some(field) => format!("{text}; a similar field is {field}"),
             None => text,
         }
-    }
-
-    /// Returns a warning if a rule hides a field such as `email`, while `Email` is stored
-    /// unchanged.
-    fn left_in_other_case(&self, reading: &MatchReport, all: &[MatchReport]) -> Option<String> {
-        if reading.role != MatchKind::Hide || reading.counts.matched == 0 {
-            return None;
-        }
-        let is_hidden = |field: &String| {
-            all.iter()
-                .any(|other| other.role == MatchKind::Hide && other.target == *field)
-        };
-        let mut fields = self.stored_fields.in_other_case(&reading.target);
-        let field = fields.find(|field| !is_hidden(field))?;
-        Some(format!(
-            "{}: {} leaves {field} as it is; to match upper and lower case, put ~ before the name, as in payload.~email",
-            reading.key, reading.target
-        ))
     }
 }
 

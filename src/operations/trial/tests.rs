@@ -43,7 +43,7 @@ fn a_trial_counts_outcomes_and_values_and_shows_none() {
         "info sample: sink.sqlite.columns.note: payload.note is in 1 of 2 messages\n",
         "info sample: NULLs in 2 rows: note 1,",
         "info sample_mismatch: transform.rules[0]: subject orders.nwe matched none of 4 sampled messages\n",
-        "info sample_mismatch: transform.rules[1].mask: payload.email leaves payload.Email as it is",
+        "info sample: transform.rules[1].mask: payload.email hides 2 values in 2 of 2 messages\n",
         "payload.phoen matched none of 2 sampled messages; a similar field is payload.phone",
     ] {
         assert!(findings.contains(expected), "{expected}\n{findings}");

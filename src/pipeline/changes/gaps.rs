@@ -21,6 +21,12 @@ impl Gaps {
         self.0.is_empty()
     }
 
+    /// Whether the pipeline stops before a message that matches no encryption rule.
+    pub(super) fn needs_encryption_rule(&self, reach: &ReachableSubjects) -> bool {
+        let mut sections = self.0.iter();
+        sections.any(|gap| gap.section == Section::Encryption && gap.protects_some_of(reach))
+    }
+
     /// The harms to the messages that can reach the pipeline.
     pub(super) fn within(&self, reach: &ReachableSubjects) -> Vec<Harm> {
         let sections = self

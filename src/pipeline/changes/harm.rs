@@ -24,6 +24,7 @@ pub(crate) enum HarmKind {
     DestinationChanged,
     DirectoryChanged,
     SharedRuleLost,
+    PayloadUndecided,
     MaskSkipped,
     SubjectsUnmasked,
     SubjectsUnencrypted,
@@ -56,6 +57,7 @@ impl HarmKind {
             Self::DestinationChanged => ("destination_changed", Code::PipelineChanged),
             Self::DirectoryChanged => ("directory_changed", Code::PipelineChanged),
             Self::SharedRuleLost => ("shared_rule_lost", Code::PipelineChanged),
+            Self::PayloadUndecided => ("payload_undecided", Code::DeadLetterUnmasked),
             Self::MaskSkipped => ("mask_skipped", Code::PipelineChanged),
             Self::SubjectsUnmasked => ("subjects_unmasked", Code::SubjectUnmasked),
             Self::SubjectsUnencrypted => ("subjects_unencrypted", Code::SubjectUnencrypted),
@@ -95,7 +97,12 @@ impl Harm {
     }
 
     pub(super) fn is_accepted(&self, consumer: &ConsumerSettings) -> bool {
-        consumer.accept.contains(&self.token(consumer))
+        self.has_token() && consumer.accept.contains(&self.token(consumer))
+    }
+
+    /// `include_payload = true` already is the way to accept letters with the payload.
+    fn has_token(&self) -> bool {
+        self.kind != HarmKind::PayloadUndecided
     }
 }
 
@@ -115,7 +122,7 @@ pub(crate) struct Refusal {
     harms: Vec<Harm>,
     /// Sentences about the messages that wait in the stream.
     notes: Vec<String>,
-    /// The setting that accepts all these harms.
+    /// The setting that accepts those harms that have a token.
     acceptance: String,
 }
 
@@ -129,7 +136,8 @@ impl Refusal {
             return Ok(());
         }
         let mut tokens = consumer.accept.clone();
-        tokens.extend(harms.iter().map(|harm| harm.token(consumer)));
+        let acceptable = harms.iter().filter(|harm| harm.has_token());
+        tokens.extend(acceptable.map(|harm| harm.token(consumer)));
         Err(Self {
             harms,
             notes: Vec::new(),
@@ -155,7 +163,10 @@ impl Refusal {
     pub(crate) fn findings(&self) -> Vec<Finding> {
         let finding = |harm: &Harm| {
             let (_, code) = harm.kind.names();
-            let remedy = format!("{}\nor accept this with: {}", harm.remedy, self.acceptance);
+            let mut remedy = harm.remedy.clone();
+            if harm.has_token() {
+                remedy = format!("{remedy}\nor accept this with: {}", self.acceptance);
+            }
             Finding::refusal(code, &harm.seen, remedy)
         };
         self.harms.iter().map(finding).collect()
@@ -171,6 +182,7 @@ impl Refusal {
 
 impl fmt::Display for Refusal {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut lines = Vec::new();
         for Harm { seen, remedy, .. } in &self.harms {
             // A full stop would be copied with a command that ends the remedy.
             let ends_with_command = remedy
@@ -178,16 +190,16 @@ impl fmt::Display for Refusal {
                 .last()
                 .is_some_and(|line| line.starts_with(' '));
             let end = if ends_with_command { "" } else { "." };
-            writeln!(formatter, "{seen}; {remedy}{end}")?;
+            lines.push(format!("{seen}; {remedy}{end}"));
         }
-        for note in &self.notes {
-            writeln!(formatter, "{note}")?;
+        lines.extend(self.notes.iter().cloned());
+        if self.harms.iter().any(Harm::has_token) {
+            lines.push(format!(
+                "To go on regardless, accept this with:\n  {}",
+                self.acceptance
+            ));
         }
-        write!(
-            formatter,
-            "To go on regardless, accept this with:\n  {}",
-            self.acceptance
-        )
+        formatter.write_str(&lines.join("\n"))
     }
 }
 

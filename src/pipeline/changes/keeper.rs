@@ -10,6 +10,7 @@ use tracing::debug;
 
 use super::gaps::Gaps;
 use super::harm::Refusal;
+use super::letters;
 use super::losses;
 use super::mark::{self, UsedDurable};
 use super::record::PipelineRecord;
@@ -149,6 +150,7 @@ impl RecordKeeper {
             (Arc::clone(&state.settings), state.confirmed.clone())
         };
         let mut harms = losses::of_shared_rules(new);
+        harms.extend(letters::harms(new));
         let names = |settings: &Settings| {
             let consumer = &settings.consumer;
             (consumer.stream.clone(), consumer.durable.clone())

@@ -5,7 +5,7 @@ use super::harm::{Harm, HarmKind};
 use super::record::PipelineRecord;
 use crate::base::subject::SubjectPattern;
 use crate::base::text::{on_one_line, shell_word};
-use crate::config::Settings;
+use crate::config::{DroppedRules, Settings};
 use crate::stages::protection::{HiddenValue, ProtectedValues, Protection};
 use crate::stages::watch::ReachableSubjects;
 
@@ -130,15 +130,21 @@ fn dropped_settings(
     dropped
 }
 
-/// What a section of the file drops of the rules in a file that it extends.
+/// What a section of the file drops of the rules in a file that it extends, apart from those for
+/// dead letters.
 pub(super) fn of_shared_rules(settings: &Settings) -> Vec<Harm> {
-    let harms = settings.dropped_rules.iter().map(|dropped| Harm {
+    let dropped = settings.dropped_rules.iter();
+    let dropped = dropped.filter(|dropped| dropped.section != "dead_letter");
+    dropped.map(of_dropped_rules).collect()
+}
+
+pub(super) fn of_dropped_rules(dropped: &DroppedRules) -> Harm {
+    Harm {
         kind: HarmKind::SharedRuleLost,
         mark: format!("{}\n{}", dropped.section, dropped.lost.join("\n")),
         seen: dropped.to_string(),
         remedy: "repeat the rules of that file here".to_owned(),
-    });
-    harms.collect()
+    }
 }
 
 /// What `wanted` hides, encrypts or checks, and `actual` does not.
@@ -204,7 +210,7 @@ fn difference(origin: &str, loss: &str, names: Vec<String>) -> String {
     )
 }
 
-fn clause(loss: &str, mut names: Vec<String>) -> String {
+pub(super) fn clause(loss: &str, mut names: Vec<String>) -> String {
     let omitted = names.len().saturating_sub(MAX_NAMED);
     names.truncate(MAX_NAMED);
     names.extend((omitted > 0).then(|| format!("and {omitted} more")));

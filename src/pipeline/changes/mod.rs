@@ -10,6 +10,7 @@
 //! | `harm` | harms, their tokens, and the refusal |
 //! | `record`, `destination`, `mark` | what the server remembers of a pipeline |
 //! | `losses`, `gaps` | what settings would lose of a record, and which subjects their rules leave out |
+//! | `letters` | what dead letters would show of the hidden values |
 //! | `review` | reads the state of server and destination |
 //! | `new_durable`, `stored_again`, `restored` | what a new durable would repeat |
 //! | `gone` | what has gone from outside, and makes a pipeline hold |
@@ -20,6 +21,7 @@ mod gaps;
 mod gone;
 mod harm;
 mod keeper;
+mod letters;
 mod losses;
 mod mark;
 mod new_durable;
@@ -116,12 +118,26 @@ pub(crate) async fn check_writer(
     Ok(())
 }
 
-/// The harms that need no server.
+/// The harms of a start that need no server.
 ///
 /// # Errors
-/// A section replaces rules of a shared file.
+/// As [`check_shared_rules`] and [`check_letters`].
 pub(crate) fn check_file(settings: &Settings) -> Result<(), Refusal> {
+    let mut harms = losses::of_shared_rules(settings);
+    harms.extend(letters::harms(settings));
+    Refusal::unless_accepted(harms, settings)
+}
+
+/// # Errors
+/// A section replaces masks or encryption of a shared file.
+pub(crate) fn check_shared_rules(settings: &Settings) -> Result<(), Refusal> {
     Refusal::unless_accepted(losses::of_shared_rules(settings), settings)
+}
+
+/// # Errors
+/// Dead letters would show what the configuration hides.
+pub(crate) fn check_letters(settings: &Settings) -> Result<(), Refusal> {
+    Refusal::unless_accepted(letters::harms(settings), settings)
 }
 
 /// `None` for a watcher, and if the server does not tell.

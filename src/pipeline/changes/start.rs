@@ -3,9 +3,9 @@
 use super::gone::{LedgerAudit, durable_ahead};
 use super::harm::{Harm, HarmKind, Refusal};
 use super::keeper::RecordKeeper;
-use super::mark;
 use super::review::Review;
 use super::update::{annotate_holder, note_failure};
+use super::{letters, mark};
 use crate::base::text::shell_word;
 use crate::diagnostics::NotReady;
 use crate::nats::{Connection, ConsumerNotes, NatsError};
@@ -97,6 +97,7 @@ impl Review<'_> {
     /// until a message falls into it.
     pub(super) async fn changes(&mut self) -> Vec<Harm> {
         let mut harms = self.losses().await;
+        harms.extend(letters::harms(self.settings));
         harms.extend(self.unmarked_expiry());
         harms.extend(Box::pin(self.of_new_durable()).await);
         if self.is_new() {

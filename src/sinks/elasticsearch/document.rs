@@ -10,7 +10,7 @@ use crate::disposition::Refusal;
 use crate::message::envelope::{Body, Identity};
 use crate::message::expression::{Expression, Failure};
 use crate::message::record::time_text::TimeText;
-use crate::message::record::{Record, RecordContent, RecordEncoder};
+use crate::message::record::{HeaderFilter, Record, RecordContent, RecordEncoder};
 
 /// The field that data streams require.
 pub(super) const TIME_FIELD: &str = "@timestamp";
@@ -25,8 +25,10 @@ pub(super) struct DocumentEncoder {
 
 impl DocumentEncoder {
     pub(super) fn new(settings: &ElasticsearchSettings) -> Self {
+        let mut records = RecordEncoder::new(settings.record, settings.payload_mode);
+        records.header_filter = HeaderFilter::keeping(&settings.keep_headers);
         Self {
-            records: RecordEncoder::new(settings.record, settings.payload_mode),
+            records,
             time: TimeText::default(),
         }
     }

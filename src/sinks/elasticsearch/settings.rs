@@ -122,6 +122,10 @@ pub struct ElasticsearchSettings {
     pub(super) ingest_pipeline: Option<String>,
     /// The document: the full record with `@timestamp`, or only the payload.
     pub(super) record: RecordContent,
+    /// Headers to store although their names look like those of credentials.
+    /// See docs/reference/formats.md#credentials-in-headers. Example: `["Token-Count"]`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) keep_headers: Vec<String>,
     /// How a document contains a payload that is not JSON.
     pub(super) payload_mode: PayloadMode,
 }
@@ -206,6 +210,7 @@ impl Default for ElasticsearchSettings {
             max_fields: None,
             ingest_pipeline: None,
             record: RecordContent::default(),
+            keep_headers: Vec::new(),
             payload_mode: PayloadMode::default(),
         }
     }
@@ -436,6 +441,7 @@ impl SinkSettings for ElasticsearchSettings {
         self.tls.check(checks);
         self.check_index(checks);
         self.check_fields(checks);
+        checks.header_names("keep_headers", &self.keep_headers);
         checks.require(
             self.delete_when.is_none() || self.id.is_some(),
             &["delete_when"],

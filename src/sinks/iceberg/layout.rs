@@ -46,7 +46,8 @@ impl Layout {
         let spec = Arc::clone(metadata.default_partition_spec());
         let partitioner = Partitioner::new(&spec, &schema, &fields)?;
         Ok(Self {
-            encoder: ParquetEncoder::new(fields, &settings.columns, settings.payload_mode)?,
+            encoder: ParquetEncoder::new(fields, &settings.columns, settings.payload_mode)?
+                .without_credentials(&settings.keep_headers),
             schema,
             spec,
             partitioner,

@@ -52,6 +52,10 @@ pub struct IcebergSettings {
     /// Example: `["payload.id", "payload.buyer.email"]`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     known_fields: Vec<String>,
+    /// Headers to store although their names look like those of credentials.
+    /// See docs/reference/formats.md#credentials-in-headers. Example: `["Token-Count"]`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) keep_headers: Vec<String>,
     /// With `json_only`, a message whose payload is not JSON becomes a dead letter. The other modes
     /// store each payload unchanged.
     pub(super) payload_mode: PayloadMode,
@@ -67,6 +71,7 @@ impl Default for IcebergSettings {
             partition: vec![DEFAULT_PARTITION.to_owned()],
             columns: DeclaredColumns::default(),
             known_fields: Vec::new(),
+            keep_headers: Vec::new(),
             payload_mode: PayloadMode::default(),
             upkeep: true,
         }
@@ -136,7 +141,8 @@ impl IcebergSettings {
     /// The encoder for a table that has the declared types.
     fn declared_encoder(&self) -> Option<ParquetEncoder> {
         let fields = schema::fields_of_new_table(&self.columns);
-        ParquetEncoder::new(fields, &self.columns, self.payload_mode).ok()
+        let encoder = ParquetEncoder::new(fields, &self.columns, self.payload_mode).ok()?;
+        Some(encoder.without_credentials(&self.keep_headers))
     }
 }
 
@@ -150,6 +156,7 @@ impl IcebergSettings {
 impl SinkSettings for IcebergSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
         self.catalog.check(checks);
+        checks.header_names("keep_headers", &self.keep_headers);
         check_columns(&mut self.columns, &IDENTITY_COLUMNS, checks);
         if !self.has_default_partition()
             && let Err(error @ LayoutError::Partition { .. }) = schema::new_table(self)

@@ -344,6 +344,8 @@ impl SinkSettings for KafkaSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
         self.check_connection(checks);
         self.check_records(checks);
+        checks.header_names("omit_headers", &self.omit_headers);
+        checks.header_names("keep_headers", &self.keep_headers);
         self.check_transactions(checks);
         self.properties.check(self.transactional, checks);
     }

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tracing::info;
 
-use crate::base::secret::names_credential;
 use crate::message::envelope::{Envelope, is_command};
+use crate::message::record::HeaderFilter;
 
 pub(in crate::sinks) const STREAM: &str = "Jetsink-Stream";
 pub(in crate::sinks) const SEQUENCE: &str = "Jetsink-Stream-Sequence";
@@ -23,7 +23,7 @@ const MAX_LOGGED_NAME_CHARS: usize = 64;
 pub(in crate::sinks) struct Forwarding {
     is_enabled: bool,
     omitted: Vec<String>,
-    kept: Vec<String>,
+    credentials: HeaderFilter,
     /// The headers whose omission as a credential has been logged, in lower case.
     logged: Mutex<HashSet<String>>,
 }
@@ -36,14 +36,14 @@ impl Forwarding {
         Self {
             is_enabled,
             omitted: [omitted, &reserved].concat(),
-            kept: Vec::new(),
+            credentials: HeaderFilter::keeping(&[]),
             logged: Mutex::default(),
         }
     }
 
     /// Forwards these headers although their names look like those of credentials.
     pub(in crate::sinks) fn with_kept_headers(mut self, names: &[String]) -> Self {
-        self.kept = names.to_vec();
+        self.credentials = HeaderFilter::keeping(names);
         self
     }
 
@@ -69,7 +69,7 @@ impl Forwarding {
     /// Whether to omit a header as a credential. Its name is only a hint, so each omission is
     /// logged once.
     fn is_credential(&self, name: &str) -> bool {
-        if !names_credential(name) || self.kept.iter().any(|kept| kept.eq_ignore_ascii_case(name)) {
+        if !self.credentials.omits(name) {
             return false;
         }
         let mut logged = self.logged.lock();

@@ -253,6 +253,8 @@ impl MqttSettings {
 impl SinkSettings for MqttSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
         self.check_url_keys(checks);
+        checks.header_names("omit_headers", &self.omit_headers);
+        checks.header_names("keep_headers", &self.keep_headers);
         self.tls.check(checks);
         if self
             .alpn

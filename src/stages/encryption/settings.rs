@@ -299,16 +299,6 @@ impl EncryptionSettings {
                 .map(|(index, _)| index)
         })
     }
-
-    /// Whether every message of a durable with these filters is encrypted.
-    pub(crate) fn covers_all(&self, filters: &[String]) -> bool {
-        patterns(filters).iter().all(|filter| {
-            self.rules
-                .iter()
-                .take_while(|rule| rule.method.is_some() || !rule.subject.overlaps(filter))
-                .any(|rule| rule.subject.covers(filter))
-        })
-    }
 }
 
 impl EncryptionRuleSettings {

@@ -44,7 +44,7 @@ fn after_steps(rule: &RuleSettings, path: &[EditStep], declared: Declared) -> Op
     let hidden = rule
         .redactions
         .iter()
-        .find(|redaction| redaction.target.covers(&target));
+        .find(|redaction| redaction.target.in_any_case().covers(&target));
     if is_assigned
         || rule
             .only

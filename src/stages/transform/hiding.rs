@@ -77,18 +77,25 @@ impl TransformSettings {
     }
 }
 
+impl RuleSettings {
+    /// Whether the redaction removes a field that `set` has copied to another name.
+    pub(super) fn completes_rename(&self, redaction: &Redaction) -> bool {
+        let renames = self
+            .set
+            .iter()
+            .filter(|assignment| self.renames(assignment));
+        let mut renamed = renames
+            .filter_map(|assignment| assignment.value.as_path())
+            .filter_map(|path| EditTarget::parse(&path.to_string()).ok());
+        redaction.method == RedactionMethod::Remove
+            && renamed.any(|source| source == redaction.target)
+    }
+}
+
 /// The redactions of a rule, without a `remove` that only completes a rename.
 fn hiding_redactions(rule: &RuleSettings) -> impl Iterator<Item = &Redaction> {
-    let renamed: Vec<_> = rule
-        .set
-        .iter()
-        .filter(|assignment| rule.renames(assignment))
-        .filter_map(|assignment| assignment.value.as_path())
-        .filter_map(|path| EditTarget::parse(&path.to_string()).ok())
-        .collect();
-    rule.redactions.iter().filter(move |redaction| {
-        redaction.method != RedactionMethod::Remove || !renamed.contains(&redaction.target)
-    })
+    let redactions = rule.redactions.iter();
+    redactions.filter(|redaction| !rule.completes_rename(redaction))
 }
 
 impl HidingRule {
@@ -146,6 +153,14 @@ impl HidingRule {
         paths.chain(originals).chain(unlisted)
     }
 
+    /// The values of the payload that the rule evidently hides. An expression can also be a mere
+    /// reshaping, so `payload` and most uses of `set` do not count.
+    pub(in crate::stages) fn hidden_in_payload(&self) -> impl Iterator<Item = HiddenValue> {
+        let paths = self.paths.iter().filter(|path| path.starts_with("payload"));
+        let unlisted = (!self.only.is_empty()).then_some(HiddenValue::UnlistedFields);
+        paths.cloned().map(HiddenValue::Path).chain(unlisted)
+    }
+
     pub(in crate::stages) fn hides(&self, value: &HiddenValue) -> bool {
         self.skips
             || match value {
@@ -182,8 +197,9 @@ impl HidingRule {
         let Ok(target) = EditTarget::parse(path) else {
             return false;
         };
-        let is_elsewhere =
-            |kept: &String| EditTarget::parse(kept).is_ok_and(|kept| !kept.overlaps(&target));
+        let is_elsewhere = |kept: &String| {
+            EditTarget::parse(kept).is_ok_and(|kept| !kept.in_any_case().overlaps(&target))
+        };
         !self.only.is_empty() && target.is_at_fixed_depth() && self.only.iter().all(is_elsewhere)
     }
 

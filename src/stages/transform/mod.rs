@@ -18,6 +18,7 @@ mod outline;
 mod rule;
 mod selection;
 mod settings;
+mod spellings;
 mod target;
 mod trace;
 
@@ -173,7 +174,7 @@ impl Transform {
 
     /// Whether a rule can hide values in the body of this message.
     pub(super) fn hides_in_body(&self, envelope: &Envelope) -> bool {
-        self.candidates(envelope).any(TransformRule::redacts_body)
+        self.candidates(envelope).any(TransformRule::hides_in_body)
     }
 
     /// Returns how often each condition and field path has matched.

@@ -5,7 +5,7 @@
 //! earlier steps of the rule can change the body.
 
 use super::decode::{MessageType, NotInSchema, PayloadDecoder};
-use super::edit::EditStep;
+use super::edit::{EditStep, has_same_letters};
 use super::settings::{RuleSettings, TransformSettings};
 use super::target::EditTarget;
 use crate::message::expression::Outline;
@@ -128,6 +128,12 @@ fn outline(key: &str, rule: &RuleSettings) -> RuleOutline {
             return None;
         };
         let missing = schema.as_ref()?.type_at(&exact_steps(steps)).err()?;
+        if let Some(nearest) = &missing.nearest
+            && (redaction.target.plain_names())
+                .any(|name| name != nearest && has_same_letters(name, nearest))
+        {
+            return None;
+        }
         let key = format!("{key}.{}", redaction.method.key());
         Some((key, redaction.path.clone(), missing))
     });

@@ -104,8 +104,8 @@ struct RuleTable {
     #[schemars(extend("default" = {}))]
     set_headers: BTreeMap<String, Expression>,
     /// Paths of payload fields and headers whose values are replaced by their HMAC-SHA256. In a path,
-    /// `[*]` matches every item of an array, `..name` matches the key `name` at any depth, and
-    /// `.~name` matches it in upper or lower case.
+    /// `[*]` matches every item of an array, and `..name` matches the key `name` at any depth. Where
+    /// an object lacks a key, the path matches it in any letter case.
     hash: Vec<String>,
     /// Paths of payload fields and headers whose values are replaced by `***`. The paths are written
     /// as for `hash`.
@@ -564,11 +564,6 @@ impl TransformSettings {
             }
         }
         None
-    }
-
-    /// Whether a rule hides a value of the payload.
-    pub(crate) fn redacts_body(&self) -> bool {
-        self.rules.iter().any(RuleSettings::redacts_body)
     }
 
     /// The headers that rules hide, in lower case.

@@ -2,7 +2,7 @@
 //! `remove` and `set`, such as `payload.cards[*].number` or `headers["Authorization"]`.
 //!
 //! A path is a list of *steps*. `[*]` selects every item of an array, `..name` a key at any depth,
-//! and `.~name` a key in upper or lower case.
+//! and `.~name` every spelling of a key in upper or lower case.
 
 use super::edit::{EditStep, KeySearch};
 use crate::base::value::InvalidValue;
@@ -74,6 +74,23 @@ impl EditTarget {
             }
             (Self::Header(_), _) | (_, Self::Header(_)) => self == other,
         }
+    }
+
+    /// This target with `~` before each name.
+    pub(super) fn in_any_case(&self) -> Self {
+        match self {
+            Self::Body(steps) => Self::Body(steps.iter().map(EditStep::in_any_case).collect()),
+            Self::Header(_) => self.clone(),
+        }
+    }
+
+    /// The names in a path into the body, apart from those with `~`.
+    pub(super) fn plain_names(&self) -> impl Iterator<Item = &str> {
+        let steps = match self {
+            Self::Body(steps) => steps.as_slice(),
+            Self::Header(_) => &[],
+        };
+        steps.iter().filter_map(EditStep::plain_name)
     }
 
     /// Returns whether every value that `other` selects is, or lies within, a value that this

@@ -1,4 +1,5 @@
 mod filter;
+mod letter_case;
 mod reshaping;
 
 use std::path::Path;
@@ -249,7 +250,7 @@ fn a_search_finds_a_key_at_any_depth_or_in_any_case() {
     for (steps, expected) in [
         (
             "mask = ['payload..email']",
-            r#"{"Email":1,"a":[{"email":"***"},3], "email":"***","b":{"E-Mail":5,"EMAIL":6}}"#,
+            r#"{"Email":1,"a":[{"email":"***"},3], "email":"***","b":{"E-Mail":5,"EMAIL":"***"}}"#,
         ),
         (
             "mask = ['payload.~email', 'payload.~B.~[\"e-mail\"]']",
@@ -368,21 +369,6 @@ fn mistakes_in_a_rule_are_refused_with_their_key() {
         "{headers_only}[{{ keep = 'tokens[0] == \"a\"' }}]"
     ))
     .unwrap();
-}
-
-#[test]
-fn dead_letters_that_show_hidden_values_get_a_warning() {
-    let warnings = |more: &str| {
-        let rule = "transform.rules = [{ mask = ['payload.a', 'headers.User'] }]";
-        let toml = format!("{rule}\n[dead_letter]\nsubject = 'dlq'\n{more}");
-        load(&toml).unwrap().settings.warnings.len()
-    };
-    assert_eq!(warnings(""), 2);
-    assert_eq!(warnings("include_payload = false"), 1);
-    assert_eq!(
-        warnings("include_payload = false\nredact_headers = ['user']"),
-        0
-    );
 }
 
 #[test]

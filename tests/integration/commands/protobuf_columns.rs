@@ -30,7 +30,7 @@ async fn fields_that_the_sample_lacks_get_columns_unless_the_rule_removes_them()
     ]
     .concat();
     shell.client.publish("orders.new", leak_and_tag).await;
-    let propose = "jetsink init --stream ORDERS --to sqlite:r.db && cat rule >> jetsink.toml && jetsink columns | tee columns";
+    let propose = "jetsink init --stream ORDERS --to sqlite:r.db --set dead_letter.include_payload=true && cat rule >> jetsink.toml && jetsink columns | tee columns";
     let proposal = shell.run(propose).await.assert_success().text();
     for (field, data_type) in [
         ("leak", "float"),

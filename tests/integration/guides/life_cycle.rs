@@ -127,7 +127,7 @@ async fn a_changed_and_then_removed_pipeline_leaves_only_its_dead_letters() {
     let shell = Shell::new(ServerKind::New).await;
     order(&shell, "Ada", 1).await;
     order(&shell, "Bob", 300).await;
-    let mask = r#"--set 'transform.rules=[{mask=["payload.customer.email"]}]'"#;
+    let mask = r#"--set 'transform.rules=[{mask=["payload.customer.email"]}]' --set dead_letter.include_payload=true"#;
     let start = format!(
         "jetsink init {TABLE} --durable archive {SMALL_PAYLOADS} {mask}
         jetsink run --dlq-init --until-end

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use super::cell::{Arena, Cell};
 use super::field::{ParquetField, Type};
 use crate::message::envelope::Body;
-use crate::message::record::{PayloadMode, Record, RecordContent, RecordEncoder};
+use crate::message::record::{HeaderFilter, PayloadMode, Record, RecordContent, RecordEncoder};
 
 /// The columns with which each Parquet object begins.
 pub(in crate::sinks) const BUILTIN_COLUMNS: [&str; 8] = [
@@ -151,6 +151,7 @@ impl BuiltinReader {
         builtin: BuiltinColumn,
         record: &Record,
         body: PayloadKind,
+        header_filter: &HeaderFilter,
         arena: &mut Arena,
     ) -> Cell {
         match builtin {
@@ -167,7 +168,7 @@ impl BuiltinReader {
             BuiltinColumn::Headers => {
                 self.headers.clear();
                 self.encoder
-                    .write_headers(&record.headers, &mut self.headers);
+                    .write_headers(&header_filter.apply(&record.headers), &mut self.headers);
                 arena.copy(&self.headers)
             }
             BuiltinColumn::Payload if body == PayloadKind::Text => {

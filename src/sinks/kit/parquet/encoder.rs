@@ -15,7 +15,7 @@ use super::row_group::RowGroup;
 use super::schema;
 use crate::disposition::Refusal;
 use crate::message::record::payload::require_json;
-use crate::message::record::{PayloadMode, Record};
+use crate::message::record::{HeaderFilter, PayloadMode, Record};
 use crate::sinks::RowValue;
 use crate::sinks::kit::table::{DeclaredColumns, ValueBuffer, ValueReader};
 
@@ -28,6 +28,7 @@ pub(in crate::sinks) struct ParquetEncoder {
     /// Evaluates the declared columns, and converts their values.
     declared: ValueReader,
     payload_mode: PayloadMode,
+    header_filter: HeaderFilter,
     /// The fields have `payload` as text, and lack `payload_base64`.
     would_lose_binary_payload: bool,
 }
@@ -159,7 +160,16 @@ impl ParquetEncoder {
             sources,
             declared,
             payload_mode,
+            header_filter: HeaderFilter::All,
         }
+    }
+
+    /// For a table, which is no archive: leaves out the credential headers that are not `kept`.
+    #[cfg(feature = "iceberg")]
+    pub(in crate::sinks) fn without_credentials(mut self, kept: &[String]) -> Self {
+        self.header_filter = HeaderFilter::keeping(kept);
+        self.declared.filter_headers(self.header_filter.clone());
+        self
     }
 
     /// Leaves the fields at these positions NULL for [`ParquetRow::set`], even if a field has a
@@ -211,7 +221,8 @@ impl ParquetEncoder {
                         ))
                     })?,
                 ParquetFieldSource::Builtin(builtin) => {
-                    row.builtin.cell(*builtin, record, body, &mut row.arena)
+                    row.builtin
+                        .cell(*builtin, record, body, &self.header_filter, &mut row.arena)
                 }
                 ParquetFieldSource::Nothing => Cell::Null,
             };

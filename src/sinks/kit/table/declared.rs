@@ -215,6 +215,15 @@ impl ValueReader {
         }
     }
 
+    /// Chooses what a column of all headers gets.
+    #[cfg(feature = "iceberg")]
+    pub(in crate::sinks) fn filter_headers(
+        &mut self,
+        filter: crate::message::record::HeaderFilter,
+    ) {
+        self.layout.header_filter = filter;
+    }
+
     /// Returns the values in the order of the columns.
     ///
     /// # Errors

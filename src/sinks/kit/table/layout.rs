@@ -16,7 +16,7 @@ use crate::disposition::Refusal;
 use crate::message::envelope::{Envelope, Identity, Origin};
 use crate::message::expression::{ItemPath, RowExpression};
 use crate::message::record::time_text::TimeText;
-use crate::message::record::{FieldPath, PathStep};
+use crate::message::record::{FieldPath, HeaderFilter, PathStep};
 
 /// The columns of the table that jetsink creates. Each has the name of its field.
 pub(super) const BUILTIN: [&str; 7] = [
@@ -57,6 +57,8 @@ pub(in crate::sinks) struct TableLayout {
     pub(super) is_of_bucket: bool,
     /// The setting `follow_source`: the fields of each message add further columns.
     pub(super) follows_source: bool,
+    /// Chooses what a column of all headers gets.
+    pub(super) header_filter: HeaderFilter,
     /// With the setting `parent_key`: the layout of a second table, which has a row for each parent
     /// of items, such as the order of order lines.
     pub(super) parents: Option<Box<Self>>,
@@ -256,6 +258,7 @@ impl TableLayout {
             delete_when: mapping.delete_when.clone(),
             is_of_bucket: mapping.is_bucket,
             follows_source: settings.follows_source(),
+            header_filter: HeaderFilter::keeping(&mapping.keep_headers),
             parents: None,
             ledger: None,
         };

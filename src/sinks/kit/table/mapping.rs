@@ -25,6 +25,7 @@ pub struct RowMapping {
     pub(super) ledger: LedgerKeys,
     /// Only the warnings about fields without a column use this setting.
     pub(super) known_fields: Vec<String>,
+    pub(super) keep_headers: Vec<String>,
     /// The transform can mark messages as deletes.
     pub(super) expects_deletes: bool,
     /// The stream is a key-value bucket. Set by `TableSettings::for_stream`.

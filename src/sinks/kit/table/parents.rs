@@ -60,6 +60,7 @@ impl TableSettings {
             mapping: RowMapping {
                 computed: filter_columns(&self.mapping.computed, is_kept),
                 tables: tables.map(|name| format!("{name}{SUFFIX}")).collect(),
+                keep_headers: self.mapping.keep_headers.clone(),
                 ..RowMapping::default()
             },
             ..Self::default()

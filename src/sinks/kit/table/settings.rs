@@ -72,6 +72,10 @@ struct TableKeys {
     /// Example: `["payload.id", "payload.buyer.email"]`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     known_fields: Vec<String>,
+    /// Headers to store although their names look like those of credentials.
+    /// See docs/reference/formats.md#credentials-in-headers. Example: `["Token-Count"]`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    keep_headers: Vec<String>,
     /// At startup, add each column in `columns` that the table lacks. jetsink never drops or
     /// changes a column. See docs/guides/tables.md#when-the-messages-change.
     add_columns: bool,
@@ -141,6 +145,7 @@ impl From<TableKeys> for TableSettings {
                 tables: keys.tables,
                 delete_when: keys.delete_when,
                 known_fields: keys.known_fields,
+                keep_headers: keys.keep_headers,
                 ledger: LedgerKeys {
                     name: keys.ledger,
                     sql: keys.sql,
@@ -191,6 +196,7 @@ impl From<TableSettings> for TableKeys {
             parent_key: settings.mapping.parent_key,
             delete_when: settings.mapping.delete_when,
             known_fields: settings.mapping.known_fields,
+            keep_headers: settings.mapping.keep_headers,
             payload_mode: settings.payload_mode,
             ledger: settings.mapping.ledger.name,
             sql: settings.mapping.ledger.sql,
@@ -227,6 +233,7 @@ impl TableSettings {
             checks.missing("table", "write the name of the table");
         }
         self.check_routing(checks);
+        checks.header_names("keep_headers", &self.mapping.keep_headers);
         let values = self.values();
         let written = checks
             .written()

@@ -190,6 +190,7 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
             key: self.table().key.clone(),
             limits: self.profile().column_limits,
             reserved: Vec::new(),
+            keep_headers: self.table().mapping.keep_headers.clone(),
             values: self.table().ordered_values(),
             options: self.table().column_options.clone(),
         })

@@ -5,6 +5,7 @@
 //! is one pass, which copies the text and splices the changes in. A parameter `start` is the offset
 //! of a nested value in the whole document.
 
+mod case;
 mod only;
 
 #[cfg(test)]
@@ -13,6 +14,8 @@ mod tests;
 use std::borrow::Cow;
 use std::ops::Range;
 
+pub(super) use self::case::{CaseExceptions, has_same_letters};
+use self::case::{Selection, Selector};
 pub(super) use self::only::only;
 use crate::base::json::{self, Member, Members};
 use crate::message::record::PathStep;
@@ -39,11 +42,7 @@ pub(super) struct KeySearch {
 
 impl KeySearch {
     fn finds(&self, name: &str) -> bool {
-        if !self.in_any_case {
-            return name == self.name;
-        }
-        let folded = self.name.chars().flat_map(char::to_lowercase);
-        folded.eq(name.chars().flat_map(char::to_lowercase))
+        name == self.name || (self.in_any_case && has_same_letters(name, &self.name))
     }
 }
 
@@ -83,12 +82,13 @@ pub(super) struct Edited {
 pub(super) fn replace<Text: AsRef<str>>(
     json: &str,
     path: &[EditStep],
+    exceptions: &CaseExceptions,
     max_bytes: usize,
     replacement: impl Fn(&str) -> Text,
 ) -> Result<Edited, EditError> {
     let mut splicer = Splicer::new(json, max_bytes);
     let mut matches = 0;
-    visit(json, 0, path, &mut |value, start| {
+    visit(json, 0, path, exceptions, &mut |value, start| {
         matches += 1;
         if value == "null" {
             return Ok(());
@@ -99,23 +99,19 @@ pub(super) fn replace<Text: AsRef<str>>(
 }
 
 /// Removes each member at the path.
-pub(super) fn remove(json: &str, path: &[EditStep]) -> Result<Edited, EditError> {
+pub(super) fn remove(
+    json: &str,
+    path: &[EditStep],
+    exceptions: &CaseExceptions,
+) -> Result<Edited, EditError> {
     let mut splicer = Splicer::new(json, usize::MAX);
     let mut matches = 0;
     if let Some((last, parents)) = path.split_last() {
-        visit(json, 0, parents, &mut |parent, start| {
-            if !last.leads_into(parent)? {
-                return Ok(());
+        visit(json, 0, parents, exceptions, &mut |parent, start| {
+            if last.leads_into(parent)? {
+                matches += remove_members(parent, start, last, exceptions, &mut splicer)?;
             }
-            if matches!(last, EditStep::Search(_)) {
-                matches += remove_found(parent, start, last, &mut splicer)?;
-                return Ok(());
-            }
-            let Some((span, members)) = removed_span(parent, last) else {
-                return Ok(());
-            };
-            matches += members;
-            splicer.splice(start + span.start..start + span.end, "")
+            Ok(())
         })?;
     }
     splicer.finish(matches)
@@ -138,8 +134,12 @@ pub(super) fn set(
 /// Whether the field to which the names lead exists, and is not `null`.
 pub(super) fn has_value(json: &str, names: &[String]) -> Result<bool, EditError> {
     let path: Vec<_> = names.iter().cloned().map(EditStep::Field).collect();
+    let exceptions = CaseExceptions {
+        exact_names: names.to_vec(),
+        reserved_keys: Vec::new(),
+    };
     let mut has_value = false;
-    visit(json, 0, &path, &mut |value, _| {
+    visit(json, 0, &path, &exceptions, &mut |value, _| {
         has_value |= value != "null";
         Ok(())
     })?;
@@ -151,6 +151,7 @@ fn visit(
     json: &str,
     start: usize,
     path: &[EditStep],
+    exceptions: &CaseExceptions,
     found: &mut dyn FnMut(&str, usize) -> Result<(), EditError>,
 ) -> Result<(), EditError> {
     let Some((step, rest)) = path.split_first() else {
@@ -159,32 +160,36 @@ fn visit(
     if !step.leads_into(json)? {
         return Ok(());
     }
+    let mut selector = Selector::new(step, json, exceptions);
     for (index, member) in Members::of(json).enumerate() {
-        if step.selects(index, &member) {
-            visit(member.value, start + member.value_start(), rest, found)?;
-            if matches!(step, EditStep::Field(_) | EditStep::Item(_)) {
+        let start = start + member.value_start();
+        if let Some(selection) = selector.select(index, &member) {
+            visit(member.value, start, rest, exceptions, found)?;
+            if step.selects_only_one(selection) {
                 break;
             }
         } else if step.descends_into(&member) {
-            visit(member.value, start + member.value_start(), path, found)?;
+            visit(member.value, start, path, exceptions, found)?;
         }
     }
     Ok(())
 }
 
-/// Removes the members that a search finds in the container at `start`. Returns their number.
+/// Like [`remove_members`], for a step that can select any number of members.
 fn remove_found(
     container: &str,
     start: usize,
     search: &EditStep,
+    exceptions: &CaseExceptions,
     splicer: &mut Splicer<'_>,
 ) -> Result<usize, EditError> {
     let mut removed = 0;
     let mut has_kept_one = false;
     let mut previous_end = 0;
+    let mut selector = Selector::new(search, container, exceptions);
     let mut members = Members::of(container).enumerate().peekable();
     while let Some((index, member)) = members.next() {
-        if search.selects(index, &member) {
+        if selector.select(index, &member).is_some() {
             // Remove one comma too: the preceding comma if an earlier member stays, else the
             // following.
             let span = match members.peek() {
@@ -197,8 +202,8 @@ fn remove_found(
         } else {
             has_kept_one = true;
             if search.descends_into(&member) {
-                removed +=
-                    remove_found(member.value, start + member.value_start(), search, splicer)?;
+                let start = start + member.value_start();
+                removed += remove_found(member.value, start, search, exceptions, splicer)?;
             }
         }
         previous_end = member.span.end;
@@ -206,27 +211,45 @@ fn remove_found(
     Ok(removed)
 }
 
-/// Returns the byte range in `parent` of the members that `step` selects, and their number. The
-/// range includes one comma if other members stay.
-fn removed_span(parent: &str, step: &EditStep) -> Option<(Range<usize>, usize)> {
-    if *step == EditStep::EveryItem {
-        let items = Members::of(parent).count();
-        return (items > 0).then(|| (1..parent.len() - 1, items));
+/// Removes the members that `step` selects in the container at `start`. Returns their number.
+fn remove_members(
+    container: &str,
+    start: usize,
+    step: &EditStep,
+    exceptions: &CaseExceptions,
+    splicer: &mut Splicer<'_>,
+) -> Result<usize, EditError> {
+    if matches!(step, EditStep::Search(_)) {
+        return remove_found(container, start, step, exceptions, splicer);
     }
-    let mut members = Members::of(parent).enumerate();
+    if *step == EditStep::EveryItem {
+        let items = Members::of(container).count();
+        if items > 0 {
+            splicer.splice(start + 1..start + container.len() - 1, "")?;
+        }
+        return Ok(items);
+    }
+    let mut selector = Selector::new(step, container, exceptions);
+    let mut members = Members::of(container).enumerate();
     let mut previous_end = None;
     while let Some((index, member)) = members.next() {
-        if step.selects(index, &member) {
-            let span = match (members.next(), previous_end) {
-                (Some((_, next)), _) => member.span.start..next.span.start,
-                (None, Some(previous_end)) => previous_end..member.span.end,
-                (None, None) => member.span,
-            };
-            return Some((span, 1));
+        let Some(selection) = selector.select(index, &member) else {
+            previous_end = Some(member.span.end);
+            continue;
+        };
+        if !step.selects_only_one(selection) {
+            return remove_found(container, start, step, exceptions, splicer);
         }
-        previous_end = Some(member.span.end);
+        // The range includes one comma if other members stay.
+        let span = match (members.next(), previous_end) {
+            (Some((_, next)), _) => member.span.start..next.span.start,
+            (None, Some(previous_end)) => previous_end..member.span.end,
+            (None, None) => member.span,
+        };
+        splicer.splice(start + span.start..start + span.end, "")?;
+        return Ok(1);
     }
-    None
+    Ok(0)
 }
 
 /// Returns the byte range that [`set`] must replace, and the replacement.
@@ -298,6 +321,11 @@ impl EditStep {
             }
             (one, other) => one == other,
         }
+    }
+
+    /// Whether the step selects no further member of a container after this one.
+    fn selects_only_one(&self, selection: Selection) -> bool {
+        selection == Selection::AsWritten && matches!(self, Self::Field(_) | Self::Item(_))
     }
 
     /// Whether the search goes on within a member that it does not name.

@@ -11,7 +11,13 @@ fn field(name: &str) -> EditStep {
 }
 
 fn mask(json: &str, path: &[EditStep]) -> Result<Edited, EditError> {
-    replace(json, path, usize::MAX, |_| "\"***\"".to_owned())
+    replace(json, path, &CaseExceptions::default(), usize::MAX, |_| {
+        "\"***\"".to_owned()
+    })
+}
+
+fn remove(json: &str, path: &[EditStep]) -> Result<Edited, EditError> {
+    super::remove(json, path, &CaseExceptions::default())
 }
 
 #[test]
@@ -53,10 +59,16 @@ fn a_value_that_could_hide_the_field_is_a_mismatch() {
 fn the_limit_applies_while_writing() {
     let json = format!("[{}0]", "0,".repeat(100_000));
     let calls = std::cell::Cell::new(0);
-    let edited = replace(&json, &[EditStep::EveryItem], 1000, |_| {
-        calls.set(calls.get() + 1);
-        "1".repeat(99)
-    });
+    let edited = replace(
+        &json,
+        &[EditStep::EveryItem],
+        &CaseExceptions::default(),
+        1000,
+        |_| {
+            calls.set(calls.get() + 1);
+            "1".repeat(99)
+        },
+    );
     assert_eq!(edited, Err(EditError::TooLarge));
     assert_eq!(calls.get(), 11);
     assert_eq!(set("{}", &["a".into()], "1", 7).unwrap(), r#"{"a":1}"#);

@@ -25,7 +25,7 @@ use super::TransformError;
 use super::changes::{self, Otherwise};
 use super::counters::RuleCounters;
 use super::decode::{PayloadDecoder, ReplicaEvents};
-use super::edit::{self, EditError};
+use super::edit::{self, CaseExceptions, EditError};
 use super::filter::WhereFilter;
 use super::hash::HashKey;
 use super::settings::{FieldAssignment, RuleSettings};
@@ -55,6 +55,8 @@ pub(super) struct TransformRule {
     /// Such as `transform.rules[0]`.
     pub(super) key: String,
     settings: RuleSettings,
+    /// One entry for each of the rule's redactions.
+    case_exceptions: Vec<CaseExceptions>,
     decoder: Option<PayloadDecoder>,
     unknown_fields_warning: Once,
     /// Count how often the rule's paths and condition match, to warn of those that never do.
@@ -75,6 +77,7 @@ impl TransformRule {
         let key = format!("transform.rules[{index}]");
         Ok(Self {
             counters: RuleCounters::new(&key, &settings),
+            case_exceptions: settings.case_exceptions(),
             key,
             settings,
             decoder,
@@ -86,8 +89,8 @@ impl TransformRule {
         &self.settings.subject
     }
 
-    pub(super) fn redacts_body(&self) -> bool {
-        self.settings.redacts_body()
+    pub(super) fn hides_in_body(&self) -> bool {
+        self.settings.redacts_body() || self.settings.only.is_some()
     }
 
     /// Returns whether the rule can be slow enough to belong on the blocking thread pool.

@@ -12,7 +12,7 @@ use crate::base::text::counted;
 use crate::delivery::Rejection;
 use crate::message::envelope::Headers;
 use crate::message::record::Record;
-use crate::stages::transform::edit::{self, EditError, EditStep, Edited};
+use crate::stages::transform::edit::{self, CaseExceptions, EditError, EditStep, Edited};
 use crate::stages::transform::headers::{self, KV_OPERATION};
 use crate::stages::transform::settings::RedactionMethod;
 use crate::stages::transform::target::EditTarget;
@@ -28,7 +28,9 @@ impl RuleRun<'_> {
         record: &Record,
         mut edited: Option<String>,
     ) -> Result<Option<String>, Box<Rejection>> {
-        for (index, redaction) in self.rule.settings.redactions.iter().enumerate() {
+        let redactions = self.rule.settings.redactions.iter();
+        let redactions = redactions.zip(&self.rule.case_exceptions);
+        for (index, (redaction, exceptions)) in redactions.enumerate() {
             let EditTarget::Body(path) = &redaction.target else {
                 continue;
             };
@@ -40,8 +42,9 @@ impl RuleRun<'_> {
             }
             let step = format_args!("{} ({})", redaction.method.key(), redaction.path);
             let json = self.current_json(step, record, edited.as_deref())?;
-            let Edited { json, matches } =
-                self.redact(json, path, redaction.method).map_err(|error| {
+            let Edited { json, matches } = self
+                .redact(json, path, exceptions, redaction.method)
+                .map_err(|error| {
                     self.edit_rejection(step, error)
                         .at(Position::Path(redaction.path.to_string()))
                 })?;
@@ -56,16 +59,19 @@ impl RuleRun<'_> {
         &self,
         json: &str,
         path: &[EditStep],
+        exceptions: &CaseExceptions,
         method: RedactionMethod,
     ) -> Result<Edited, EditError> {
         let max_bytes = self.context.max_payload_bytes;
         match (method, &self.context.hash_key) {
-            (RedactionMethod::Remove, _) => edit::remove(json, path),
+            (RedactionMethod::Remove, _) => edit::remove(json, path, exceptions),
             (RedactionMethod::Hash, Some(key)) => {
-                edit::replace(json, path, max_bytes, |value| key.of_json(value))
+                edit::replace(json, path, exceptions, max_bytes, |value| {
+                    key.of_json(value)
+                })
             }
             (RedactionMethod::Mask, _) | (RedactionMethod::Hash, None) => {
-                edit::replace(json, path, max_bytes, |_| MASK_AS_JSON)
+                edit::replace(json, path, exceptions, max_bytes, |_| MASK_AS_JSON)
             }
         }
     }

@@ -8,6 +8,7 @@ use crate::support::{Daemon, Rig, Sandbox, ServerKind, Settings, ensure, eventua
 
 fn with_rules(mut settings: Settings, rules: &str) -> Settings {
     settings.merge(&Settings::parse(&format!("transform.rules = [{rules}]")));
+    settings.set("dead_letter.include_payload", false);
     settings
 }
 
@@ -107,9 +108,7 @@ async fn the_shortest_backfill_reports_what_never_matched() {
 async fn warnings_about_rules_and_restarts_last_until_their_cause_is_gone() {
     let rig = Rig::start().await;
     let mut settings = rig.settings_with_usual_limits();
-    settings
-        .set("delivery.batch_size", 500)
-        .set("dead_letter.include_payload", false);
+    settings.set("delivery.batch_size", 500);
     let wrong = "{ subject = 'scr.>' }, { keep = 'has(payload.totl)' }";
     let mut daemon = Daemon::start(&with_rules(settings.clone(), wrong), &[]);
     daemon.ready().await;

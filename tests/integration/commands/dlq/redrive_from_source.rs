@@ -117,7 +117,7 @@ async fn a_signed_message_comes_back_by_one_command() {
     );
 }
 
-/// The dead letter is the only copy, and by default it has no signature.
+/// The dead letter is the only copy, so it has the signature unless `redact_headers` lists that.
 #[tokio::test]
 async fn a_signed_message_of_a_work_queue_comes_back_when_its_letter_kept_the_signature() {
     let rig = RigPlan::default()
@@ -130,6 +130,8 @@ async fn a_signed_message_of_a_work_queue_comes_back_when_its_letter_kept_the_si
     let rules = Settings::parse(&RULES.replace("@KEY@", file.to_str().unwrap()));
     let mut strict = rig.settings_for_small();
     strict.merge(&rules);
+    let signature = vec!["Nats-Sinks-Authenticity-Signature"];
+    strict.set("dead_letter.redact_headers", signature);
     reject(
         &rig,
         &strict,
@@ -139,7 +141,7 @@ async fn a_signed_message_of_a_work_queue_comes_back_when_its_letter_kept_the_si
     let ran = redrive(&rig, &[]).await;
     let told = [
         "Nats-Sinks-Authenticity-Signature",
-        "remove the headers from dead_letter.redact_headers",
+        "dead_letter.keep_headers",
         "jetsink sign",
     ];
     assert!(
@@ -150,7 +152,7 @@ async fn a_signed_message_of_a_work_queue_comes_back_when_its_letter_kept_the_si
     assert_eq!(left(&rig).await, 1);
 
     rig.client.api("STREAM.PURGE.DLQ", &Value::Null).await;
-    strict.set("dead_letter.redact_headers", vec!["Authorization"]);
+    strict.unset("dead_letter.redact_headers");
     reject(
         &rig,
         &strict,

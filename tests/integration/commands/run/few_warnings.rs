@@ -88,7 +88,8 @@ async fn only_a_first_run_and_a_mask_warn_after_a_few_messages() {
         ),
     ] {
         let command = format!(
-            "jetsink run --stream ORDERS --to - --until-end --durable {durable} --set 'transform.rules=[{{ {rule} }}]'"
+            "jetsink run --stream ORDERS --to - --until-end --durable {durable} --set 'transform.rules=[{{ {rule} }}]' \
+             --set dead_letter.include_payload=true"
         );
         for expected in [true, warns_again] {
             let warnings = warnings_after(&shell, &order, &command).await;

@@ -97,7 +97,7 @@ async fn a_computed_string_has_no_quotes_and_masking_comes_first() {
         .await;
     assert_eq!(copy.text(), "say \"hi\"\n");
 
-    let rule = r#"--format text --set 'transform.rules=[{ mask = "payload.card" }]'"#;
+    let rule = r#"--format text --set 'transform.rules=[{ mask = "payload.card" }]' --set dead_letter.include_payload=true"#;
     let masked = shell
         .run(&format!("{RUN} --to - {rule}"))
         .await

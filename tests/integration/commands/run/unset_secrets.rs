@@ -198,7 +198,8 @@ async fn the_secrets_of_nats_and_of_the_checks_end_a_backfill_too() {
     for flags in [
         format!("--set nats.token_env={VARIABLE}"),
         format!(
-            "--set transform.hash_key_env={VARIABLE} --set 'transform.rules=[{{subject=\">\",hash=[\"payload.order\"]}}]'"
+            "--set transform.hash_key_env={VARIABLE} --set 'transform.rules=[{{subject=\">\",hash=[\"payload.order\"]}}]' \
+             --set dead_letter.include_payload=true"
         ),
     ] {
         let mut terminal =

@@ -260,7 +260,8 @@ impl<'a> RowEncoder<'a> {
             }
             ColumnSource::Headers => {
                 let start = out.len();
-                self.headers.write_headers(&record.headers, out);
+                let headers = self.layout.header_filter.apply(&record.headers);
+                self.headers.write_headers(&headers, out);
                 replace_escaped_nul(out, start);
                 MessageValueKind::Json
             }

@@ -72,7 +72,7 @@ const TABLE: [(&str, [Expected; 6]); 15] = [
     ("nats",          [REPLAY, REPLAY,           UNMASKED, UNMASKED, REPLAY,          MOVED]),
 ];
 
-const MASKS: &str = r#"--set 'transform.rules=[{mask=["payload.email", "payload.card"]}]'"#;
+const MASKS: &str = r#"--set 'transform.rules=[{mask=["payload.email", "payload.card"]}]' --set dead_letter.include_payload=true"#;
 const CARD: &str = r#", "payload.card""#;
 
 /// The names of the tables, topics or directories that [`try_row`] uses.

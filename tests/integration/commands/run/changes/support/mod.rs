@@ -24,7 +24,8 @@ pub(super) const RUN: &str = "jetsink run --until-end --dlq-init";
 pub(super) const TO_TABLE: &str = "--stream ORDERS --durable d --to sqlite:a.db";
 pub(super) const EMAIL: &str = "ada@example.org";
 pub(super) const MASKED: &str = "***";
-pub(super) const MASK: &str = r#"--set 'transform.rules=[{mask=["payload.email"]}]'"#;
+pub(super) const MASK: &str =
+    r#"--set 'transform.rules=[{mask=["payload.email"]}]' --set dead_letter.include_payload=true"#;
 pub(super) const MASK_RULES: &str = "[{ mask = ['payload.email'] }]";
 
 pub(super) async fn shell_with_orders(kind: ServerKind) -> Shell {
@@ -51,8 +52,11 @@ pub(super) async fn pipeline(flags: &str) -> Shell {
     shell
 }
 
+/// The file has decided what dead letters show, so that a test can add a mask to it.
 pub(super) async fn init(shell: &Shell, flags: &str) {
-    let line = format!("jetsink init {flags} --set consumer.ack_wait=10m");
+    let line = format!(
+        "jetsink init --set dead_letter.include_payload=true {flags} --set consumer.ack_wait=10m"
+    );
     succeeds(shell, &line).await;
 }
 
