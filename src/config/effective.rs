@@ -15,7 +15,6 @@ use super::settings::Sections;
 use super::written::{Written, insert};
 use crate::base::secret::{REDACTED, Secret, SecretSource, kind_of, names_credential, server_url};
 use crate::base::value::{Form, Url};
-use crate::dead_letter::Redaction;
 
 /// Every key with its value and origin. In sinks that are not chosen, only the keys that the user has set have a value.
 #[derive(Clone, Debug, PartialEq)]
@@ -97,18 +96,12 @@ impl Effective {
         let in_use = |path: &str| {
             !(of_another_sink(path) || no_dead_letters && path.starts_with("dead_letter."))
         };
-        let redacted_headers = json!(Redaction::usual(
-            &sections.message_authenticity.headers.signature
-        ));
         let mut hidden = BTreeMap::new();
         let entries = keys::leaves(table).into_iter().map(|(path, key)| {
             let (whole, origin) = match (written.places.get(&path), &sections.nats.context) {
                 (Some(place), _) => (find(&tree, &path), Origin::Written(place.clone())),
                 (None, Some(name)) if CONTEXT_KEYS.contains(&path.as_str()) => {
                     (None, Origin::Context(name.clone()))
-                }
-                (None, _) if path == "dead_letter.redact_headers" && in_use(&path) => {
-                    (Some(&redacted_headers), Origin::Default)
                 }
                 (None, _) => match find(sink_defaults, &path) {
                     Some(value) => (Some(value), Origin::Sink(sink)),

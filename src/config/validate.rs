@@ -535,13 +535,11 @@ fn dead_letter(
                  that it is not ready",
             );
         }
-        let listed = sections.dead_letter.letters.record.redact_headers.names();
-        let listed = listed.iter().filter(|_| checks.is_written("redact_headers"));
-        letters.record.resolve_redaction(
-            listed.map(String::as_str).chain(transform.redacted_headers()),
-            &sections.message_authenticity.headers.signature,
-        );
     });
+    letters.record.resolve_redaction(
+        &Vec::from_iter(transform.redacted_headers()),
+        &sections.message_authenticity.headers.signature,
+    );
     if letters.subject.is_empty() {
         return None;
     }

@@ -31,9 +31,10 @@ pub struct RecordSettings {
     /// Include the original headers.
     pub include_headers: bool,
     /// Headers whose values are redacted; case is ignored. Your list adds to the default list, as do
-    /// the headers that the transform hides. See docs/reference/formats.md#redacted-headers.
+    /// the headers that the transform hides, and usually the signature.
+    /// See docs/reference/formats.md#redacted-headers.
     pub redact_headers: Redaction,
-    /// Headers whose values stay, although the default list or the transform hides them.
+    /// Headers whose values are never redacted.
     pub keep_headers: Vec<String>,
     /// The header of signatures, which is redacted unless a redrive would need it. Not a key.
     #[serde(skip)]
@@ -53,9 +54,9 @@ impl Default for RecordSettings {
             format: Format::default(),
             include_error: true,
             include_headers: true,
-            redact_headers: Redaction::default(),
+            redact_headers: Redaction::new(CREDENTIAL_HEADERS),
             keep_headers: Vec::new(),
-            signature_header: None,
+            signature_header: Some(SIGNATURE_HEADER.to_owned()),
             include_payload: true,
             allow_body_loss: false,
         }
@@ -73,6 +74,7 @@ const CREDENTIAL_HEADERS: [&str; 5] = [
     "Set-Cookie",
     "X-Api-Key",
 ];
+const SIGNATURE_HEADER: &str = "Nats-Sinks-Authenticity-Signature";
 
 impl RecordSettings {
     /// Finds texts that are not header names, and a list that is too long.
@@ -80,16 +82,6 @@ impl RecordSettings {
         let names = self.redact_headers.names();
         checks.header_names("redact_headers", names);
         checks.header_names("keep_headers", &self.keep_headers);
-        if checks.is_written("redact_headers") {
-            for (index, name) in self.keep_headers.iter().enumerate() {
-                checks.require(
-                    !self.redact_headers.covers(name),
-                    &[&format!("keep_headers[{index}]")],
-                    "is also in redact_headers",
-                    "remove it from one of the lists",
-                );
-            }
-        }
         checks.require(
             names.iter().map(|name| name.len() + 2).sum::<usize>() <= MAX_REDACTED_BYTES,
             &["redact_headers"],
@@ -98,16 +90,14 @@ impl RecordSettings {
         );
     }
 
-    /// Makes `redact_headers` the list in effect: the credentials and the `added` names, without
-    /// those in `keep_headers`.
-    pub(crate) fn resolve_redaction<'a>(
-        &mut self,
-        added: impl Iterator<Item = &'a str>,
-        signature_header: &str,
-    ) {
+    /// Makes `redact_headers` the list in effect: adds the credentials and the headers that are
+    /// `hidden` from the sink, and removes those in `keep_headers`.
+    pub(crate) fn resolve_redaction(&mut self, hidden: &[&str], signature_header: &str) {
         let kept = Redaction::new(&self.keep_headers);
+        let listed = self.redact_headers.names.iter().map(String::as_str);
+        let names = CREDENTIAL_HEADERS.into_iter().chain(listed);
         let mut redacted = Redaction { names: Vec::new() };
-        for name in CREDENTIAL_HEADERS.into_iter().chain(added) {
+        for name in names.chain(hidden.iter().copied()) {
             if !kept.covers(name) && !redacted.covers(name) {
                 redacted.names.push(name.to_owned());
             }
@@ -173,7 +163,7 @@ impl Redaction {
 
 impl Default for Redaction {
     fn default() -> Self {
-        Self::usual("Nats-Sinks-Authenticity-Signature")
+        Self::usual(SIGNATURE_HEADER)
     }
 }
 

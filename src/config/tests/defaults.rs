@@ -114,6 +114,7 @@ fn a_default_that_contradicts_a_written_value_gives_way() {
             .unwrap()
             .settings;
         loaded.settings.defaulted = shown.defaulted;
+        loaded.settings.has_payload_choice = shown.has_payload_choice;
         loaded.settings.warnings.clone_from(&shown.warnings);
         assert_eq!(loaded.settings, shown, "{written:?}");
     }

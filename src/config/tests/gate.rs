@@ -622,6 +622,7 @@ fn shown_rules_load_to_the_same_settings() {
     assert_eq!(
         crate::config::Settings {
             defaulted: loaded.settings.defaulted,
+            has_payload_choice: loaded.settings.has_payload_choice,
             ..again.settings
         },
         loaded.settings
@@ -741,11 +742,6 @@ fn the_breaker_needs_both_numbers() {
             &dead_letter("redact_headers = ['X-Secret-*']"),
             "dead_letter.redact_headers[0]",
             "wildcards",
-        ),
-        (
-            &dead_letter("redact_headers = ['A']\nkeep_headers = ['a']"),
-            "dead_letter.keep_headers[0]",
-            "also in redact_headers",
         ),
         (
             &dead_letter(&many),

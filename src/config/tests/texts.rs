@@ -338,6 +338,7 @@ fn shown_configuration_loads_to_the_same_settings() {
     assert_eq!(
         crate::config::Settings {
             defaulted: loaded.settings.defaulted,
+            has_payload_choice: loaded.settings.has_payload_choice,
             ..again.settings
         },
         loaded.settings

@@ -223,7 +223,8 @@ impl Site {
             .set("consumer.stream", stream.map_or("ORDERS", |(_, name)| name))
             .set("consumer.durable", "recipe")
             .set("consumer.mode", "create_if_missing")
-            .set("dead_letter.subject", "dlq.recipe");
+            .set("dead_letter.subject", "dlq.recipe")
+            .set("dead_letter.include_payload", false);
         if recipe.contains("message_authenticity") {
             settings.set("message_authenticity.enabled", true);
         }

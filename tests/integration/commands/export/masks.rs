@@ -13,7 +13,7 @@ async fn rules_that_replace_the_masks_of_the_file_get_a_warning() {
     let order = r#"{"email":"ada@example.org","zip":"10115"}"#;
     shell.client.publish("orders.new", order).await;
     let init = format!(
-        "jetsink init --stream ORDERS --to archive {}",
+        "jetsink init --stream ORDERS --to archive {} --set dead_letter.include_payload=false",
         masking(r#""payload.email""#)
     );
     shell.run(&init).await.assert_success();

@@ -177,7 +177,8 @@ async fn other_keep_rules_on_a_derived_durable_get_a_warning_where_the_server_ha
         let shell = Shell::new(kind).await;
         let run = async |rule: &str, flags: &str| {
             let line = format!(
-                "jetsink run --stream ORDERS --to - --until-end --set 'transform.rules=[{{{rule}}}]' {flags}"
+                "jetsink run --stream ORDERS --to - --until-end --set 'transform.rules=[{{{rule}}}]' \
+                 --set dead_letter.include_payload=false {flags}"
             );
             shell.run(&line).await.assert_success()
         };

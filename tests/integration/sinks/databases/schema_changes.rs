@@ -181,6 +181,7 @@ async fn each_item_in_sqlite_gets_its_own_value_as_the_transform_leaves_it() {
         );
         let mut settings = settings(&rig, &database, &lines);
         settings.merge(&Settings::parse(rule));
+        settings.set("dead_letter.include_payload", false);
         settings
     };
     let items =

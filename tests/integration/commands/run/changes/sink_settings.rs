@@ -118,7 +118,8 @@ async fn a_saved_file_does_not_overrule_a_mask_and_no_proposal_erases_its_column
     let regions: Vec<String> = select(&shell, "a.db", "SELECT region FROM orders WHERE id = 2");
     assert_eq!(regions, ["eu"]);
 
-    let removes = "[[transform.rules]]\nhash = []\nremove = ['payload..email']\n[dead_letter]";
+    let removes = "[[transform.rules]]\nhash = []\nremove = ['payload..email']\n\
+                   [dead_letter]\ninclude_payload = true";
     edit(&shell, "jetsink.toml", "[dead_letter]", removes);
     let masked = shell.run(&format!("{propose} {MASK}")).await;
     assert_ended(&masked, 0, "complete: 0 stored");
