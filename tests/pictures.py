@@ -33,7 +33,7 @@ TIMEOUT_SECONDS = 120
 CONFIG = """
 nats.servers = ["nats://127.0.0.1:{nats_port}"]
 consumer = {{ stream = "ORDERS", durable = "warehouse" }}
-dead_letter.subject = "dlq.orders"
+dead_letter = {{ subject = "dlq.orders", include_payload = true }}
 admin.listen = "127.0.0.1:{admin_port}"
 size_policy.max_payload_bytes = "2 KiB"
 

@@ -312,7 +312,7 @@ codes! {
     /// The transform skips messages with `keep` or `where`, and the stream deletes settled messages
     /// or cannot be read.
     SkipOnlyCopy = "skip_only_copy", "refusal";
-    /// The limits of the dead-letter stream can delete dead letters.
+    /// A limit of the dead-letter stream would delete old dead letters, so jetsink uses only 80 % of it.
     DeadLetterDiscarded = "dead_letter_discarded", "warning";
     /// The dead-letter stream is a work queue: acknowledging a dead letter deletes it.
     DeadLetterWorkQueue = "dead_letter_work_queue", "warning";

@@ -364,7 +364,16 @@ pub(crate) fn keys_needing_restart(old: &Loaded, new: &Loaded) -> Vec<String> {
     let mut keys = old.effective.changed_with_secrets(&new.effective);
     keys.retain(|key| !is_in(&RELOADABLE, key) && !is_of_process(key));
     // A sink learns whether it gets deletes when it is opened.
-    if keys.is_empty() && Deletes::of(&old.settings) != Deletes::of(&new.settings) {
+    let has_other_deletes = Deletes::of(&old.settings) != Deletes::of(&new.settings);
+    // The publisher of dead letters learns at its start which headers the rules hide.
+    let records = |loaded: &Loaded| {
+        loaded
+            .settings
+            .dead_letter
+            .clone()
+            .map(|letters| letters.record)
+    };
+    if keys.is_empty() && (has_other_deletes || records(old) != records(new)) {
         keys.push("transform.rules".to_owned());
     }
     keys

@@ -54,7 +54,8 @@ impl FormatFlags {
 #[derive(Debug, Args)]
 pub(super) struct IgnoredFlags {
     #[arg(long, hide = true, requires = "to")]
-    dlq_init: bool,
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    dlq_init: Option<bool>,
     #[arg(long, hide = true, requires = "to")]
     until_end: bool,
     #[arg(long, hide = true, requires = "to")]

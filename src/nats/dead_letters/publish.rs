@@ -278,7 +278,10 @@ impl NatsPublisher {
             && let Some(source) = &self.bound.stream
             && let Some(finding) = assess_redacted(
                 &source.config,
-                &record.redact_headers.names_in(&envelope.headers),
+                &record
+                    .for_source(source.config.keeps_what_is_settled())
+                    .redact_headers
+                    .names_in(&envelope.headers),
             )
             && !self.has_warned_of_redaction.swap(true, Ordering::Relaxed)
         {

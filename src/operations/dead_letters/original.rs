@@ -208,8 +208,8 @@ fn advice_for_redacted(headers: &[String]) -> String {
         "send it with new values for those headers"
     };
     format!(
-        " (to keep these values in future dead letters, remove the headers from \
-         dead_letter.redact_headers; to publish this message again, get its payload with \
+        " (to keep these values in future dead letters, list the headers in \
+         dead_letter.keep_headers; to publish this message again, get its payload with \
          `jetsink dlq show SEQ --raw` and {next_step})"
     )
 }

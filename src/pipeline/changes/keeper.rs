@@ -89,9 +89,12 @@ impl RecordKeeper {
         }
     }
 
-    /// The record for a durable that is created now.
-    pub(in crate::pipeline) fn encoded(&self) -> String {
-        self.state.lock().current.encode()
+    /// The record for a durable that is created now. After the start, that durable replaces another,
+    /// and inherits its record.
+    pub(in crate::pipeline) fn encoded(&self, is_start: bool) -> String {
+        let state = self.state.lock();
+        let inherited = state.at_server.as_ref().filter(|_| !is_start);
+        inherited.unwrap_or(&state.current).encode()
     }
 
     pub(super) fn in_effect(&self) -> (Arc<Settings>, PipelineRecord, Gaps) {

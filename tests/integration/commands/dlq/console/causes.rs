@@ -15,6 +15,7 @@ async fn the_cause_is_marked_and_a_corrected_configuration_takes_effect() {
     let schema = rig.folder().join("schema.json");
     std::fs::write(&schema, SCHEMA).unwrap();
     let mut settings = rig.settings();
+    settings.set("dead_letter.include_payload", true);
     settings.merge(&Settings::parse(&format!(
         r#"
         size_policy = {{ max_payload_bytes = "40000 B", max_header_value_bytes = "20 B" }}
