@@ -69,7 +69,7 @@ pub(super) fn validate(
         let signature = &sections.message_authenticity.headers;
         sections.encryption.read(signature, checks)
     });
-    let dead_letter =
+    let mut dead_letter =
         dead_letter(&sections, &transform, &mut validator).map(|letters| PublisherSettings {
             has_transform: !(transform.is_off() && encryption.is_off()),
             ..letters
@@ -91,6 +91,11 @@ pub(super) fn validate(
     } else {
         Box::new(sink(&sections, instance, &mut validator))
     };
+    if let Some(letters) = &mut dead_letter {
+        letters.last_write_wins = sink.chosen().last_write_wins().is_some()
+            || sink.updates_fixed_url()
+            || sink.can_set_rows_back();
+    }
     let has_sink_per_instance = names_instance(&sections.sink);
     let url_place = places.get(&format!("sink.{}.url", sections.sink.name()));
     let has_written_url = matches!(url_place, Some(Place::File { .. }));

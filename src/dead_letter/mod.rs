@@ -52,6 +52,8 @@ const NOT_INCLUDED: &str = "not_included";
 const NEXT_SHA256: &str = "Jetsink-Next-Part-Sha256";
 /// The header for the field `had_unclear_try`, in a letter that is not JSON.
 const HAD_UNCLEAR_TRY: &str = "Jetsink-Had-Unclear-Try";
+/// The same for the field `last_write_wins`.
+const LAST_WRITE_WINS: &str = "Jetsink-Last-Write-Wins";
 /// The most parts of one dead letter.
 const MAX_PARTS: usize = 1000;
 /// The numbers of parts that jetsink tries where two are too few. The steps are wide, so that a repeated dead letter is cut at the
@@ -83,6 +85,8 @@ pub(crate) struct Circumstances {
     pub(crate) is_masked: bool,
     /// A write of the message has failed with an unclear error, so the destination may have it.
     pub(crate) had_unclear_try: bool,
+    /// In the sink, the message can replace a newer value.
+    pub(crate) last_write_wins: bool,
 }
 
 /// What decides how much of the original a dead letter contains.
@@ -135,7 +139,7 @@ pub(crate) fn render_with(
     settings: &RecordSettings,
     budget: SizeBudget,
 ) -> Result<Vec<Part>, TooLarge> {
-    let settings = &*settings.for_source(budget.source_keeps_body);
+    let settings = &*settings.for_message(&letter.envelope.headers, budget.source_keeps_body);
     // A dead letter of a dead letter must not grow with each nesting, so deep letters are *flat*:
     // they keep the payload as it is, without base64.
     let nested_settings = match depth(letter.envelope) {
@@ -152,6 +156,7 @@ pub(crate) fn render_with(
     let is_masked = circumstances.is_masked;
     let mut record = Record::of(letter, sealed, settings).masked(is_masked);
     record.had_unclear_try = circumstances.had_unclear_try;
+    record.last_write_wins = circumstances.last_write_wins;
     // The JSON objects of the metadata can be large. They are left out before the message itself is.
     let without_metadata = record.clone().without_objects();
     let mut records = vec![record.clone(), without_metadata.clone()];

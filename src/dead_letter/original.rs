@@ -10,7 +10,10 @@ use bytes::Bytes;
 use serde_json::value::RawValue;
 
 use super::record::Record;
-use super::{HAD_UNCLEAR_TRY, NEXT_SHA256, Part, PartNumber, SEALED_PART, common_headers, text};
+use super::{
+    HAD_UNCLEAR_TRY, LAST_WRITE_WINS, NEXT_SHA256, Part, PartNumber, SEALED_PART, common_headers,
+    text,
+};
 use crate::message::envelope::Headers;
 
 /// The dead letter in one message: `Jetsink-Original-Headers` holds the original's header block in base64.
@@ -145,6 +148,7 @@ fn fact_headers(record: &Record<'_>) -> impl Iterator<Item = (Cow<'static, str>,
         ),
         ("Jetsink-Error-Position", record.error_position.clone()),
         (HAD_UNCLEAR_TRY, flag(record.had_unclear_try)),
+        (LAST_WRITE_WINS, flag(record.last_write_wins)),
         ("Jetsink-Sink", name(record.sink)),
         ("Jetsink-Message-Id", name(record.message_id)),
         (

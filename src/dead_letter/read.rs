@@ -15,7 +15,8 @@ use serde_json::{Map, Value};
 
 use super::text::part_sha256;
 use super::{
-    HAD_UNCLEAR_TRY, MAX_PARTS, NEXT_SHA256, NOT_INCLUDED, Part, SCHEMA, SEALED_PART, SEALED_SCHEMA,
+    HAD_UNCLEAR_TRY, LAST_WRITE_WINS, MAX_PARTS, NEXT_SHA256, NOT_INCLUDED, Part, SCHEMA,
+    SEALED_PART, SEALED_SCHEMA,
 };
 use crate::base::clock::Timestamp;
 use crate::message::envelope::Headers;
@@ -97,6 +98,9 @@ pub struct Summary {
     /// A write of the original has failed with an unclear error, so the destination may have it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub had_unclear_try: bool,
+    /// In the sink, the original can replace a newer value.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub last_write_wins: bool,
     /// How often the server had delivered the original.
     pub delivery_count: Option<u64>,
     /// Bytes of the original's body.
@@ -292,6 +296,7 @@ pub fn summarise(headers: &Headers, body: &[u8]) -> Option<Summary> {
         idempotency_key: header("Jetsink-Idempotency-Key"),
         sink: header("Jetsink-Sink"),
         had_unclear_try: headers.get(HAD_UNCLEAR_TRY).is_some(),
+        last_write_wins: headers.get(LAST_WRITE_WINS).is_some(),
         delivery_count: number(headers, "Jetsink-Delivery-Count"),
         body_bytes: number(headers, "Jetsink-Payload-Original-Bytes"),
         has_body: body_unavailable.is_none(),

@@ -46,6 +46,8 @@ pub(super) struct Record<'a> {
     pub(super) failed_at: String,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) had_unclear_try: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) last_write_wins: bool,
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "by_name")]
     pub(super) headers: Option<Headers>,
     /// A header block that no client can read. It replaces `headers`.
@@ -165,6 +167,7 @@ impl<'a> Record<'a> {
                 .then_some(rejection.error_type.as_str()),
             failed_at: letter.failed_at.rfc3339(),
             had_unclear_try: false,
+            last_write_wins: false,
             headers: headers.filter(|_| headers_base64.is_none()),
             headers_base64,
             headers_redacted,

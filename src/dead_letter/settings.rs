@@ -6,6 +6,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::base::value::Checks;
+use crate::message::envelope::Headers;
+use crate::message::record::HeaderFilter;
 
 /// The form of a dead letter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -31,7 +33,7 @@ pub struct RecordSettings {
     /// Include the original headers.
     pub include_headers: bool,
     /// Headers whose values are redacted; case is ignored. Your list adds to the default list, as do
-    /// the headers that the transform hides, and usually the signature.
+    /// the headers that the transform hides, and usually the signature and other credentials.
     /// See docs/reference/formats.md#redacted-headers.
     pub redact_headers: Redaction,
     /// Headers whose values are never redacted.
@@ -107,15 +109,30 @@ impl RecordSettings {
         self.redact_headers = redacted;
     }
 
-    /// These settings for one source stream. A letter that is the only copy of its payload keeps
-    /// the signature, without which the pipeline would reject a redriven message.
-    pub(crate) fn for_source(&self, keeps_settled: bool) -> Cow<'_, Self> {
+    /// These settings for one message. Where a redrive can read the original, its letter also hides
+    /// the signature and all that looks like a credential. A letter that is the only copy needs those.
+    pub(crate) fn for_message(&self, headers: &Headers, keeps_settled: bool) -> Cow<'_, Self> {
         let mut settings = Cow::Borrowed(self);
-        if let Some(signature) = &self.signature_header
-            && (keeps_settled || !self.include_payload)
+        if !keeps_settled && self.include_payload {
+            return settings;
+        }
+        let filter = HeaderFilter::keeping(&self.keep_headers);
+        let credentials = headers.iter().map(|(name, _)| name);
+        // The letter lists the names with commas, in a header of bounded size.
+        let credentials = credentials.filter(|name| filter.omits(name) && !name.contains(','));
+        let mut room = MAX_REDACTED_BYTES;
+        for name in self
+            .signature_header
+            .as_deref()
+            .into_iter()
+            .chain(credentials)
         {
-            let names = &mut settings.to_mut().redact_headers.names;
-            names.push(signature.clone());
+            if !settings.redact_headers.covers(name)
+                && let Some(left) = room.checked_sub(name.len() + ", ".len())
+            {
+                room = left;
+                settings.to_mut().redact_headers.names.push(name.to_owned());
+            }
         }
         settings
     }

@@ -515,6 +515,9 @@ pub struct PublisherSettings {
     /// Whether `[transform]` has rules, whose dead letters can have further subjects. Not a key.
     #[serde(skip)]
     pub has_transform: bool,
+    /// Whether a late message can replace a newer value in the sink. Not a key.
+    #[serde(skip)]
+    pub last_write_wins: bool,
 }
 
 /// Advisories: they name the messages that exceeded `max_deliver` (`[dead_letter]`).
@@ -543,6 +546,7 @@ impl Default for PublisherSettings {
             advisories: AdvisorySettings::default(),
             record: RecordSettings::default(),
             has_transform: false,
+            last_write_wins: false,
         }
     }
 }

@@ -59,10 +59,10 @@ fn edited(mut body: Value) -> Option<Value> {
     body["s"]["t"] = body["v"].clone();
     redact(&mut body)?;
     for key in spellings(&body, "a") {
-        match &mut body[key] {
-            Value::Array(items) => items.iter_mut().try_for_each(redact)?,
-            other if !is_blank(other) => return None,
-            _ => {}
+        if let Value::Array(items) = &mut body[&key] {
+            items.iter_mut().try_for_each(redact)?;
+        } else if !is_blank(&body[&key]) {
+            return None;
         }
     }
     Some(body)

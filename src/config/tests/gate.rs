@@ -647,7 +647,10 @@ fn dead_letter_settings_choose_redaction_and_subject() {
     };
     let redacted = |lines: &str, source_keeps_messages: bool| {
         let record = dead_letter(lines).record;
-        let record = record.for_source(source_keeps_messages);
+        let record = record.for_message(
+            &crate::message::envelope::Headers::new(),
+            source_keeps_messages,
+        );
         record.redact_headers.names().join(" ")
     };
     let usual = "Authorization Proxy-Authorization Cookie Set-Cookie X-Api-Key";

@@ -45,7 +45,7 @@ fn a_letter_is_read_back() {
 }
 
 #[test]
-fn an_unclear_try_is_read_back_from_each_form() {
+fn the_circumstances_are_read_back_from_each_form() {
     for (format, size) in [
         (Format::Json, 10),
         (Format::Original, 10),
@@ -64,12 +64,14 @@ fn an_unclear_try_is_read_back_from_each_form() {
             };
             let circumstances = Circumstances {
                 had_unclear_try,
+                last_write_wins: !had_unclear_try,
                 ..Circumstances::default()
             };
             let parts = render_with(&letter, None, circumstances, &settings, WORK_QUEUE).unwrap();
             let summary = parse(&parts).unwrap().summary;
             assert_eq!(
-                summary.had_unclear_try, had_unclear_try,
+                (summary.had_unclear_try, summary.last_write_wins),
+                (had_unclear_try, !had_unclear_try),
                 "{format:?} {size}"
             );
         }

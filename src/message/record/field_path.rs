@@ -157,6 +157,12 @@ pub(crate) enum Step {
 }
 
 impl FieldPath {
+    /// Whether the value depends on this header, in any letter case.
+    pub(crate) fn reads_header(&self, name: &str) -> bool {
+        matches!(&self.target, Target::Header(own) if own.eq_ignore_ascii_case(name))
+            || matches!(self.target, Target::Headers)
+    }
+
     /// Reads a path.
     ///
     /// # Errors

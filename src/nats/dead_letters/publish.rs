@@ -190,6 +190,7 @@ impl NatsPublisher {
             Circumstances {
                 is_masked,
                 had_unclear_try,
+                last_write_wins: self.settings.last_write_wins,
             },
             &self.settings.record,
             budget,
@@ -279,7 +280,7 @@ impl NatsPublisher {
             && let Some(finding) = assess_redacted(
                 &source.config,
                 &record
-                    .for_source(source.config.keeps_what_is_settled())
+                    .for_message(&envelope.headers, source.config.keeps_what_is_settled())
                     .redact_headers
                     .names_in(&envelope.headers),
             )

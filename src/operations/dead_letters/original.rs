@@ -241,7 +241,7 @@ pub(crate) fn original_in_letter(
         headers if body_only => headers.clone().unwrap_or_default(),
         Some(_) if !letter.redacted.is_empty() => {
             return Err(KeepReason(format!(
-                "the values of {} are redacted (dead_letter.redact_headers)",
+                "the values of {} are redacted",
                 letter.redacted.join(", ")
             )));
         }

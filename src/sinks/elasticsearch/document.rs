@@ -264,3 +264,26 @@ fn short_text(key: &str, expression: &Expression, record: &Record) -> Result<Str
     }
     Ok(text)
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::testing::builders::envelope;
+
+    #[test]
+    fn a_document_omits_the_credentials_that_are_not_kept() {
+        let mut settings = ElasticsearchSettings::default();
+        settings.keep_headers.push("token-count".to_owned());
+        let names = ["Authorization", "Token-Count", "Tenant"].into_iter();
+        let message = names.fold(envelope(1), |message, name| message.header(name, "1"));
+        let mut line = Vec::new();
+        DocumentEncoder::new(&settings)
+            .write(&settings, &Record::new(message.build()), &mut line)
+            .unwrap();
+        let document: Value = serde_json::from_slice(&line).unwrap();
+        let expected = json!({ "Tenant": "1", "Token-Count": "1" });
+        assert_eq!(document["headers"], expected);
+    }
+}

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use reqwest::header::LOCATION;
+use reqwest::header::{HeaderValue, LOCATION};
 use reqwest::{Response, StatusCode, Url};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::body_rule::BodyErrors;
-use super::echo::without_secrets_of;
+use super::echo::{without_secrets_of, without_values};
 use super::settings::HttpSettings;
 use crate::disposition::{Fault, Quote, Refusal};
 use crate::sinks::kit::driver::Call;
@@ -48,6 +48,8 @@ pub(super) struct Classifier<'a> {
     pub(super) settings: &'a HttpSettings,
     pub(super) has_url_per_message: bool,
     pub(super) is_delete: bool,
+    /// The secret headers of the request, which the response can repeat.
+    pub(super) credentials: &'a [HeaderValue],
 }
 
 impl Classifier<'_> {
@@ -62,7 +64,7 @@ impl Classifier<'_> {
         let asks_for_pause = web::retry_after(response.headers()).is_some();
         let meaning = self.meaning(status.as_u16(), asks_for_pause);
         if meaning != Meaning::Stored {
-            return explain_failure(response, meaning, call).await;
+            return explain_failure(response, meaning, self.credentials, call).await;
         }
         let body_may_report_error = status.is_success() && self.settings.response.is_set();
         if body_may_report_error {
@@ -89,13 +91,15 @@ impl Classifier<'_> {
         match rule.errors_in(&body, call.positions().len()) {
             None => Ok(()),
             Some(BodyErrors::Request(error)) => {
-                quote_body(&body, &url, call);
+                quote_body(&body, &url, self.credentials, call);
                 result(&error)
             }
             Some(BodyErrors::Messages(error, failed)) => {
                 for (index, element) in failed {
                     let position = call.positions().start + index;
-                    if let Some(quote) = quote_of(element.to_string().as_bytes(), &url) {
+                    if let Some(quote) =
+                        quote_of(element.to_string().as_bytes(), &url, self.credentials)
+                    {
                         call.quote_for(position, quote);
                     }
                     call.report(position, result(&error));
@@ -159,6 +163,7 @@ impl Classifier<'_> {
 async fn explain_failure(
     response: Response,
     meaning: Meaning,
+    credentials: &[HeaderValue],
     call: &Call<'_>,
 ) -> Result<(), Fault> {
     let status = response.status();
@@ -177,7 +182,7 @@ async fn explain_failure(
     {
         return Err(Fault::sink_down(format!("{detail}: {remedy}")));
     }
-    quote_body(&body, &url, call);
+    quote_body(&body, &url, credentials, call);
     result_of(meaning, detail, retry_after)
 }
 
@@ -186,15 +191,16 @@ fn describe_status(status: u16) -> String {
 }
 
 /// Attaches the start of the body to the call's failure.
-fn quote_body(body: &[u8], url: &Url, call: &Call<'_>) {
-    if let Some(quote) = quote_of(body, url) {
+fn quote_body(body: &[u8], url: &Url, credentials: &[HeaderValue], call: &Call<'_>) {
+    if let Some(quote) = quote_of(body, url, credentials) {
         call.quote(quote);
     }
 }
 
-/// The start of a body, without the secrets of the request's URL.
-fn quote_of(body: &[u8], url: &Url) -> Option<Quote> {
+/// The start of a body, without the secrets of the request.
+fn quote_of(body: &[u8], url: &Url, credentials: &[HeaderValue]) -> Option<Quote> {
     let start = String::from_utf8_lossy(body.get(..MAX_QUOTABLE_BYTES).unwrap_or(body));
+    let start = without_values(credentials.iter(), &start);
     Quote::new(without_secrets_of(url, &start).as_bytes())
 }
 
@@ -273,6 +279,7 @@ mod tests {
             toml::from_str("statuses = { 409 = 'stored', 420 = 'slow_down', 429 = 'retry' }")
                 .unwrap();
         let classifier = Classifier {
+            credentials: &[],
             settings: &settings,
             has_url_per_message: false,
             is_delete: false,
@@ -312,6 +319,7 @@ mod tests {
     fn a_delete_of_an_absent_document_is_stored_unless_statuses_names_the_status() {
         let settings = toml::from_str("statuses = { 410 = 'refused' }").unwrap();
         let classifier = Classifier {
+            credentials: &[],
             settings: &settings,
             has_url_per_message: true,
             is_delete: true,

@@ -4,14 +4,14 @@ use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
+use reqwest::StatusCode;
 use reqwest::header::{CONTENT_TYPE, HeaderValue};
-use reqwest::{Response, StatusCode};
 use tracing::warn;
 
 use super::content::{JSON, has_json_suffix};
 use super::request::Request;
 use crate::disposition::Fault;
-use crate::sinks::kit::web_client::{Auth, WebClient};
+use crate::sinks::kit::web_client::{Auth, Exchange, WebClient};
 
 /// Publishers choose the types. A further type costs two requests for each message.
 const MAX_TYPES: usize = 256;
@@ -32,12 +32,9 @@ impl JsonTypes {
         mut request: Request,
         client: &WebClient,
         auth: &Auth,
-    ) -> Result<Response, Fault> {
+    ) -> Result<Exchange, Fault> {
         let Some(stated) = request.publisher_json_type.take() else {
-            return Ok(client
-                .send(request.build(client), auth, None)
-                .await?
-                .response);
+            return Ok(client.send(request.build(client), auth, None).await?);
         };
         self.warn_once(&stated);
         let key = (request.url.origin().ascii_serialization(), stated.clone());
@@ -49,19 +46,15 @@ impl JsonTypes {
         };
 
         request.headers.insert(CONTENT_TYPE, first);
-        let response = client
+        let exchange = client
             .send(request.clone().build(client), auth, None)
-            .await?
-            .response;
-        if response.status() != StatusCode::UNSUPPORTED_MEDIA_TYPE {
-            return Ok(response);
+            .await?;
+        if exchange.response.status() != StatusCode::UNSUPPORTED_MEDIA_TYPE {
+            return Ok(exchange);
         }
         request.headers.insert(CONTENT_TYPE, second);
-        let response = client
-            .send(request.build(client), auth, None)
-            .await?
-            .response;
-        if response.status().is_success() {
+        let exchange = client.send(request.build(client), auth, None).await?;
+        if exchange.response.status().is_success() {
             let mut unsupported = self.unsupported.lock();
             if is_unsupported {
                 unsupported.remove(&key);
@@ -69,7 +62,7 @@ impl JsonTypes {
                 unsupported.insert(key);
             }
         }
-        Ok(response)
+        Ok(exchange)
     }
 
     fn warn_once(&self, media_type: &HeaderValue) {

@@ -19,6 +19,7 @@ mod url;
 use std::sync::Arc;
 use std::time::Duration;
 
+use reqwest::header::{HeaderName, HeaderValue};
 use reqwest::{Method, StatusCode};
 
 pub use error::Meaning;
@@ -30,6 +31,7 @@ use self::request::{Draft, Request, destination, destination_name};
 use self::route_check::RouteCheck;
 use self::secrets::Secrets;
 use self::url::UrlTemplate;
+use crate::base::secret::names_credential;
 use crate::delivery::{
     BoxFuture, Guarantee, Sink, SinkLimits, SinkNotice, Turn, WriteBatch, WriteReport,
 };
@@ -37,7 +39,7 @@ use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::record::Record;
 use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
 use crate::sinks::kit::oauth::AccessTokenCache;
-use crate::sinks::kit::web_client::{Auth, Protocol, WebClient};
+use crate::sinks::kit::web_client::{Auth, Exchange, Protocol, WebClient};
 
 /// Clones share their state, so a request can outlive its write.
 #[derive(Clone)]
@@ -90,16 +92,27 @@ impl HttpSink {
         call: &Call<'_>,
     ) -> Result<(), Fault> {
         let is_delete = request.method == Method::DELETE;
-        let response = self
+        let headers = request.headers.iter();
+        let is_secret = |(name, value): &(&HeaderName, &HeaderValue)| {
+            value.is_sensitive() || names_credential(name.as_str())
+        };
+        let mut credentials =
+            Vec::from_iter(headers.filter(is_secret).map(|(_, value)| value.clone()));
+        let Exchange {
+            response,
+            authorization,
+        } = self
             .json_types
             .send(request, &self.client, &self.auth)
             .await?;
+        credentials.extend(authorization);
         let status = response.status();
         self.route_check.note_response(status);
         let classifier = Classifier {
             settings: &self.settings,
             has_url_per_message,
             is_delete,
+            credentials: &credentials,
         };
         classifier.classify(response, call).await?;
         if is_delete

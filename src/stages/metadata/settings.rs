@@ -61,6 +61,18 @@ pub struct MetadataHeaders {
     pub mission_metadata: String,
 }
 
+impl MetadataHeaders {
+    pub(crate) fn contains(&self, name: &str) -> bool {
+        let names = [
+            &self.priority,
+            &self.classification,
+            &self.labels,
+            &self.mission_metadata,
+        ];
+        names.iter().any(|own| own.eq_ignore_ascii_case(name))
+    }
+}
+
 impl Default for MetadataHeaders {
     fn default() -> Self {
         Self {

@@ -6,9 +6,9 @@
 
 use super::decode::{MessageType, NotInSchema, PayloadDecoder};
 use super::edit::{EditStep, has_same_letters};
-use super::settings::{RuleSettings, TransformSettings};
+use super::settings::{RedactionMethod, RuleSettings, TransformSettings};
 use super::target::EditTarget;
-use crate::message::expression::Outline;
+use crate::message::expression::{Operand, Outline};
 use crate::message::proposal::declared::Declared;
 use crate::message::record::{PathStep, ValueType};
 
@@ -66,6 +66,35 @@ impl TransformSettings {
         rules
             .map(|(index, rule)| outline(&format!("transform.rules[{index}]"), rule))
             .collect()
+    }
+
+    /// Whether the value of this header has no effect on a message with this subject, because each
+    /// rule that can apply masks or removes it, and no expression reads it.
+    pub(crate) fn discards_header(&self, subject: &str, name: &str) -> bool {
+        let discards = |rule: &RuleSettings| {
+            rule.redactions.iter().any(|redaction| {
+                redaction.method != RedactionMethod::Hash
+                    && matches!(&redaction.target, EditTarget::Header(own) if own.eq_ignore_ascii_case(name))
+            })
+        };
+        let mut rules = self
+            .rules
+            .iter()
+            .filter(|rule| rule.subject.matches(subject));
+        // The search ends at a rule that keeps the header, or that takes all remaining messages.
+        let last = rules.find(|rule| !discards(rule) || rule.when.is_none());
+        let expressions = self
+            .outlines()
+            .into_iter()
+            .flat_map(|rule| rule.expressions);
+        let outlines = expressions.map(|(_, outline, _)| outline);
+        let mut reads = outlines
+            .chain(self.filter_outline())
+            .flat_map(|outline| outline.reads);
+        last.is_some_and(discards)
+            && !reads.any(
+                |read| matches!(read.operand, Operand::Message(path) if path.reads_header(name)),
+            )
     }
 
     /// Returns the outline of `transform.where`, if that is set.

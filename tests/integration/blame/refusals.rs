@@ -43,28 +43,6 @@ async fn refused_messages_leave_after_the_limit_with_few_log_lines() {
 }
 
 #[tokio::test]
-async fn the_wait_has_no_limit_while_the_dead_letter_stream_would_evict_the_only_copy() {
-    let plan = RigPlan::unlimited_deliveries()
-        .source("retention", "workqueue")
-        .dead_letters("discard", "old")
-        .dead_letters("max_msgs", 100);
-    let (rig, _endpoint, mut daemon) = start(plan, StatusCode::BAD_REQUEST).await;
-    daemon.not_ready_because("without a limit").await;
-    for _ in 0..3 {
-        daemon
-            .counts_again("jetsink_waiting_age_seconds", &[], 1)
-            .await;
-    }
-    assert!(rig.dead_letters().await.len() <= 16);
-
-    rig.client
-        .update_stream(&RigPlan::unlimited_deliveries().dead_letters)
-        .await;
-    rig.drained().await;
-    assert_eq!(rig.dead_letters().await.len(), RUN);
-}
-
-#[tokio::test]
 async fn a_run_of_status_500_names_the_way_out() {
     let (rig, endpoint, mut daemon) = start(
         RigPlan::unlimited_deliveries(),

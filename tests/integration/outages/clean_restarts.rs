@@ -40,18 +40,22 @@ impl Outage {
     /// Starts a daemon, and waits until it has received this many messages.
     async fn daemon_with(&self, messages: f64) -> Daemon {
         let daemon = Daemon::start(&self.settings, &[]);
-        eventually("the daemon receives messages", async || {
-            let metrics = daemon.metrics().await?;
-            let received = metrics.sum("jetsink_messages_received_total", &[]);
-            ensure(received >= messages, daemon.log())
-        })
-        .await;
+        receives(&daemon, messages).await;
         daemon
     }
 
     async fn metadata(&self) -> Value {
         self.rig.client.consumer_info("SRC", "w").await["config"]["metadata"].clone()
     }
+}
+
+async fn receives(daemon: &Daemon, messages: f64) {
+    eventually("the daemon receives messages", async || {
+        let metrics = daemon.metrics().await?;
+        let received = metrics.sum("jetsink_messages_received_total", &[]);
+        ensure(received >= messages, daemon.log())
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -74,6 +78,25 @@ async fn thirty_clean_restarts_during_an_outage_make_no_dead_letter() {
     daemon.stop().await;
     assert_eq!(outage.rig.dead_letters().await, [0_u64; 0]);
     assert_eq!(outage.endpoint.accepted().len(), 3);
+}
+
+#[tokio::test]
+async fn rollouts_with_overlapping_daemons_make_no_dead_letter() {
+    let mut outage = Outage::begin().await;
+    outage.rig.client.delete_many("SRC", &[2, 3]).await;
+    outage.settings.set("delivery.crash_limit", 4);
+    let mut old = outage.daemon_with(1.0).await;
+    for _ in 0..8 {
+        let mut new = Daemon::start(&outage.settings, &[]);
+        new.ready().await;
+        old.stop().await;
+        receives(&new, 1.0).await;
+        old = new;
+    }
+    outage.endpoint.answer(|_| StatusCode::OK.into_response());
+    outage.rig.drained().await;
+    assert_eq!(outage.rig.dead_letters().await, [0_u64; 0]);
+    assert_eq!(outage.endpoint.accepted().len(), 1);
 }
 
 #[tokio::test]

@@ -193,6 +193,7 @@ async fn the_tools_see_subjects_as_they_were_published() {
         &["kept 0"],
     );
     let running = daemon(&settings, 0);
+    rig.client.api("CONSUMER.DELETE.SRC.w", &Value::Null).await;
     let published = "dlq redrive --yes --wait --partition 1 --consumer p-1";
     says(
         &run_command(&settings, published).await,

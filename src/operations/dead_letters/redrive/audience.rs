@@ -1,8 +1,8 @@
 //! Finds the other durables that would get a message a second time.
 //!
 //! A redrive publishes a *copy* of a rejected message, its *original*. Every consumer with a
-//! matching filter gets that copy. For a durable that gets the original too, and has no dead letter
-//! of it, the copy is a *repeat*.
+//! matching filter gets that copy. For a durable that gets the original too, the copy is a
+//! *repeat*, unless it replaces a dead letter of that durable.
 
 use std::collections::BTreeMap;
 
@@ -18,6 +18,7 @@ use crate::jetstream::preflight::FetchResult;
 use crate::nats::FactsReader;
 use crate::operations::audit::DurableStart;
 use crate::operations::dead_letters::DlqError;
+use crate::operations::dead_letters::selection::ChosenLetters;
 use crate::operations::dead_letters::session::DlqSession;
 
 /// The most streams whose consumers are listed.
@@ -31,7 +32,10 @@ pub(super) struct Audience {
     reader: FactsReader,
     /// By stream; `None` if its consumers cannot be listed.
     streams: BTreeMap<String, Option<Vec<ReceivingConsumer>>>,
-    /// Read when a copy first reaches another durable.
+    /// The letters that copies can replace. Any other letter stays, and its redrive would repeat the
+    /// message.
+    replaceable: ChosenLetters,
+    /// Those letters; read when a copy first reaches another durable.
     letters: Option<LetterIndex>,
     has_warned_of_repeats: bool,
 }
@@ -54,10 +58,11 @@ pub(super) struct Repeat {
 }
 
 impl Audience {
-    pub(super) fn new(session: &DlqSession) -> Self {
+    pub(super) fn new(session: &DlqSession, replaceable: ChosenLetters) -> Self {
         Self {
             reader: FactsReader::new(&session.connection, session.request_timeout),
             streams: BTreeMap::new(),
+            replaceable,
             letters: None,
             has_warned_of_repeats: false,
         }
@@ -95,7 +100,8 @@ impl Audience {
                 .filter(|receiver| gets_both(&receiver.info, stream, letter, &route.subject));
             for receiver in Vec::from_iter(others) {
                 if self.letters.is_none() {
-                    self.letters = Some(Box::pin(LetterIndex::read(session)).await?);
+                    self.letters =
+                        Some(Box::pin(LetterIndex::read(&self.replaceable, session)).await?);
                 }
                 let durable = &receiver.info.name;
                 let letters = self.letters.as_ref();

@@ -6,24 +6,35 @@ use crate::dead_letter::Summary;
 use crate::message::envelope::Identity;
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::reader::LetterReader;
-use crate::operations::dead_letters::selection::LetterSelection;
+use crate::operations::dead_letters::selection::ChosenLetters;
 use crate::operations::dead_letters::session::DlqSession;
 
 /// The most letters to remember, which take about 140 MiB. A further letter counts as absent, so
 /// the redrive keeps more letters, and repeats nothing.
 const MAX_LETTERS: usize = 4_000_000;
 
-/// The originals of the dead-letter stream, by their stream and durable.
+/// The originals of dead letters, by their stream and durable.
 #[derive(Debug, Default)]
 pub(super) struct LetterIndex(BTreeMap<String, BTreeMap<String, HashSet<Identity>>>);
 
 impl LetterIndex {
-    pub(super) async fn read(session: &mut DlqSession) -> Result<Self, DlqError> {
+    pub(super) async fn read(
+        chosen: &ChosenLetters,
+        session: &mut DlqSession,
+    ) -> Result<Self, DlqError> {
         session
             .reporter
             .stall("searching for letters of other durables");
         let mut index = Self::default();
-        let mut letters = LetterReader::selected(&LetterSelection::default(), session).await?;
+        let mut letters = match chosen {
+            // A named letter can be gone by now.
+            ChosenLetters::Sequences(named) => {
+                LetterReader::in_order(named.iter().copied().collect())
+            }
+            ChosenLetters::Selected(_) | ChosenLetters::Previewed(_) => {
+                LetterReader::chosen(chosen, session).await?
+            }
+        };
         for _ in 0..MAX_LETTERS {
             let Some((letter, _)) = letters.next(session).await? else {
                 break;

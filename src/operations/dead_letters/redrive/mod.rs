@@ -66,7 +66,7 @@ use super::letter::{FoundLetter, Letter};
 use super::original::OriginalFinder;
 use super::previewed::PreviewedLetters;
 use super::reader::{LetterReader, ReadTally};
-use super::selection::ChosenLetters;
+use super::selection::{ChosenLetters, LetterSelection};
 use super::session::DlqSession;
 use super::{DlqError, KeepReason, separate_kept};
 use crate::base::text::counted;
@@ -400,6 +400,15 @@ impl RedriveRequest {
         self.edit.is_none() && !options.names_destination() && !options.without_headers
     }
 
+    /// The letters that a copy of their original replaces.
+    fn replaceable(&self) -> ChosenLetters {
+        if self.replaces_unselected() {
+            ChosenLetters::Selected(LetterSelection::default().into())
+        } else {
+            self.chosen.clone()
+        }
+    }
+
     /// Checks that the redrive is possible.
     pub(crate) async fn plan(self, session: &DlqSession) -> Result<RedrivePlan, DlqError> {
         let is_single = match &self.chosen {
@@ -425,7 +434,7 @@ impl RedriveRequest {
         }
         let publisher = match &self.route {
             RedriveRoute::Publish { options, wait } => Some(Box::new(
-                CopyPublisher::open(session, options.clone(), *wait).await?,
+                CopyPublisher::open(session, options.clone(), *wait, self.replaceable()).await?,
             )),
             RedriveRoute::ThroughPipeline => None,
         };

@@ -17,7 +17,7 @@ use crate::base::reason::ReasonCode;
 use crate::config::Settings;
 use crate::dead_letter::{Recovered, Summary};
 use crate::delivery::Rejection;
-use crate::message::envelope::{Envelope, Identity, SourceNames};
+use crate::message::envelope::{Envelope, Identity, SourceNames, is_command};
 use crate::nats::NatsError;
 use crate::nats::replayed;
 use crate::operations::dead_letters::letter::FoundLetter;
@@ -366,7 +366,19 @@ pub(super) async fn envelope(
             "it does not say when and where its original was stored".into(),
         ));
     };
-    let original = originals.find_verified(letter).await?;
+    let original = match originals.find_verified(letter).await {
+        // The marks of the redacted headers are then as good as their values.
+        Err(_) if discards_redacted(settings, letter) => {
+            let redacted = Vec::new();
+            originals
+                .find_verified(&Recovered {
+                    redacted,
+                    ..letter.clone()
+                })
+                .await?
+        }
+        found => found?,
+    };
     // With partitions the letter says which durable it is.
     let durable = summary.consumer.as_ref().unwrap_or(&consumer.durable);
     let envelope = Envelope {
@@ -377,6 +389,20 @@ pub(super) async fn envelope(
         ..original.envelope(SourceNames::shared(&consumer.stream, durable))
     };
     Ok(envelope)
+}
+
+/// Whether the letter has redacted headers, and the pipeline would drop all their values unread.
+fn discards_redacted(settings: &Settings, letter: &Recovered) -> bool {
+    let gate = &settings.gate;
+    let is_discarded = |name: &String| {
+        // The message id and the metadata are read before the transform.
+        !is_command(name)
+            && !gate.metadata.headers.contains(name)
+            && gate
+                .transform
+                .discards_header(&letter.summary.subject, name)
+    };
+    !letter.redacted.is_empty() && letter.redacted.iter().all(is_discarded)
 }
 
 /// For a dry run: whether the checks and the sink would accept the message. A refusal that follows

@@ -35,7 +35,7 @@ pub(in crate::sinks) fn with_archive_mode<T>(file: &Path, open: impl FnOnce() ->
     let opened = open();
     if is_new && let Ok(created) = fs::stat(file) {
         // Only a file system without modes refuses this to the owner.
-        let _ = fs::chmod(file, Mode::from_raw_mode(created.st_mode) & FILE_MODE);
+        let _unsupported = fs::chmod(file, Mode::from_raw_mode(created.st_mode) & FILE_MODE);
     }
     opened
 }

@@ -153,6 +153,29 @@ async fn an_old_value_stays_where_a_newer_one_may_be_stored_and_the_targets_are_
     assert_eq!(prices(&endpoint), [12, 10]);
 }
 
+#[tokio::test]
+async fn a_letter_says_that_the_last_write_wins_where_its_durable_has_no_record() {
+    let (shell, endpoint) = (Shell::new(ServerKind::New).await, Endpoint::start());
+    let orders = [
+        json!({ "id": 7, "price": 1000 }),
+        json!({ "id": 7, "price": 12 }),
+    ];
+    publish(&shell, "orders.new", &orders).await;
+    let line = format!(
+        "nats consumer add ORDERS mine --pull --defaults && {RUN} --stream ORDERS --durable mine \
+         --to '{}/{{payload.id}}' --set sink.http.method=PUT \
+         --set size_policy.enabled=true --set size_policy.max_payload_bytes=20",
+        endpoint.url()
+    );
+    assert_ended(&shell.run(&line).await, 0, "1 dead letter");
+    assert_ended(
+        &shell.run(WITHOUT_FILE).await,
+        1,
+        "may have the same target",
+    );
+    assert_eq!(count(&shell, "ORDERS").await, 2);
+}
+
 /// Stores the price 12 with this statement, after the size limit has rejected a price of 10.
 async fn shop_with_letter(statement: &str) -> Shell {
     let shell = Shell::new(ServerKind::New).await;

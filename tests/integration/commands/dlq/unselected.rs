@@ -39,10 +39,16 @@ async fn only_an_unchanged_copy_replaces_the_letters_of_durables_that_receive_it
             "{text}"
         );
     }
+    // Such a copy would leave the letter of `mail`, whose redrive would then repeat the message.
+    let changed = redrive("3 --without-headers --yes").await;
+    assert!(
+        changed.err.contains("durable mail gets the original too"),
+        "{changed:?}"
+    );
     for (flags, replaced) in [
         ("1", 1),
-        ("2 --to src.b", 0),
-        ("3 --without-headers", 0),
+        ("2 --to src.b --allow-repeats", 0),
+        ("3 --without-headers --allow-repeats", 0),
         ("4 --through-pipeline", 0),
     ] {
         let outcome = &redrive(&format!("{flags} --yes --format json"))

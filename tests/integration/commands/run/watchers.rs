@@ -90,8 +90,12 @@ async fn all_watchers_share_two_streams_and_a_second_run_adds_new_durables() {
             table.contains("FAILING") && !table.contains("STORED"),
             "{table}"
         );
-        let ran = shell.run("jetsink dlq redrive -c watchers --yes").await;
-        assert_ended(&ran, 0, "--keep-message-id");
+        let redrive = "jetsink dlq redrive -c watchers --yes";
+        // Only two messages have failed in both applications.
+        assert_ended(&shell.run(redrive).await, 1, "--to SUBJECT");
+        has_depths(&daemon, 10.0, 0.0).await;
+        let ran = shell.run(&format!("{redrive} --allow-repeats")).await;
+        assert_ended(&ran, 0, "10 messages a second time");
         has_depths(&daemon, 0.0, 0.0).await;
     })
     .await;
@@ -116,13 +120,13 @@ async fn an_original_and_its_failed_copy_get_one_new_copy_and_a_shared_subject_h
     terminate(&shell, "mail", 1).await;
     has_depths(&daemon, 1.0, 1.0).await;
     shell
-        .run("jetsink dlq redrive -c w --durable mail --to orders.first --yes")
+        .run("jetsink dlq redrive -c w --durable mail --to orders.first --allow-repeats --yes")
         .await
         .assert_success();
     terminate(&shell, "billing", 1).await;
     has_depths(&daemon, 2.0, 0.0).await;
     shell
-        .run("jetsink dlq redrive -c w --to orders.second --yes")
+        .run("jetsink dlq redrive -c w --to orders.second --allow-repeats --yes")
         .await
         .assert_success();
     assert_eq!(shell.client.messages("ORDERS").await.len(), 3);

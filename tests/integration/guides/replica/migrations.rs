@@ -154,8 +154,11 @@ async fn a_redrive_and_a_repair_name_the_field_and_fail() {
         .sql(&format!("DELETE FROM {}", replica.ledger().await))
         .await;
     let file = "-c pipelines/shop.public.users.toml --yes";
-    let commands = ["dlq redrive --through-pipeline", "audit --repair 1..1"]
-        .map(|line| format!("jetsink {line} {file}"));
+    let commands = [
+        "dlq redrive --through-pipeline",
+        "audit --repair 1..1 --include-uncertain",
+    ]
+    .map(|line| format!("jetsink {line} {file}"));
     for line in &commands {
         let ran = replica.command(line).await;
         assert_ne!(ran.code, Some(0), "{line}");

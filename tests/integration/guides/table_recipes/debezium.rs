@@ -147,6 +147,7 @@ async fn with_partitions_a_redriven_change_does_not_undo_a_newer_one() {
     assert_eq!(rig.dead_letters().await, [1, 3]);
 
     settings.set("sink.sqlite.columns.photo.format", "base64");
+    rig.client.api("CONSUMER.DELETE.SRC.w", &json!(null)).await;
     let redrive = jetsink(&settings, &["dlq", "redrive", "--yes", "1", "2"]).await;
     assert_eq!(redrive.code, Some(0), "{}", redrive.err);
     store(&settings).await;

@@ -185,6 +185,7 @@ async fn no_secret_reaches_the_record_in_the_durable() {
         let rule = "[{ when = 'headers.Key == \"CANARY\"', set.'payload.a?' = '\"CANARY\"' }]";
         settings
             .set("transform.rules", rule.parse::<toml::Value>().unwrap())
+            .set("dead_letter.include_payload", true)
             .set("consumer.durable", durable.as_str());
         let apply = Jetsink::line("consumer apply --yes").env("MADE_UP_KEY", CANARY);
         apply.run_with(&settings).await.assert_success();

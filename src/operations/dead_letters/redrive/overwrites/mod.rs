@@ -23,7 +23,6 @@ use tokio::time::Instant;
 
 use self::conflict::OverwriteConflict;
 use self::newer_messages::NewerMessageCheck;
-pub(super) use self::recorded::add_recorded;
 pub(super) use self::survey::survey;
 use self::versions::{TargetVersions, TargetWrite, version_of};
 use super::pass::PendingLetter;

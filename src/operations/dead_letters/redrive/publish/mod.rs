@@ -35,6 +35,7 @@ use crate::nats::{Confirmed, ReadAhead, Requests, Ticket};
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::letter::{FoundLetter, Letter};
 use crate::operations::dead_letters::original::original_in_letter;
+use crate::operations::dead_letters::selection::ChosenLetters;
 use crate::operations::dead_letters::session::DlqSession;
 use crate::operations::message::OperationMessage;
 
@@ -91,10 +92,12 @@ struct UnconfirmedCopy {
 }
 
 impl CopyPublisher {
+    /// `replaced` has the letters that are deleted if their durables get a copy.
     pub(super) async fn open(
         session: &DlqSession,
         options: PublishOptions,
         wait: Option<Duration>,
+        replaced: ChosenLetters,
     ) -> Result<Self, DlqError> {
         let mut destinations =
             DestinationStreams::new(&session.connection, session.request_timeout);
@@ -112,7 +115,7 @@ impl CopyPublisher {
         };
         let subjects = session.state.subjects.iter();
         Ok(Self {
-            audience: Audience::new(session),
+            audience: Audience::new(session, replaced),
             options,
             forbidden: subjects
                 .filter_map(|subject| SubjectPattern::parse(subject).ok())
@@ -215,9 +218,7 @@ impl CopyPublisher {
         Box::pin(self.check_own_durable(pass, summary, &route, message)).await?;
         if copy.is_none() {
             Box::pin(self.check_other_durables(pass, summary, &route, message)).await?;
-            for stream in route.streams.iter().map(String::as_str).chain(stream) {
-                Box::pin(self.search_durables(pass, stream)).await?;
-            }
+            Box::pin(self.check_durables_without_file(pass, summary, &route, stream)).await?;
         }
         if !pass.is_dry_run && copy.is_none() {
             // This comes before the check, so that no checked copy waits for others.

@@ -6,26 +6,37 @@ use super::CopyPublisher;
 use crate::dead_letter::Summary;
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::redrive::Safety;
-use crate::operations::dead_letters::redrive::overwrites::{OverwriteVerdict, add_recorded};
+use crate::operations::dead_letters::redrive::destinations::CopyRoute;
+use crate::operations::dead_letters::redrive::overwrites::OverwriteVerdict;
 use crate::operations::dead_letters::redrive::pacing::Pacing;
 use crate::operations::dead_letters::redrive::pass::RedrivePass;
 use crate::operations::dead_letters::redrive::recipients::advice_against_copy;
 use crate::operations::message::OperationMessage;
 
 impl CopyPublisher {
-    /// Adds the checks of the stream's durables whose files the redrive does not have, once.
-    pub(super) async fn search_durables(
+    /// Adds the checks for the durables that get the copy, and whose files the redrive does not have.
+    pub(super) async fn check_durables_without_file(
         &mut self,
         pass: &mut RedrivePass<'_>,
-        stream: &str,
+        letter: &Summary,
+        route: &CopyRoute,
+        target: Option<&str>,
     ) -> Result<(), DlqError> {
-        if self.searched_streams.contains(stream) {
-            return Ok(());
+        for stream in route.streams.iter().map(String::as_str).chain(target) {
+            if !self.searched_streams.contains(stream) {
+                self.searched_streams.insert(stream.to_owned());
+                let consumers = self.audience.consumers(pass.session, stream).await;
+                let consumers = Vec::from_iter(consumers.cloned());
+                pass.check_recorded(stream, &consumers).await?;
+            }
         }
-        self.searched_streams.insert(stream.to_owned());
-        let consumers = self.audience.consumers(pass.session, stream).await;
-        let consumers = Vec::from_iter(consumers.cloned());
-        add_recorded(pass, stream, &consumers).await
+        if pass.lacks_check(letter)
+            && let Some((stream, name)) = route.streams.first().zip(letter.consumer.as_ref())
+            && let Ok(durable) = self.recipients.find(stream, name, &route.subject).await
+        {
+            pass.check_without_file(stream, &[durable]).await?;
+        }
+        Ok(())
     }
 
     /// Waits until the stream has room for the copy. Fails if the risk of replacing a newer value

@@ -3,14 +3,17 @@
 use std::fs;
 
 use async_nats::HeaderMap;
+use axum::http::StatusCode;
+use axum::response::IntoResponse as _;
 use serde_json::{Value, json};
 
 use super::support::{
     EMAIL, FILE, MASK_RULES, MASKED, RUN, Service, TO_TABLE, edit, emails, init, refused, select,
     set, shell_with_orders, succeeds, unset,
 };
+use crate::servers::IcebergReader;
 use crate::support::shell::{Shell, assert_ended};
-use crate::support::{ServerKind, ensure, eventually};
+use crate::support::{Endpoint, ServerKind, ensure, eventually};
 
 const RULES: &str = r#"--set 'transform.rules=[{mask=["payload.email"]}]'"#;
 const WITHOUT_PAYLOAD: &str = "--set dead_letter.include_payload=false";
@@ -134,4 +137,66 @@ async fn a_table_omits_credentials_that_nobody_names_and_an_archive_keeps_them()
         &format!("{run} --to archive && grep -rq Authorization archive"),
     )
     .await;
+}
+
+#[tokio::test]
+async fn an_iceberg_table_omits_credentials() {
+    let shell = Shell::new(ServerKind::New).await;
+    publish_with_headers(&shell, r#"{"id":1}"#).await;
+    succeeds(&shell, &format!("{RUN} --stream ORDERS --to iceberg:lake")).await;
+    let files = shell.path("lake/**/*.parquet");
+    let query = format!("SELECT headers::text FROM '{}'", files.display());
+    let stored = IcebergReader::DuckDb.query(&[query]).await[0].to_string();
+    assert!(
+        stored.contains("X-Tenant") && !stored.contains("Auth"),
+        "{stored}"
+    );
+}
+
+#[tokio::test]
+async fn a_letter_shows_no_credential_of_its_message_or_of_the_webhook() {
+    let (shell, endpoint) = (Shell::new(ServerKind::New).await, Endpoint::start());
+    endpoint.answer(|request| {
+        let echo = format!("no access for {:?}", request.headers["Authorization"]);
+        (StatusCode::UNPROCESSABLE_ENTITY, echo).into_response()
+    });
+    publish_with_headers(&shell, r#"{"id":1}"#).await;
+    let url = endpoint.url();
+    let line = format!("{RUN} --stream ORDERS --to {url} -H 'Authorization: Bearer CANARY'");
+    assert_ended(&shell.run(&line).await, 0, "1 dead letter");
+    let letters = shell.client.messages("ORDERS_DLQ").await;
+    let letter: Value = serde_json::from_slice(&letters[0].payload).unwrap();
+    let error = letter["error"].as_str().unwrap();
+    assert!(
+        error.contains("no access") && !error.contains("CANARY"),
+        "{error}"
+    );
+    assert_eq!(letter["headers"]["X-Auth-Token"], REDACTED);
+    assert_eq!(letter["headers"]["X-Tenant"], "1");
+}
+
+#[tokio::test]
+async fn a_lost_header_keeps_its_letter_only_if_the_pipeline_needs_its_value() {
+    let removes = r#"remove=["headers.User"]"#;
+    for (rule, is_redriven) in [
+        (removes.to_owned(), true),
+        (format!(r#"{removes},set.user="headers.User""#), false),
+        (format!(r#"{removes},when="payload.id == 2"}},{{"#), false),
+    ] {
+        let shell = Shell::new(ServerKind::New).await;
+        let queue = json!({ "name": "JOBS", "subjects": ["jobs"], "retention": "workqueue" });
+        shell.client.create_stream(&queue).await;
+        let line = format!(
+            r#"nats pub jobs --jetstream '{{"id":1}}' -H User:ada -H X-Auth-Token:1 &&
+               jetsink init --stream JOBS --to sqlite:a.db --set 'transform.rules=[{{{rule}}}]' &&
+               {RUN} --set size_policy.enabled=true --set size_policy.max_payload_bytes=1"#
+        );
+        assert_ended(&shell.run(&line).await, 0, "1 dead letter");
+        let ran = shell
+            .run("jetsink dlq redrive --through-pipeline --yes")
+            .await;
+        let stored: Vec<String> = select(&shell, "a.db", "SELECT headers FROM jobs");
+        let expected = Vec::from_iter(is_redriven.then_some("{}"));
+        assert_eq!(stored, expected, "{rule}: {ran:?}");
+    }
 }
