@@ -5,9 +5,9 @@ use std::borrow::Cow;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::base::secret::names_credential;
 use crate::base::value::Checks;
 use crate::message::envelope::Headers;
-use crate::message::record::HeaderFilter;
 
 /// The form of a dead letter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -116,10 +116,11 @@ impl RecordSettings {
         if !keeps_settled && self.include_payload {
             return settings;
         }
-        let filter = HeaderFilter::keeping(&self.keep_headers);
+        let kept = Redaction::new(&self.keep_headers);
         let credentials = headers.iter().map(|(name, _)| name);
         // The letter lists the names with commas, in a header of bounded size.
-        let credentials = credentials.filter(|name| filter.omits(name) && !name.contains(','));
+        let credentials = credentials
+            .filter(|name| names_credential(name) && !kept.covers(name) && !name.contains(','));
         let mut room = MAX_REDACTED_BYTES;
         for name in self
             .signature_header

@@ -74,7 +74,8 @@ async fn a_section_may_not_forget_what_the_shared_letters_leave_out() {
 #[tokio::test]
 async fn a_letter_redacts_the_usual_and_the_listed_headers_and_those_of_a_reloaded_rule() {
     let shell = Shell::new(ServerKind::New).await;
-    let letters = "--set dead_letter.redact_headers=X-Tenant --set dead_letter.stream=ORDERS_DLQ";
+    let letters = "--set dead_letter.redact_headers=X-Tenant --set dead_letter.stream=ORDERS_DLQ \
+        --set dead_letter.keep_headers=x-auth-token";
     let flags = format!("{TO_TABLE} {letters} --set sink.sqlite.payload_mode=json_only");
     init(&shell, &flags).await;
     succeeds(&shell, RUN).await;
@@ -188,7 +189,7 @@ async fn a_lost_header_keeps_its_letter_only_if_the_pipeline_needs_its_value() {
         shell.client.create_stream(&queue).await;
         let line = format!(
             r#"nats pub jobs --jetstream '{{"id":1}}' -H User:ada -H X-Auth-Token:1 &&
-               jetsink init --stream JOBS --to sqlite:a.db --set 'transform.rules=[{{{rule}}}]' &&
+               jetsink init --stream JOBS --durable d --to sqlite:a.db --set 'transform.rules=[{{{rule}}}]' &&
                {RUN} --set size_policy.enabled=true --set size_policy.max_payload_bytes=1"#
         );
         assert_ended(&shell.run(&line).await, 0, "1 dead letter");
