@@ -132,14 +132,19 @@ pub(crate) fn order_warning(settings: &Settings, command: &str) -> Option<String
         .chosen()
         .table_outline()?
         .late_message_risk()?;
-    Some(match risk {
+    Some(describe_late_messages(risk, command))
+}
+
+/// As [`order_warning`], for a risk that a durable has recorded.
+pub(crate) fn describe_late_messages(risk: LateMessageRisk, command: &str) -> String {
+    match risk {
         LateMessageRisk::SetsRowsBack => format!("{command} {ROWS_SET_BACK}"),
         LateMessageRisk::BeyondMergeKey => format!(
             "merge_key guards only the values that jetsink has written with that setting, so {command} can \
              overwrite earlier values and your application's own writes, and can insert a deleted row again. It also \
              takes keys for different that differ only in case, accents or trailing spaces, even if the table's collation does not"
         ),
-    })
+    }
 }
 
 /// Returns the pipeline's settings as far as a replay can follow them, and its failure policy.

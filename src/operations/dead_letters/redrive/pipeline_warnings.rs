@@ -2,12 +2,19 @@
 //! that lose something of the durable's record.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
+use crate::base::text::on_one_line;
 use crate::dead_letter::Summary;
-use crate::nats::NatsError;
+use crate::nats::{FactsReader, NatsError};
 use crate::operations::dead_letters::session::DlqSession;
-use crate::operations::replay::order_warning;
-use crate::pipeline::changes::check_writer;
+use crate::operations::replay::{describe_late_messages, order_warning};
+use crate::pipeline::changes::{PipelineRecord, check_writer};
+use crate::sinks::LateMessageRisk;
+
+/// Anybody who may publish a dead letter can make up durables, and each costs a request.
+const MAX_READ_RECORDS: usize = 1000;
+const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
 pub(super) struct PipelineWarnings {
@@ -15,6 +22,8 @@ pub(super) struct PipelineWarnings {
     is_through_pipeline: bool,
     /// The indices of the configured pipelines that have had a letter.
     checked: BTreeSet<usize>,
+    /// The other durables that have had a letter, each with its stream.
+    read_records: BTreeSet<(String, String)>,
 }
 
 impl PipelineWarnings {
@@ -35,6 +44,7 @@ impl PipelineWarnings {
         letter: &Summary,
     ) -> Result<(), NatsError> {
         let Ok((index, pipeline)) = session.pipelines.of_letter(letter) else {
+            self.check_record(session, letter).await;
             return Ok(());
         };
         if !self.checked.insert(index) {
@@ -54,5 +64,31 @@ impl PipelineWarnings {
             Box::pin(check_writer(&session.connection, pipeline.settings())).await?;
         }
         Ok(())
+    }
+
+    /// Without the pipeline's file, its durable tells whether it has `merge_key`.
+    async fn check_record(&mut self, session: &DlqSession, letter: &Summary) {
+        let Some((stream, durable)) = letter.stream.as_ref().zip(letter.consumer.as_ref()) else {
+            return;
+        };
+        let is_name = |name: &str| !name.is_empty() && !name.contains(['.', '*', '>']);
+        if self.is_through_pipeline
+            || !(is_name(stream) && is_name(durable))
+            || self.read_records.len() == MAX_READ_RECORDS
+            || !self.read_records.insert((stream.clone(), durable.clone()))
+        {
+            return;
+        }
+        let reader = FactsReader::new(&session.connection, RECORD_TIMEOUT);
+        let info = Box::pin(reader.consumer(stream, durable)).await;
+        let record = info.found().and_then(PipelineRecord::read);
+        if let Some(risk @ LateMessageRisk::BeyondMergeKey) =
+            record.and_then(|record| record.late_messages)
+        {
+            let command = format!("a redrive for durable {}", on_one_line(durable));
+            session
+                .reporter
+                .warn(&describe_late_messages(risk, &command));
+        }
     }
 }

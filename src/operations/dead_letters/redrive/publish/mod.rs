@@ -160,7 +160,8 @@ impl CopyPublisher {
         let consequence = if self.options.accepts_repeats() {
             ""
         } else {
-            "; without --allow-repeats or --through-pipeline, those dead letters stay"
+            "; without --allow-repeats or --through-pipeline, those dead letters stay. If it \
+             recognizes a repeat by its Nats-Msg-Id, use --keep-message-id after the duplicate window"
         };
         self.audience.warn_of_repeats(session, consequence);
         self.audience.forget();

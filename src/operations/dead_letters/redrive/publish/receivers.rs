@@ -15,6 +15,10 @@ use crate::operations::message::OperationMessage;
 use crate::stages::authenticity::Authenticity;
 
 const ALLOW_REPEATS: &str = "--allow-repeats sends it anyway";
+const FOR_APPLICATIONS: [&str; 2] = [
+    "--to SUBJECT sends it to a subject that only its own durable reads",
+    "--keep-message-id lets the others recognize the repeat, once the duplicate window has passed",
+];
 
 impl CopyPublisher {
     /// Keeps a letter whose durable would miss its copy, or reject the copy's signature.
@@ -118,7 +122,7 @@ impl CopyPublisher {
             "durable {durable} gets the original too, and would get the message a second time"
         )];
         if is_from_watcher(pass.session, letter) {
-            parts.push("--to SUBJECT sends it to a subject that only its own durable reads".into());
+            parts.extend(FOR_APPLICATIONS.map(str::to_owned));
         }
         parts.extend(self.advise_direct(pass, letter));
         parts.push(ALLOW_REPEATS.to_owned());

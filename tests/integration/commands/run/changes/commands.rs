@@ -98,6 +98,17 @@ async fn a_terminal_shows_the_setting_that_accepts_a_refused_change() {
 }
 
 #[tokio::test]
+async fn a_redrive_without_the_file_warns_that_it_can_overwrite_merged_rows() {
+    let shell = shell_with_orders(ServerKind::New).await;
+    let table = "CREATE TABLE orders (id integer PRIMARY KEY, email text CHECK (email <> '***'))";
+    execute(&shell, table);
+    let line = format!("{RUN} {TO_TABLE} --propose-columns --existing-row merge {MASK}");
+    assert_ended(&shell.run(&line).await, 0, "1 dead letter");
+    let without_file = shell.run("jetsink dlq redrive --stream ORDERS_DLQ").await;
+    assert_ended(&without_file, 1, "so a redrive for durable d can overwrite");
+}
+
+#[tokio::test]
 async fn flags_that_differ_from_their_durable_get_a_command_that_changes_it() {
     let shell = shell_with_orders(ServerKind::New).await;
     let run = format!("jetsink run {TO_TABLE} --until-end --dlq-init --subject orders.eu");
