@@ -287,7 +287,7 @@ impl RedrivePlan {
             if acquired.has_waited {
                 self.choose_remaining(session).await?;
             }
-            self.send(session, &mut acquired.lock, planned).await
+            Box::pin(self.send(session, &mut acquired.lock, planned)).await
         };
         let report = tokio::select! {
             biased;
