@@ -31,6 +31,8 @@ pub struct TableOutline {
     pub(crate) has_statements: bool,
     /// Whether `sql` can update or delete rows, and `merge_key` does not guard their values.
     pub(crate) can_set_rows_back: bool,
+    /// Whether `existing_row` is set.
+    pub(crate) has_row_choice: bool,
     /// Whether `merge_key` is set.
     pub(crate) has_merge_key: bool,
     /// Whether `tables` is set.

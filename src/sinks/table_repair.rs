@@ -97,7 +97,7 @@ impl TableOutline {
             .filter(move |name| !self.configures(name))
     }
 
-    fn configures(&self, column: &str) -> bool {
+    pub(crate) fn configures(&self, column: &str) -> bool {
         self.values
             .iter()
             .any(|(name, _)| name.eq_ignore_ascii_case(column))

@@ -23,7 +23,7 @@ pub(super) fn steps(
     if settings.sink.chosen().has_ledger() {
         let statements = if outline.has_merge_key {
             "\n   Then add each column to the statements in sql, as in coupon = coalesce(:coupon, coupon).\
-             \n   If a null must clear the column, repeat your jetsink init with --null-clears and another --output\
+             \n   If a null must clear the column, repeat your jetsink init with another --output\
              \n   instead, and take the field's two lines and the statements from that file."
         } else if outline.has_statements {
             "\n   Then add each column with its parameter, such as :coupon, to the statements in sql."

@@ -48,7 +48,7 @@ pub(in crate::cli) struct Draft {
     pub(super) format: Option<String>,
     dead_letter: String,
     admin: Option<String>,
-    assignments: Vec<Assignment>,
+    pub(super) assignments: Vec<Assignment>,
 }
 
 impl Draft {

@@ -11,6 +11,7 @@
 //! | `offline` | the flags of `jetsink explain`, which connects to no server |
 //! | `route` | what `--set` and `--where` add to the derived name of the durable |
 //! | `column_types`, `reserved_names` | propose the types, units and names that `--column` needs |
+//! | `default_table` | `--column` for an existing default table |
 //! | `command_line` | the user's command without its secrets, for advice |
 //! | `draft` | the configuration that the flags stand for |
 //! | `saved_file`, `saved_statements` | compare the flags with the file that an earlier command has saved |
@@ -20,6 +21,7 @@
 
 mod column_types;
 mod command_line;
+mod default_table;
 mod document_key;
 mod draft;
 mod offline;

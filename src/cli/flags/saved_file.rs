@@ -37,8 +37,8 @@ pub(in crate::cli) enum JobDifference {
     Key,
     #[error("another --existing-row")]
     ExistingRow,
-    #[error("statements without --null-clears")]
-    IgnoredNulls,
+    #[error("another --null-clears")]
+    Nulls,
 }
 
 impl SavedFile {
@@ -60,6 +60,10 @@ impl SavedFile {
         self.sink_value("columns").is_some()
     }
 
+    pub(in crate::cli) fn is_undecided(&self) -> bool {
+        self.sink_value("existing_row").and_then(Value::as_str) == Some("undecided")
+    }
+
     /// Whether it has rules that can hide or encrypt values.
     pub(in crate::cli) fn has_rules(&self) -> bool {
         ["transform.rules", "encryption.rules"]
@@ -72,7 +76,7 @@ impl SavedFile {
         &self,
         command: &Self,
         choice: Option<ExistingRow>,
-        null: ExplicitNull,
+        null: Option<ExplicitNull>,
     ) -> Option<JobDifference> {
         let differs = |path| self.texts(path) != command.texts(path);
         let differences = [
@@ -100,7 +104,7 @@ impl SavedFile {
         &self,
         command: &Self,
         choice: Option<ExistingRow>,
-        null: ExplicitNull,
+        null: Option<ExplicitNull>,
     ) -> Vec<&'static str> {
         let agreements = self.table_agreements(command, choice, null).into_iter();
         let unknown = agreements.filter(|(.., agreement)| *agreement == Agreement::Unknown);
@@ -143,7 +147,7 @@ impl SavedFile {
         &self,
         command: &Self,
         choice: Option<ExistingRow>,
-        null: ExplicitNull,
+        null: Option<ExplicitNull>,
     ) -> Vec<(&'static str, JobDifference, Agreement)> {
         let table = command.sink_value("table").and_then(Value::as_str);
         let key_of = |side: &Self| -> BTreeSet<String> {
@@ -177,7 +181,7 @@ impl SavedFile {
                     } else {
                         Agreement::Differs
                     },
-                    statements.with_null_clears(),
+                    null.map_or(Agreement::Follows, |null| statements.with_null(null)),
                 ]
             }
         };
@@ -189,9 +193,7 @@ impl SavedFile {
         if !key.is_empty() {
             agreements.push(("--key", JobDifference::Key, of_key));
         }
-        if null == ExplicitNull::Clears {
-            agreements.push(("--null-clears", JobDifference::IgnoredNulls, of_nulls));
-        }
+        agreements.push(("--null-clears", JobDifference::Nulls, of_nulls));
         agreements
     }
 
@@ -287,7 +289,7 @@ fn collect_differences(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::operations::columns::ExplicitNull::{Clears, Keeps};
+    use crate::operations::columns::ExplicitNull::Clears;
     use crate::operations::columns::PartialWrite::{Keep, Merge, Update};
 
     const COMMAND: &str = "nats.servers = ['a:1']\nconsumer.stream = 'S'\nsink.type = 'db'\n\
@@ -326,14 +328,14 @@ mod tests {
         ] {
             let command = file(&COMMAND.replacen(old, new, 1));
             assert_eq!(
-                saved.job_difference(&command, None, Keeps),
+                saved.job_difference(&command, None, None),
                 expected,
                 "{new}"
             );
         }
         let merge = Some(ExistingRow::Partial(Merge));
         assert_eq!(
-            saved.job_difference(&file(COMMAND), merge, Keeps),
+            saved.job_difference(&file(COMMAND), merge, None),
             Some(JobDifference::ExistingRow)
         );
         assert_eq!(saved.overruled_keys(&file(COMMAND)), ["nats.servers"]);
@@ -352,13 +354,13 @@ mod tests {
         ] {
             let command = file(&COMMAND.replace("'t'", new));
             assert_eq!(
-                saved.job_difference(&command, Some(ExistingRow::Partial(write)), Keeps),
+                saved.job_difference(&command, Some(ExistingRow::Partial(write)), None),
                 expected,
                 "{new}"
             );
         }
         assert_eq!(
-            saved.job_difference(&file(COMMAND), None, Keeps),
+            saved.job_difference(&file(COMMAND), None, None),
             Some(JobDifference::ExistingRow)
         );
         assert!(saved.overruled_keys(&file(COMMAND)).is_empty());
@@ -372,37 +374,37 @@ mod tests {
         for (update, null, difference, unverified) in [
             (
                 "-- why\nupdate public.T set s = coalesce(:s, s) where id=:id",
-                Keeps,
+                None,
                 None,
                 &[][..],
             ),
             (
                 "UPDATE t SET s = CASE WHEN :has_s THEN :s ELSE s END WHERE id = :id",
-                Clears,
+                Some(Clears),
                 None,
                 &[],
             ),
             (
                 "UPDATE t SET s = coalesce(:s, s), n = CASE WHEN n < 9 THEN n + 1 END WHERE id = :id",
-                Clears,
-                Some(JobDifference::IgnoredNulls),
+                Some(Clears),
+                Some(JobDifference::Nulls),
                 &[],
             ),
             (
                 "UPDATE t SET s = :s WHERE id = :id",
-                Clears,
+                Some(Clears),
                 None,
                 &["--null-clears"],
             ),
             (
                 "UPDATE t SET s = :s WHERE id = :id AND n = :n",
-                Keeps,
+                None,
                 None,
                 &["--key"],
             ),
             (
                 "WITH a AS (SELECT 1) UPDATE t SET s = :s WHERE id = :id",
-                Clears,
+                Some(Clears),
                 None,
                 &all,
             ),

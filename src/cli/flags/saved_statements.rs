@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::operations::columns::PartialWrite;
+use crate::operations::columns::{ExplicitNull, PartialWrite};
 use crate::sinks::sql_text::WrittenStatement;
 
 /// Whether the statements do what a flag asks for.
@@ -69,16 +69,17 @@ impl SavedStatements<'_> {
         )
     }
 
-    pub(super) fn with_null_clears(&self) -> Agreement {
+    pub(super) fn with_null(&self, null: ExplicitNull) -> Agreement {
         let updates = || {
             self.writers()
                 .filter(|statement| statement.updates(self.table))
         };
-        let keeps_values = updates().all(WrittenStatement::coalesces_every_value);
-        Agreement::of(
-            updates().any(WrittenStatement::tests_parameter),
-            self.are_plain() && keeps_values,
-        )
+        let keeps = self.are_plain() && updates().all(WrittenStatement::coalesces_every_value);
+        let clears = updates().any(WrittenStatement::tests_parameter);
+        match null {
+            ExplicitNull::Clears => Agreement::of(clears, keeps),
+            ExplicitNull::Keeps => Agreement::of(keeps, clears),
+        }
     }
 
     fn writers(&self) -> impl Iterator<Item = &WrittenStatement<'_>> {

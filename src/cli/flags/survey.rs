@@ -124,6 +124,9 @@ impl Draft {
             connection.close(CLOSE_TIMEOUT).await;
             survey
         }))?;
+        let durable = (survey.as_ref().ok()).and_then(|survey| survey.durable.as_ref());
+        let kept = super::default_table::kept_columns(&settings, durable)?;
+        self.assignments.extend(kept);
         Ok(match survey {
             Ok(survey) => self.adapt(&survey, &settings.consumer).map(|()| survey),
             Err(error) => Err(error.into()),

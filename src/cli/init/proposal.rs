@@ -24,31 +24,38 @@ const NULL_FLAG: &str = "null-clears";
 
 #[derive(Clone, Copy, Debug, Args)]
 pub(in crate::cli) struct ExistingRowFlag {
-    /// With --propose-columns: what a message does to the row with its key. replace, the default,
-    /// overwrites the whole row, merge changes only the columns for which the message has a value, and
-    /// keep changes nothing; these three insert a missing row. update is like merge, but waits 30 s
-    /// for a missing row, and then makes a dead letter
+    /// With --propose-columns: what a message does to the row with its key. replace overwrites the
+    /// whole row, merge changes only the columns for which the message has a field, and keep changes
+    /// nothing; these three insert a missing row. update is like merge, but waits 30 s for a missing
+    /// row, and then makes a dead letter. Not set: like replace, but a message that would erase a
+    /// value by lacking its field becomes a dead letter
     #[arg(id = "existing_row", long = FLAG, value_name = "CHOICE", requires = "propose_columns")]
     #[arg(value_parser = one_of(ExistingRow::ALL, ExistingRow::as_str), hide_possible_values = true)]
     pub(in crate::cli) choice: Option<ExistingRow>,
-    /// With --existing-row merge or update: a field that is null clears its column, and only an
-    /// absent field keeps the value
-    #[arg(long = NULL_FLAG, requires = "existing_row")]
-    null_clears: bool,
+    /// With --existing-row merge or update: a field that is null clears its column. With
+    /// --null-clears=false, it keeps the value, as an absent field does
+    #[arg(long = NULL_FLAG, value_name = "BOOL", hide_possible_values = true, requires = "existing_row")]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    null_clears: Option<bool>,
 }
 
 impl ExistingRowFlag {
-    pub(in crate::cli) const fn null(self) -> ExplicitNull {
-        if self.null_clears {
-            ExplicitNull::Clears
-        } else {
-            ExplicitNull::Keeps
+    /// `None` unless the user has said what a null means.
+    pub(in crate::cli) const fn chosen_null(self) -> Option<ExplicitNull> {
+        match self.null_clears {
+            Some(true) => Some(ExplicitNull::Clears),
+            Some(false) => Some(ExplicitNull::Keeps),
+            None => None,
         }
+    }
+
+    fn null(self) -> ExplicitNull {
+        self.chosen_null().unwrap_or(ExplicitNull::Clears)
     }
 
     /// Refuses `--null-clears` beside a choice to which it would make no difference.
     pub(in crate::cli) fn check(self) -> Result<(), ExitCode> {
-        let cause = match self.choice.filter(|_| self.null_clears) {
+        let cause = match self.choice.filter(|_| self.null_clears.is_some()) {
             Some(ExistingRow::Replace) => "with replace, a null clears its column anyway",
             Some(ExistingRow::Partial(PartialWrite::Keep)) => "keep changes no existing row",
             Some(ExistingRow::Partial(PartialWrite::Merge | PartialWrite::Update)) | None => {
@@ -105,7 +112,7 @@ impl ProposalRequest<'_> {
         let trial = columns::try_proposal(&proposal, &settings, &proposed, DEFAULT_SAMPLE_SIZE)?;
         refuse_unfit_values(&trial)?;
         match &statements {
-            Some(statements) => self.describe_statements(statements, &proposal),
+            Some(statements) => describe_statements(statements, &proposal),
             None => self.describe_mirror(&proposal),
         }
         note_added_columns(&proposal, &settings, self.will_ask);
@@ -228,44 +235,8 @@ impl ProposalRequest<'_> {
         Ok(statements)
     }
 
-    fn describe_statements(&self, statements: &ProposedStatements, proposal: &Proposal) {
-        let write = statements.write;
-        output::to_stderr(&format!(
-            "With --{FLAG} {} and the key {}: {}.\nThe file has the SQL and its limits.\n",
-            ExistingRow::Partial(write).as_str(),
-            on_one_line(&statements.key.join(", ")),
-            write.effect()
-        ));
-        let notes = proposal.notes.iter().chain(&statements.notes);
-        notes.for_each(|note| columns::note(note));
-        if write != PartialWrite::Keep && self.existing_row.null() == ExplicitNull::Keeps {
-            self.warn_of_ignored_nulls(&proposal.nulled_columns);
-        }
-    }
-
     fn can_write(&self, proposal: &Proposal, write: PartialWrite) -> bool {
         proposal.statements(write, self.existing_row.null()).is_ok()
-    }
-
-    /// Some publishers send null for "unchanged", so only the user can decide.
-    fn warn_of_ignored_nulls(&self, columns: &[String]) {
-        if columns.is_empty() {
-            return;
-        }
-        let mut command = self.command.clone();
-        command.add(NULL_FLAG, None);
-        // Without a question, the run goes on at once.
-        let purpose = if self.command.is_run() && !self.will_ask {
-            "This run stores them so, and no flag corrects stored rows. To let a null clear them in later messages"
-        } else {
-            "To let a null clear them"
-        };
-        output::to_stderr(&format!(
-            "Warning: some messages have null where an earlier message of their key has a value. A null counts as \
-             a missing value, so these columns keep their old values: {}\n{}\n",
-            on_one_line(&columns.join(", ")),
-            self.with_other_file(command, "nulls").advice(purpose)
-        ));
     }
 
     /// A file that cannot run would only stand in the way of the corrected command.
@@ -308,20 +279,14 @@ impl ProposalRequest<'_> {
         }
     }
 
-    fn merge_advice(&self) -> String {
-        let command = self.choosing(ExistingRow::Partial(PartialWrite::Merge));
-        self.with_other_file(command, "merge")
-            .advice("To keep these values")
-            + "\n"
-    }
-
     /// The file of this command will exist, and no proposal replaces a file.
-    fn with_other_file(&self, mut command: CommandLine, suffix: &str) -> CommandLine {
+    fn merge_advice(&self) -> String {
+        let mut command = self.choosing(ExistingRow::Partial(PartialWrite::Merge));
         if self.out.as_os_str() != "-" {
             let stem = self.out.with_extension("");
-            command.set("output", &format!("{}-{suffix}.toml", stem.display()));
+            command.set("output", &format!("{}-merge.toml", stem.display()));
         }
-        command
+        command.advice("To keep these values") + "\n"
     }
 
     fn choosing(&self, choice: ExistingRow) -> CommandLine {
@@ -329,6 +294,18 @@ impl ProposalRequest<'_> {
         command.set(FLAG, choice.as_str());
         command
     }
+}
+
+fn describe_statements(statements: &ProposedStatements, proposal: &Proposal) {
+    let write = statements.write;
+    output::to_stderr(&format!(
+        "With --{FLAG} {} and the key {}: {}.\nThe file has the SQL and its limits.\n",
+        ExistingRow::Partial(write).as_str(),
+        on_one_line(&statements.key.join(", ")),
+        write.effect()
+    ));
+    let notes = proposal.notes.iter().chain(&statements.notes);
+    notes.for_each(|note| columns::note(note));
 }
 
 /// Stops if the table would take none of the sampled messages.

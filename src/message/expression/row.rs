@@ -68,6 +68,12 @@ impl RowExpression {
             .is_some_and(|path| path.reads_body() && !path.is_within_payload())
     }
 
+    /// Whether it is the path `payload` or `item`, and nothing else.
+    pub(crate) fn is_whole_content(&self) -> bool {
+        let steps = self.as_item_path().and_then(ItemPath::steps);
+        self.is_whole_payload() || steps.is_some_and(<[_]>::is_empty)
+    }
+
     /// The path into the item, if the expression is nothing else.
     pub(crate) const fn as_item_path(&self) -> Option<&ItemPath> {
         match &self.form {

@@ -20,6 +20,19 @@ pub(crate) fn is_system_column(name: &str) -> bool {
     POSTGRES.contains(&name) || INNODB.contains(&name) || name.starts_with("jetsink_")
 }
 
+/// False for keys that are probably data, such as e-mail addresses, numbers and UUIDs.
+pub(crate) fn is_field_name(key: &str) -> bool {
+    const MAX_BYTES: usize = 64;
+    const MAX_DIGITS: usize = 4;
+    let name = key.trim_start_matches(['@', '$', '_']);
+    key.len() <= MAX_BYTES
+        && name.starts_with(char::is_alphabetic)
+        && name.chars().filter(|sign| sign.is_numeric()).count() <= MAX_DIGITS
+        && name
+            .chars()
+            .all(|sign| sign.is_alphanumeric() || matches!(sign, '_' | '-' | ' '))
+}
+
 /// A string of TOML, with escapes if it has characters that a terminal would hide or obey.
 pub(crate) fn toml_string(text: &str) -> String {
     if on_one_line(text) == text {
@@ -72,6 +85,16 @@ pub(crate) fn snake_case(name: &str) -> String {
         .filter(|word| !word.is_empty())
         .collect::<Vec<_>>()
         .join("_")
+}
+
+/// Returns a name that can follow a colon in a statement: one word that begins with a letter.
+pub(crate) fn parameter_name(column: &str) -> String {
+    let name = snake_case(column);
+    if name.starts_with(char::is_alphabetic) {
+        name
+    } else {
+        format!("column_{name}")
+    }
 }
 
 /// Normalizes a name, so that `AlbumId`, `album_id` and `albumid` are equal.

@@ -9,6 +9,7 @@ mod change;
 mod content;
 mod event_time;
 mod field_path;
+mod field_tree;
 mod header_filter;
 mod line;
 pub(crate) mod payload;
@@ -33,6 +34,7 @@ pub(crate) use change::{Change, ChangeKind, FieldName, SpecialNull, Spelling};
 pub(crate) use field_path::{
     Absent, PathValue, Step as PathStep, TextType, child_path, follow, step as parse_step,
 };
+pub(crate) use field_tree::FieldTree;
 pub(crate) use header_filter::HeaderFilter;
 pub(crate) use line::{BYTES_PER_RECORD, RecordEncoder};
 #[cfg(feature = "http")]

@@ -43,7 +43,7 @@ impl ColumnLines {
     }
 
     /// Returns the columns that are in effect.
-    pub(super) fn columns(&self) -> impl Iterator<Item = &ProposedColumn> {
+    pub(crate) fn columns(&self) -> impl Iterator<Item = &ProposedColumn> {
         self.0.iter().filter_map(ColumnLine::column)
     }
 }

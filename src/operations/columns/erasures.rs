@@ -1,7 +1,6 @@
 //! Finds the values that a mirror would erase: those that a later message of the same key lacks.
 //!
-//! A field that is `null`, or within a `null`, is found separately: its message means to clear the
-//! value, which a merge does only with `--null-clears`.
+//! A field that is `null`, or within a `null`, does not count: its message means to clear the value.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -33,7 +32,6 @@ pub(super) struct ErasureSearch {
 struct FieldPresence {
     first_with_value: Option<u64>,
     last_without_field: Option<u64>,
-    last_with_null: Option<u64>,
 }
 
 impl ColumnProposer {
@@ -93,8 +91,9 @@ impl ErasureSearch {
         for (field, (_, steps)) in fields.iter_mut().zip(&self.columns) {
             let mut ways = (1..=steps.len()).filter_map(|length| steps.get(..length));
             if ways.any(|way| follow(payload, way) == Some("null")) {
-                field.last_with_null = field.last_with_null.max(Some(sequence));
-            } else if follow(payload, steps).is_some() {
+                continue;
+            }
+            if follow(payload, steps).is_some() {
                 let first = field.first_with_value.get_or_insert(sequence);
                 *first = sequence.min(*first);
             } else {
@@ -104,32 +103,18 @@ impl ErasureSearch {
     }
 
     pub(super) fn erased(&self) -> Option<ErasedValues> {
-        let (columns, sequences): (_, Vec<_>) =
-            self.after_value(|field| field.last_without_field).unzip();
-        let sequence = sequences.into_iter().min()?;
-        Some(ErasedValues { columns, sequence })
-    }
-
-    pub(super) fn nulled_columns(&self) -> Vec<String> {
-        let columns = self.after_value(|field| field.last_with_null);
-        columns.map(|(name, _)| name).collect()
-    }
-
-    /// Returns each column for which the `last` message of some key follows a value, with the lowest
-    /// sequence of such a message.
-    fn after_value(
-        &self,
-        last: fn(&FieldPresence) -> Option<u64>,
-    ) -> impl Iterator<Item = (String, u64)> {
-        let follows_value = move |field: &FieldPresence| {
+        let erasure = |field: &FieldPresence| {
             let first_with_value = field.first_with_value?;
-            last(field).filter(|sequence| *sequence > first_with_value)
+            (field.last_without_field).filter(|sequence| *sequence > first_with_value)
+        };
+        let of_column = |(index, (name, _)): (usize, &(String, _))| {
+            let fields = self.keys.values().filter_map(|fields| fields.get(index));
+            Some((name.clone(), fields.filter_map(erasure).min()?))
         };
         let columns = self.columns.iter().enumerate();
-        columns.filter_map(move |(index, (name, _))| {
-            let fields = self.keys.values().filter_map(|fields| fields.get(index));
-            Some((name.clone(), fields.filter_map(follows_value).min()?))
-        })
+        let (columns, sequences): (_, Vec<u64>) = columns.filter_map(of_column).unzip();
+        let sequence = sequences.into_iter().min()?;
+        Some(ErasedValues { columns, sequence })
     }
 }
 
@@ -137,8 +122,8 @@ impl fmt::Display for ErasedValues {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             formatter,
-            "some messages lack fields that an earlier message of their key has, as at sequence {}. Each \
-             replaces the whole row, so these columns would become NULL or get their defaults: {}",
+            "some messages lack fields that an earlier message of their key has, as at sequence {}. If each \
+             replaced the whole row, these columns would become NULL or get their defaults: {}",
             self.sequence,
             self.columns.join(", ")
         )
@@ -167,22 +152,6 @@ mod tests {
     }
 
     #[test]
-    fn a_null_or_a_null_parent_counts_only_after_a_value_of_its_key() {
-        let whole = r#"{"a":1,"b":{"c":2}}"#;
-        let nulls = r#"{"a":null,"b":null}"#;
-        let nulled = search(&[("x", 2, nulls), ("x", 1, whole)]);
-        assert_eq!(nulled.nulled_columns(), ["a", "c"]);
-        assert_eq!(nulled.erased(), None);
-        for harmless in [
-            [("x", 1, nulls), ("x", 2, whole)],
-            [("x", 1, whole), ("y", 2, nulls)],
-            [("x", 1, whole), ("x", 2, "{}")],
-        ] {
-            assert!(search(&harmless).nulled_columns().is_empty());
-        }
-    }
-
-    #[test]
     fn only_a_later_message_of_the_same_key_without_a_field_erases_its_value() {
         let whole = r#"{"a":1,"b":{"c":2}}"#;
         assert_eq!(
@@ -197,6 +166,7 @@ mod tests {
             [("x", 1, "{}"), ("x", 2, whole)],
             [("x", 1, whole), ("y", 2, "{}")],
             [("x", 1, whole), ("x", 2, r#"{"a":null,"b":{"c":null}}"#)],
+            [("x", 1, whole), ("x", 2, r#"{"a":null,"b":null}"#)],
             [("x", 1, r#"{"a":null}"#), ("x", 2, "{}")],
         ] {
             assert_eq!(erased(&harmless), None, "{harmless:?}");

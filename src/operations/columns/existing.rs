@@ -39,8 +39,9 @@ pub(super) struct TableFit<'a> {
     pub(super) has_ledger: bool,
     /// Whether the table may get `follow_source`, since it is a copy of the events' source.
     pub(super) may_follow_source: bool,
-    /// Whether the user has asked for a key, so that a few messages without it do not count.
-    pub(super) needs_key: bool,
+    /// Whether the user has chosen what happens to an existing row. That asks for a key, so a few
+    /// messages without it do not count.
+    pub(super) has_row_choice: bool,
 }
 
 /// A column, and the value that the messages supply for it.
@@ -54,7 +55,10 @@ impl<'a> TableFit<'a> {
             .lines(self.outline, self.is_bucket)
             .into_columns();
         let has_rows = self.outline.rows.is_some();
-        let values = SuppliedValues::new(self.sample, &lines, has_rows, self.is_bucket);
+        let mut values = SuppliedValues::new(self.sample, &lines, has_rows, self.is_bucket);
+        if self.has_columns_of_jetsink() {
+            values.add_whole_content(has_rows);
+        }
         let mut supplied_columns = self.supplied_columns(&values);
         let natural_key = self.natural_key(&supplied_columns);
         let key = match natural_key {
@@ -78,6 +82,7 @@ impl<'a> TableFit<'a> {
             has_too_many_fields: self.sample.body.has_too_many_fields,
             completed: self.completed_columns(is_mirror),
             lacks_own_columns: !self.uses_ledger() && !self.has_columns_of_jetsink(),
+            is_undecided: is_mirror && !self.has_row_choice && !self.has_whole_rows(),
             follows_source: self.may_follow_source && self.needs_ledger(),
             supplied_columns: supplied_columns
                 .iter()
@@ -127,6 +132,11 @@ impl<'a> TableFit<'a> {
             ));
         }
         proposal
+    }
+
+    /// Whether each message is known to have the whole state of its key.
+    const fn has_whole_rows(&self) -> bool {
+        self.is_bucket || self.sample.has_changes
     }
 
     /// Returns a primary key that the database generates, and the unique column to which the user has
@@ -349,7 +359,7 @@ impl<'a> TableFit<'a> {
         };
         let is_complete = |index: &Vec<String>| !index.is_empty() && index.iter().all(is_supplied);
         if is_complete(&self.table.primary_key)
-            || (self.needs_key && self.has_primary_key(supplied_columns))
+            || (self.has_row_choice && self.has_primary_key(supplied_columns))
         {
             return Some(self.table.primary_key.clone());
         }

@@ -57,7 +57,7 @@ pub(super) struct FitScenario {
     has_ledger: bool,
     has_changes: bool,
     may_follow_source: bool,
-    needs_key: bool,
+    has_row_choice: bool,
     is_bucket: bool,
 }
 
@@ -79,7 +79,7 @@ impl FitScenario {
             is_bucket: self.is_bucket,
             has_ledger: self.has_ledger,
             may_follow_source: self.may_follow_source,
-            needs_key: self.needs_key,
+            has_row_choice: self.has_row_choice,
         };
         fit.propose("applied".to_owned())
     }
@@ -284,9 +284,9 @@ fn a_required_column_names_the_values_that_resemble_it() {
 #[test]
 fn a_message_without_the_primary_key_changes_the_key_only_with_a_note() {
     let bodies = [r#"{"id":1,"email":"a"}"#, r#"{"email":"b"}"#];
-    for (needs_key, key, has_note) in [(false, "email", true), (true, "id", false)] {
+    for (has_row_choice, key, has_note) in [(false, "email", true), (true, "id", false)] {
         let scenario = FitScenario {
-            needs_key,
+            has_row_choice,
             ..FitScenario::default()
         };
         let proposal = scenario.propose("id primary, email unique", &bodies);

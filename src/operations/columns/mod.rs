@@ -6,9 +6,9 @@
 //! columns of a new table. `existing` and `supply` match them with an existing table instead.
 //! `misfit` says why such a table would take no row, and `nested_row` finds rows within events.
 //! `trial` tries the finished proposal for such a table on the sample.
-//! `payload_column` keeps the whole payload in a new table.
+//! `payload_column` keeps the whole payload or item in a new table.
 //! `erasures` finds the values that a mirror would erase. `existing_row` has the alternatives to a
-//! mirror, `statements` their SQL, and `presence` the expressions for `--null-clears`.
+//! mirror, `statements` their SQL, and `presence` the expressions that tell a null from an absent field.
 //! `replica` names what the copy of a source table will lack.
 //! `strays` keeps a few odd messages from spoiling the columns.
 //! `column_lines` and `text` hold and format the result, and `types` infers the types for `--column` flags.
@@ -193,7 +193,7 @@ impl ColumnProposer {
             secret_headers: secret_headers(settings),
             mirrors_buckets: false,
             follows_source: false,
-            has_row_choice: false,
+            has_row_choice: table.has_row_choice,
             needs_table: false,
             transform: has_transform.then(open).transpose()?,
             catalog: settings.sink.catalog().filter(|_| table.names_sql_table),
@@ -220,10 +220,10 @@ impl ColumnProposer {
         self
     }
 
-    /// Says whether the user has chosen what happens to an existing row. Then erased values need no
-    /// warning.
+    /// Says whether the user has chosen what happens to an existing row. Then an absent field has a
+    /// meaning.
     pub(crate) const fn with_row_choice(mut self, has_row_choice: bool) -> Self {
-        self.has_row_choice = has_row_choice;
+        self.has_row_choice |= has_row_choice;
         self
     }
 
@@ -236,7 +236,6 @@ impl ColumnProposer {
         messages: u64,
     ) -> Result<Proposal, SampleError> {
         let table = read_configured_table(self.catalog.as_deref()).await;
-        let is_new_table = matches!(table, Ok(None));
         let (table, note) = match table {
             Ok(table) => (table, None),
             Err(ReadBackError::Unsupported) => (None, None),
@@ -251,16 +250,11 @@ impl ColumnProposer {
         let mut proposal = self
             .propose_for(table.as_ref(), connection, settings, messages)
             .await?;
-        // Debezium's events are whole rows, and the table is a copy of their source.
-        if is_new_table && !proposal.is_of_changes {
-            proposal.keep_payload(&self.table);
-        }
         proposal.notes.extend(note);
         Ok(proposal)
     }
 
-    /// Like [`propose`](Self::propose), but the caller has read the table, and a new table gets no
-    /// column for the payload. `None` means a new table.
+    /// Like [`propose`](Self::propose), but the caller has read the table. `None` means a new table.
     pub(crate) async fn propose_for(
         &self,
         table: Option<&ExistingTable>,
@@ -300,21 +294,22 @@ impl ColumnProposer {
                 ..self.all_fields(&sample, settings, table)
             },
         };
+        if table.is_none() && self.catalog.is_some() {
+            proposal.keep_payload(&self.table);
+        }
         proposal.notes.extend(note);
         proposal.notes.extend(sample.decoding_note());
         if !proposal.follows_source {
             proposal.known_fields = sample.known_fields();
         }
         proposal.table = table.cloned();
-        proposal.is_of_changes = sample.has_changes;
         let target = self.table_for_partial_writes(table, &proposal, settings, sample.has_changes);
         proposal.target =
             Some(target.map(|table| self.statement_target(table, &proposal, settings)));
-        if self.may_erase(&sample, settings) {
+        if !self.has_row_choice && self.may_erase(&sample, settings) {
             let search =
                 Box::pin(self.search_erasures(&proposal, connection, settings, messages)).await?;
-            proposal.erased = search.erased().filter(|_| !self.has_row_choice);
-            proposal.nulled_columns = search.nulled_columns();
+            proposal.erased = search.erased();
         }
         Ok(proposal)
     }
@@ -462,7 +457,7 @@ impl ColumnProposer {
             is_bucket: bucket_of(&consumer.stream).is_some(),
             has_ledger: settings.sink.chosen().has_ledger(),
             may_follow_source: self.follows_source,
-            needs_key: self.has_row_choice,
+            has_row_choice: self.has_row_choice,
         };
         let mut proposal = fit.propose(ledger_name(
             &table.name,

@@ -57,6 +57,8 @@ mod tests {
             ("payload.a.b.c", r#"{"a":{"b":null}}"#, true),
             ("payload.a.b.c", r#"{"a":{"b":{}}}"#, false),
             ("payload.a.b.c", "{}", false),
+            ("payload.a.b", r#"{"a":"an id"}"#, false),
+            ("payload.a.b", r#"{"a":[1]}"#, false),
             ("payload.a[1].b", r#"{"a":[]}"#, true),
             (
                 r#"payload["it's \"in\" \\"]"#,

@@ -13,10 +13,10 @@ use crate::base::text::counted;
 use crate::base::value::{ColumnOptions, DataType, Digits};
 use crate::message::expression::RowExpression;
 use crate::message::proposal::declared::Declared;
+use crate::message::proposal::names::is_field_name;
 use crate::message::proposal::shape::{Shape, declared_options};
 use crate::message::record::{FieldPath, JsonBody, PathStep, Record, child_path};
 use crate::sinks::TableOutline;
-use crate::stages::watch::unmapped::is_field_name;
 
 /// Deeper objects become one JSON column.
 pub(super) const MAX_DEPTH: usize = 3;

@@ -10,12 +10,12 @@ use super::presence::presence_expression;
 use super::text::Proposal;
 use crate::base::value::{ColumnOptions, DataType};
 use crate::message::proposal::column::ProposedColumn;
-use crate::message::proposal::names::{numbered, snake_case};
+use crate::message::proposal::names::{numbered, parameter_name};
 use crate::sinks::TableOutline;
-use crate::sinks::catalog::{ColumnContent, ColumnFallback, ExistingColumn, ExistingTable};
+use crate::sinks::catalog::{ColumnContent, ExistingColumn, ExistingTable};
 use crate::sinks::sql_text::with_column_values;
 
-const NULL_LIMIT: &str = "A null counts as a missing value, so a message cannot clear a column. --null-clears changes that.";
+const NULL_LIMIT: &str = "A null counts as an absent field, so a message cannot clear a column.";
 const PRESENCE_RULE: &str = "A null clears a column, or gives a NOT NULL column its default. The parameter \
     NAME is true if the message has the field, and must never be false; NAME_value has the value.";
 const INSERT_LIMITS: [&str; 2] = [
@@ -55,7 +55,7 @@ pub(super) struct StatementTarget {
 struct Parameter<'a> {
     column: &'a ExistingColumn,
     entry: ProposedColumn,
-    /// With `--null-clears`: the entry that is true if the message has the field.
+    /// The entry that is true if the message has the field, where a null differs from an absent field.
     presence: Option<ProposedColumn>,
     is_key: bool,
     is_updated: bool,
@@ -86,11 +86,9 @@ impl ProposedStatements {
         match self.write {
             PartialWrite::Merge => [&[of_null][..], &INSERT_LIMITS].concat(),
             PartialWrite::Keep => {
-                let own = [
-                    "A null counts as a missing value, and gets the column's default.",
-                    "A redriven message changes nothing if a newer message has inserted its row.",
-                ];
-                [own, INSERT_LIMITS].concat()
+                let own =
+                    "A redriven message changes nothing if a newer message has inserted its row.";
+                [&[own][..], &INSERT_LIMITS].concat()
             }
             PartialWrite::Update => vec![of_null, WAIT_LIMIT],
         }
@@ -108,11 +106,13 @@ impl StatementTarget {
     ) -> Result<ProposedStatements, ChoiceObstacle> {
         let key = self.key(mirror)?;
         let mut parameters = self.parameters(mirror, &key)?;
-        if null == ExplicitNull::Clears {
-            add_presence(&mut parameters);
-        }
+        let null = match write {
+            PartialWrite::Keep => ExplicitNull::Keeps,
+            PartialWrite::Merge | PartialWrite::Update => null,
+        };
+        add_presence(&mut parameters, write, null);
         let insert = format!("  {},\n", toml::Value::from(self.insert(&parameters)));
-        let update = self.update(&parameters).map(toml::Value::from);
+        let update = self.update(&parameters, null).map(toml::Value::from);
         let statements = match (write, update) {
             (PartialWrite::Keep, _) | (PartialWrite::Merge, None) => insert,
             (PartialWrite::Merge, Some(update)) => format!("{insert}  {update},\n"),
@@ -122,7 +122,6 @@ impl StatementTarget {
             (PartialWrite::Update, None) => return Err(ChoiceObstacle::OnlyKey),
         };
         let notes = [
-            self.unwritten_columns(&parameters),
             self.bypassed_sequences(write, &parameters),
             replaced_documents(write, &parameters),
         ];
@@ -154,25 +153,6 @@ impl StatementTarget {
             sql: format!("[\n{statements}]"),
             parameters: lines,
             notes: notes.into_iter().flatten().collect(),
-        })
-    }
-
-    /// Names the columns that no statement writes. Partial events can have their fields only later.
-    fn unwritten_columns(&self, parameters: &[Parameter<'_>]) -> Option<String> {
-        let is_unwritten = |column: &&ExistingColumn| {
-            column.fallback != ColumnFallback::Computed
-                && parameters
-                    .iter()
-                    .all(|other| other.column.name != column.name)
-        };
-        let columns = self.table.columns.iter().filter(is_unwritten);
-        let names: Vec<_> = columns.map(|column| column.name.as_str()).collect();
-        (!names.is_empty()).then(|| {
-            format!(
-                "no recent message has a field for {}, so the statements never write there, even if later \
-                 messages have such a field; to write a column, add --column NAME=payload.FIELD",
-                names.join(", ")
-            )
         })
     }
 
@@ -279,9 +259,13 @@ impl StatementTarget {
     /// Returns the SQL for the value in a new row. `depth` counts the defaults that have led here.
     fn value_or_default(&self, of: &Parameter<'_>, all: &[Parameter<'_>], depth: usize) -> String {
         let name = &of.entry.name;
-        match self.default(of.column, all, depth) {
-            Some(default) if !of.is_key => format!("coalesce(:{name}, ({default}))"),
-            Some(_) | None => format!(":{name}"),
+        let default = self.default(of.column, all, depth).filter(|_| !of.is_key);
+        match (default, &of.presence) {
+            (None, _) => format!(":{name}"),
+            (Some(default), Some(ProposedColumn { name: is_set, .. })) if of.column.is_nullable => {
+                format!("CASE WHEN :{is_set} THEN :{name} ELSE ({default}) END")
+            }
+            (Some(default), _) => format!("coalesce(:{name}, ({default}))"),
         }
     }
 
@@ -300,11 +284,13 @@ impl StatementTarget {
     }
 
     /// Returns `None` if no column can change.
-    fn update(&self, parameters: &[Parameter<'_>]) -> Option<String> {
+    fn update(&self, parameters: &[Parameter<'_>], null: ExplicitNull) -> Option<String> {
         let changes = join(parameters, ",\n      ", |parameter| {
             let column = &parameter.column.sql.quoted_name;
             let name = &parameter.entry.name;
-            let Some(ProposedColumn { name: is_set, .. }) = &parameter.presence else {
+            let clears = parameter.is_updated && null == ExplicitNull::Clears;
+            let presence = parameter.presence.as_ref().filter(|_| clears);
+            let Some(ProposedColumn { name: is_set, .. }) = presence else {
                 let change = format!("{column} = coalesce(:{name}, {column})");
                 return parameter.is_updated.then_some(change);
             };
@@ -338,31 +324,35 @@ fn replaced_documents(write: PartialWrite, parameters: &[Parameter<'_>]) -> Opti
     })
 }
 
-/// Gives each updated field of the payload a second parameter, which marks that the field is there.
+/// Gives a field of the payload a second parameter, which marks that the field is there, if a null
+/// clears its column, or must not get the column's default.
 ///
-/// The marker takes over the plain name. The ledger knows the newest message of a parameter by its
-/// name, so it goes on guarding the column when a user adds or removes `--null-clears`.
-fn add_presence(parameters: &mut [Parameter<'_>]) {
+/// Where a null clears, the marker takes over the plain name. The ledger knows the newest message of a
+/// parameter by its name, so it goes on guarding the column when a user changes `--null-clears`.
+fn add_presence(parameters: &mut [Parameter<'_>], write: PartialWrite, null: ExplicitNull) {
     let mut names: Vec<_> = parameters
         .iter()
         .map(|parameter| parameter.entry.name.clone())
         .collect();
-    for parameter in parameters
-        .iter_mut()
-        .filter(|parameter| parameter.is_updated)
-    {
+    for parameter in parameters.iter_mut().filter(|parameter| !parameter.is_key) {
+        let clears = parameter.is_updated && null == ExplicitNull::Clears;
+        let column = parameter.column;
+        let inserts_null =
+            write != PartialWrite::Update && column.is_nullable && column.sql.default.is_some();
         let entry = &mut parameter.entry;
-        let Some(expression) = presence_expression(&entry.from) else {
+        let Some(expression) = presence_expression(&entry.from).filter(|_| clears || inserts_null)
+        else {
             continue;
         };
-        let options = ColumnOptions {
-            data_type: Some(DataType::Boolean),
-            ..ColumnOptions::default()
-        };
-        parameter.presence = Some(ProposedColumn::new(&entry.name, &expression, options));
+        let suffix = if clears { "value" } else { "is_present" };
         let is_taken = |name: &str| names.iter().any(|other| other == name);
-        entry.name = numbered(format!("{}_value", entry.name), is_taken);
-        names.push(entry.name.clone());
+        let mut marker = numbered(format!("{}_{suffix}", entry.name), is_taken);
+        names.push(marker.clone());
+        if clears {
+            std::mem::swap(&mut marker, &mut entry.name);
+        }
+        let options = ColumnOptions::default().with_type(Some(DataType::Boolean));
+        parameter.presence = Some(ProposedColumn::new(&marker, &expression, options));
     }
 }
 
@@ -381,16 +371,6 @@ fn join(
 ) -> String {
     let parts: Vec<_> = parameters.iter().filter_map(sql_of).collect();
     parts.join(separator)
-}
-
-/// Returns a name that can follow a colon in a statement: one word that begins with a letter.
-fn parameter_name(column: &str) -> String {
-    let name = snake_case(column);
-    if name.starts_with(char::is_alphabetic) {
-        name
-    } else {
-        format!("column_{name}")
-    }
 }
 
 /// Gives a parameter the type of its column. The statements replace the options that only a mirror

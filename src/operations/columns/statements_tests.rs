@@ -52,7 +52,8 @@ fn sql_of(statements: &ProposedStatements) -> Vec<String> {
 
 #[test]
 fn each_choice_has_its_statements_and_all_have_the_same_parameters() {
-    let insert = "INSERT INTO [t] ([id], [state]) SELECT :id, coalesce(:state, ('new')) \
+    let insert = "INSERT INTO [t] ([id], [state]) SELECT :id, \
+        CASE WHEN :state_is_present THEN :state ELSE ('new') END \
         WHERE NOT EXISTS (SELECT 1 FROM [t] WHERE [id] = :id)";
     let update = "UPDATE [t] SET [state] = coalesce(:state, [state]) WHERE [id] = :id";
     for (write, expected) in [
@@ -68,10 +69,13 @@ fn each_choice_has_its_statements_and_all_have_the_same_parameters() {
             write == PartialWrite::Update
         );
         assert_eq!(proposed.merge_key.is_empty(), write == PartialWrite::Keep);
-        let parameters = r#"id = { from = "payload.id", type = "text", required = true }
-state = { from = "payload.state", type = "text" }
-"#;
-        assert!(proposed.parameters.to_string().starts_with(parameters));
+        let parameters = proposed.parameters.to_string();
+        for line in [
+            r#"id = { from = "payload.id", type = "text", required = true }"#,
+            r#"state = { from = "payload.state", type = "text" }"#,
+        ] {
+            assert!(parameters.contains(line), "{parameters}");
+        }
     }
 }
 

@@ -104,13 +104,10 @@ impl<'a> SuppliedValues<'a> {
 
     /// Adds the values that are not JSON fields, such as the subject and the whole payload.
     fn add_message_parts(&mut self, sample: &MessageSample, is_bucket: bool) {
-        for path in ["payload", "subject", "timestamp"] {
+        for path in ["subject", "timestamp"] {
             self.others.push(SuppliedValue::of_message(path, path));
         }
-        self.others.push(SuppliedValue::of_message(
-            payload_column::SECOND_NAME,
-            "payload",
-        ));
+        self.add_whole_content(false);
         if is_bucket || self.fields.is_empty() {
             self.others
                 .push(SuppliedValue::of_message("value", "payload"));
@@ -120,6 +117,14 @@ impl<'a> SuppliedValues<'a> {
                 is_always_set: sample.message_ids >= sample.messages(),
                 ..SuppliedValue::of_message("message_id", "message_id")
             });
+        }
+    }
+
+    /// Adds the whole item or payload, under the names that a proposal gives its column.
+    pub(super) fn add_whole_content(&mut self, has_rows: bool) {
+        let path = payload_column::whole_content(has_rows);
+        for name in [path, &payload_column::second_name(path)] {
+            self.others.push(SuppliedValue::of_message(name, path));
         }
     }
 

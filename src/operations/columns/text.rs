@@ -32,8 +32,6 @@ pub(crate) struct Proposal {
     pub(crate) follows_source: bool,
     /// The columns of an existing table for which the messages have values.
     pub(crate) supplied_columns: Vec<String>,
-    /// Whether the messages are events of Debezium.
-    pub(super) is_of_changes: bool,
     /// Whether each item of the payload gets a row.
     pub(super) has_rows: bool,
     /// An alternative to `columns`, for the case that the setting `rows` cannot be appended.
@@ -57,8 +55,8 @@ pub(crate) struct Proposal {
     pub(super) has_too_many_fields: bool,
     /// The values that the sample's own messages would erase, because of `key`.
     pub(crate) erased: Option<ErasedValues>,
-    /// The columns for which a key of the sample has a value, and later a null.
-    pub(crate) nulled_columns: Vec<String>,
+    /// Whether the table is an application's mirror, and nobody has said what an absent field means.
+    pub(super) is_undecided: bool,
     /// What [`statements`](Self::statements) needs. `None` unless it is the result of a sample.
     pub(super) target: Option<Result<StatementTarget, ChoiceObstacle>>,
 }
@@ -153,7 +151,8 @@ impl Proposal {
         !configured.values.is_empty() && self.columns.columns().any(is_added)
     }
 
-    /// Returns the settings that the proposed columns need: any of `rows`, `key` and `ledger`.
+    /// Returns the settings that the proposed columns need: any of `rows`, `key`, `ledger` and
+    /// `existing_row`.
     pub(crate) fn settings(&self) -> Vec<ProposedSetting> {
         let mut settings = Vec::new();
         if self.has_rows {
@@ -178,6 +177,13 @@ impl Proposal {
                 purpose: LEDGER_PURPOSE,
             });
         }
+        if self.is_undecided {
+            settings.push(ProposedSetting {
+                key: "existing_row",
+                value: toml_string("undecided"),
+                purpose: "a message that lacks the field of a stored value becomes a dead letter",
+            });
+        }
         settings
     }
 
@@ -193,7 +199,7 @@ impl Proposal {
             .collect();
         let lines = wrap(paths.iter().map(String::as_str), KNOWN_FIELDS_WIDTH);
         Some(format!(
-            "known_fields = [  # a run reports only other fields without a column; this list stores nothing\n  {}\n]",
+            "known_fields = [  # other fields are new, and get reported; this list stores nothing\n  {}\n]",
             lines.join("\n  ")
         ))
     }

@@ -10,7 +10,9 @@ use super::destination::{DestinationRecord, differ};
 use crate::base::text::{digested_name, names_match, short_digest};
 use crate::config::Settings;
 use crate::jetstream::api::{ConsumerInfo, RECORD_KEY};
+use crate::message::proposal::names::parameter_name;
 use crate::sinks::LateMessageRisk;
+use crate::sinks::table_repair::BUILTIN_COLUMNS;
 use crate::stages::protection::Protection;
 
 /// A longer record has digests in place of names, since every `CONSUMER.INFO` carries it.
@@ -112,6 +114,19 @@ impl PipelineRecord {
         serde_json::from_str(consumer.config.metadata.get(RECORD_KEY)?).ok()
     }
 
+    /// Whether the pipeline, if it has a table, writes the columns of jetsink's default table.
+    pub(crate) fn has_builtin_columns(&self) -> bool {
+        let mut names = BUILTIN_COLUMNS.into_iter();
+        self.columns.is_empty() || names.all(|name| self.columns.contains_key(name))
+    }
+
+    /// Whether the pipeline lists columns, and no column or parameter has this name.
+    pub(crate) fn leaves_out(&self, column: &str) -> bool {
+        let names = [column.to_owned(), parameter_name(column)];
+        let is_listed = |own: &String| names.iter().any(|name| names_match(own, name));
+        !self.columns.is_empty() && !self.columns.keys().any(is_listed)
+    }
+
     /// Whether an old message can replace a newer value in the destination.
     pub(crate) fn can_be_set_back(&self) -> bool {
         self.last_write_wins || self.late_messages == Some(LateMessageRisk::SetsRowsBack)
@@ -158,15 +173,18 @@ impl PipelineRecord {
     /// The `recorded` columns that this pipeline does not write, or takes from another source.
     pub(super) fn lacking_columns(&self, recorded: &Self) -> Vec<String> {
         let is_lacking = |name: &String, source: &String| {
-            let mut own = self.columns.iter();
-            match own.find(|(own, _)| names_match(name, own)) {
-                Some((own, own_source)) => {
-                    // With `--null-clears`, a second parameter has the value.
-                    let of_value = self.columns.get(&format!("{own}_value"));
-                    own_source != source && of_value != Some(source)
-                }
-                None => !self.follows_source,
-            }
+            // In proposed statements, a second parameter can mark that a field is present. It has
+            // either the plain name, beside `NAME_value`, or the name `NAME_is_present`.
+            let of_value = recorded.columns.get(&format!("{name}_value"));
+            let is_marker = name.ends_with("_is_present")
+                || of_value.is_some_and(|source| self.columns.get(name) == Some(source));
+            let plain_name = name.strip_suffix("_value").unwrap_or(name);
+            let own_names = [name.clone(), format!("{name}_value"), plain_name.to_owned()];
+            let has_source = self.columns.iter().any(|(own, own_source)| {
+                own_source == source && own_names.iter().any(|name| names_match(name, own))
+            });
+            let is_configured = self.columns.keys().any(|own| names_match(name, own));
+            !has_source && !is_marker && (is_configured || !self.follows_source)
         };
         let columns = recorded.columns.iter();
         let lacking = columns.filter(|(name, source)| is_lacking(name, source));

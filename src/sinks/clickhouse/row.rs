@@ -2,16 +2,41 @@
 //! their defaults.
 
 use crate::base::json;
-use crate::sinks::kit::table::{ColumnValue, TableLayout};
+use crate::sinks::kit::table::{BatchRows, ColumnValue, Lack, TableLayout, TableSchema};
 
-/// Appends the line of a row.
-pub(super) fn write(values: &[ColumnValue<'_>], layout: &TableLayout, out: &mut Vec<u8>) {
+/// Returns the positions of the `Nullable` columns that would get a default in place of a NULL.
+pub(super) fn nullable_with_default(layout: &TableLayout, table: &TableSchema) -> Vec<usize> {
+    let has_default = |name: &str| {
+        table.columns.iter().any(|column| {
+            let type_name = column.type_name.trim_start_matches("LowCardinality(");
+            column.name == name && column.default.is_some() && type_name.starts_with("Nullable(")
+        })
+    };
+    let names = layout.names().enumerate();
+    names
+        .filter_map(|(position, name)| has_default(name).then_some(position))
+        .collect()
+}
+
+/// Appends the line of a row, which has these converted values.
+pub(super) fn write(
+    values: &[ColumnValue<'_>],
+    (rows, row): (&BatchRows, usize),
+    layout: &TableLayout,
+    nullable_with_default: &[usize],
+    out: &mut Vec<u8>,
+) {
     out.push(b'{');
-    let present = layout
-        .names()
-        .zip(values)
-        .filter(|(_, value)| !matches!(value, ColumnValue::Null));
-    for (index, (name, value)) in present.enumerate() {
+    let needs_null = |position: usize, name: &str| {
+        nullable_with_default.contains(&position)
+            && (!layout.uses_default(name)
+                || rows.lacking(row, Lack::Null).any(|null| null == position))
+    };
+    let columns = layout.names().zip(values).enumerate();
+    let written = columns.filter(|(position, (name, value))| {
+        !matches!(value, ColumnValue::Null) || needs_null(*position, name)
+    });
+    for (index, (_, (name, value))) in written.enumerate() {
         if index > 0 {
             out.push(b',');
         }

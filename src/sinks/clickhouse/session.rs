@@ -197,6 +197,7 @@ impl Server {
 pub(super) struct Session {
     server: Server,
     pub(super) layout: TableLayout,
+    nullable_with_default: Vec<usize>,
     /// The table in SQL.
     pub(super) table: String,
     schema: Schema,
@@ -228,6 +229,7 @@ impl Session {
             server,
             table: qualified(&settings.table.table),
             version_query: VersionQuery::new(&layout, &table),
+            nullable_with_default: row::nullable_with_default(&layout, &table),
             has_created_table,
             converter: RowConverter::new(&layout, &table, DIALECT.text).with_warned(warned),
             schema,
@@ -348,7 +350,8 @@ impl Session {
                     written.truncate(lines);
                     break;
                 }
-                row::write(&values, &self.layout, &mut text);
+                let nullable = &self.nullable_with_default;
+                row::write(&values, (rows, row), &self.layout, nullable, &mut text);
                 self.version_query.write_key(&values, &mut keys);
                 written.push(row);
             }

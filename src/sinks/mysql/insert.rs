@@ -15,7 +15,7 @@ use super::schema::Schema;
 use super::types::TypeName;
 use crate::disposition::Refusal;
 use crate::sinks::kit::table::{
-    BatchRows, ColumnType, ColumnValue, Literals, Lookup, LookupQueries, MessageValue,
+    BatchRows, ColumnType, ColumnValue, Lack, Literals, Lookup, LookupQueries, MessageValue,
     RowConverter, TableLayout, list, quoted,
 };
 
@@ -48,6 +48,7 @@ struct Column {
     /// The digits after the point, for a decimal.
     scale: Option<u8>,
     if_missing: IfMissing,
+    is_nullable: bool,
     is_key: bool,
     /// The collation treats different values as equal.
     is_inexact: bool,
@@ -215,13 +216,19 @@ impl Insert {
         let out = &mut tuples.text;
         self.converter.convert(rows, row, values)?;
         let mut separator = b'(';
-        for (column, value) in self.columns.iter_mut().zip(&*values) {
+        for (position, (column, value)) in self.columns.iter_mut().zip(&*values).enumerate() {
             out.push(std::mem::replace(&mut separator, b','));
             let start = out.len();
-            let precision = column.write(value, out).map_err(|unfit| {
-                let detail = format!("column {} ({}): {unfit}", column.name, column.type_name);
-                rows.refusal_of(row, Refusal::by_sink(detail))
-            })?;
+            let precision = column
+                .write(
+                    value,
+                    || rows.lacking(row, Lack::Null).any(|null| null == position),
+                    out,
+                )
+                .map_err(|unfit| {
+                    let detail = format!("column {} ({}): {unfit}", column.name, column.type_name);
+                    rows.refusal_of(row, Refusal::by_sink(detail))
+                })?;
             if column.is_key {
                 tuples.keys.push(start..out.len());
             }
@@ -341,6 +348,7 @@ impl Column {
                 Some(_) | None => IfMissing::Null,
             },
             is_key,
+            is_nullable: existing.is_some_and(|existing| existing.is_nullable),
             // A UUID is the same in every spelling.
             is_inexact: *value_type != ColumnType::Uuid
                 && existing.is_some_and(|existing| !existing.has_exact_collation()),
@@ -355,9 +363,16 @@ impl Column {
     }
 
     /// Appends the SQL for a value.
-    fn write(&self, value: &ColumnValue<'_>, out: &mut Vec<u8>) -> Result<Precision, Unfit> {
+    fn write(
+        &self,
+        value: &ColumnValue<'_>,
+        is_explicit_null: impl Fn() -> bool,
+        out: &mut Vec<u8>,
+    ) -> Result<Precision, Unfit> {
         match (value, self.if_missing) {
-            (ColumnValue::Null, IfMissing::Default) => {
+            (ColumnValue::Null, IfMissing::Default)
+                if !(self.is_nullable && is_explicit_null()) =>
+            {
                 out.extend_from_slice(b"DEFAULT");
                 Ok(Precision::Kept)
             }

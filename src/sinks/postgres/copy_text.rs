@@ -40,8 +40,8 @@ pub(super) struct Lines<'a> {
     rows: &'a BatchRows,
     converter: &'a RowConverter,
     limits: &'a [LengthLimit],
-    /// Whether each line begins with the numbers of its message and of itself, as a temporary table
-    /// needs.
+    /// Whether each line begins with the numbers of its message and of itself, and with its nulls, as a
+    /// temporary table needs.
     pub(super) is_numbered: bool,
     /// How many messages have lines so far.
     pub(super) messages: usize,
@@ -103,7 +103,8 @@ impl<'a> Lines<'a> {
                     break;
                 }
                 if self.is_numbered {
-                    let numbers = format!("{}\t{}\t", self.messages, self.written.len());
+                    let nulls = self.rows.null_list(row);
+                    let numbers = format!("{}\t{}\t{nulls}\t", self.messages, self.written.len());
                     text.extend_from_slice(numbers.as_bytes());
                 }
                 write_line(&values, &mut text);

@@ -9,8 +9,8 @@ use crate::sinks::kit::table::{TableLayout, TableSchema, list, quoted};
 /// The name of the staged rows within a statement, and the beginning of their table's name.
 pub(super) const STAGE: &str = "jetsink_rows";
 /// The first columns of a temporary table: the numbers of the message and of the line, each from 0
-/// and without gaps.
-pub(super) const NUMBER_COLUMNS: &str = "jetsink_message, jetsink_line";
+/// and without gaps, and the list of the row's nulls.
+pub(super) const NUMBER_COLUMNS: &str = "jetsink_message, jetsink_line, jetsink_nulls";
 
 /// The temporary table for rows that may be there already, and its SQL.
 ///
@@ -68,7 +68,7 @@ pub(super) fn no_rows(table: &str, existing: &TableSchema, layout: &TableLayout)
         }
     });
     let columns = columns.collect::<Vec<_>>().join(", ");
-    format!("SELECT 0, 0, {columns} FROM {table} WITH NO DATA")
+    format!("SELECT 0, 0, ''::text, {columns} FROM {table} WITH NO DATA")
 }
 
 /// The statement that inserts staged rows.
@@ -113,10 +113,7 @@ pub(super) fn insert(
     layout: &TableLayout,
 ) -> Insert {
     let columns = layout.columns_in_sql();
-    let values = layout
-        .names()
-        .map(|name| existing.value_or_default(layout, name, &quoted(name)));
-    let values = values.collect::<Vec<_>>().join(", ");
+    let values = existing.values_or_defaults(layout, |_, name| quoted(name), "jetsink_nulls");
     let on_conflict = layout.on_conflict(table, existing.index_for(layout).unwrap_or_default());
     let head_with = |extra_columns: &str| {
         format!("INSERT INTO {table} ({columns}{extra_columns}) OVERRIDING SYSTEM VALUE SELECT")

@@ -9,7 +9,7 @@ use tokio::task::block_in_place;
 use super::SqliteSettings;
 use super::connection::{connect, open_flags, read_table};
 use super::error::{cannot_use, fault_of};
-use super::insert::execute;
+use super::insert::bind;
 use crate::disposition::Fault;
 use crate::sinks::ReadBackError;
 use crate::sinks::kit::table::ledger::ConnectionPurpose;
@@ -53,7 +53,9 @@ impl SqliteAudit {
                 .map(|(_, value)| value.clone())
                 .collect();
             let sql = update.sql(&table, &vec!["?".to_owned(); values.len()]);
-            changed += execute(&mut *transaction.prepare_cached(&sql)?, &values)?;
+            let mut statement = transaction.prepare_cached(&sql)?;
+            bind(&mut statement, values.iter())?;
+            changed += statement.raw_execute()?;
         }
         transaction.commit()?;
         Ok(changed.try_into().unwrap_or(u64::MAX))

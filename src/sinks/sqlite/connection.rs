@@ -96,7 +96,7 @@ impl Connection {
                     .convert(rows, row, &mut values)
                     .map_err(Fault::Refused)?;
                 let fault_of_row = |error| rows.fault_of(row, fault_of(error));
-                if execute(&mut insert, &values).map_err(fault_of_row)? == 0 {
+                if execute(&mut insert, &values, (rows, row)).map_err(fault_of_row)? == 0 {
                     let stored_version = self.insert.stored_version(&transaction, &values);
                     conflicting_versions.extend(stored_version.map_err(fault_of_row)?);
                 }
@@ -169,7 +169,9 @@ impl Connection {
             .inner
             .transaction_with_behavior(TransactionBehavior::Immediate)
             .and_then(|transaction| {
-                changed = execute(&mut *transaction.prepare_cached(&self.insert.sql)?, &values)?;
+                let mut insert = transaction.prepare_cached(&self.insert.sql)?;
+                changed = execute(&mut insert, &values, (row, 0))?;
+                drop(insert);
                 transaction.commit()
             });
         self.inner

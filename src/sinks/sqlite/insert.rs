@@ -10,7 +10,7 @@ use super::error::cannot_use;
 use crate::base::json;
 use crate::disposition::Fault;
 use crate::sinks::kit::table::{
-    ColumnValue, Lookup, RowConverter, RowVersion, TableLayout, quoted,
+    BatchRows, ColumnValue, Lookup, RowConverter, RowVersion, TableLayout, quoted,
 };
 
 /// The SQL, and the conversion of its parameters.
@@ -44,10 +44,9 @@ impl Insert {
         let table = table.unwrap_or_default();
         let name = quoted(&settings.table.table);
         let mut columns = layout.columns_in_sql();
-        let values = layout
-            .names()
-            .map(|column| table.value_or_default(&layout, column, "?"));
-        let mut values = values.collect::<Vec<_>>().join(", ");
+        let placeholder = |position: usize| format!("?{}", position + 1);
+        let nulls = placeholder(layout.names().count());
+        let mut values = table.values_or_defaults(&layout, |at, _| placeholder(at), &nulls);
         // An existing key is inserted with its `AUTOINCREMENT` number, so that it uses up no new
         // number.
         for counter in table
@@ -115,12 +114,16 @@ impl Insert {
     }
 }
 
-/// Inserts one row. Returns how many rows have changed.
+/// Inserts one row, which has these converted values. Returns how many rows have changed.
 pub(super) fn execute(
     insert: &mut Statement<'_>,
     values: &[ColumnValue<'_>],
+    (rows, row): (&BatchRows, usize),
 ) -> rusqlite::Result<usize> {
     bind(insert, values.iter())?;
+    if insert.parameter_count() > values.len() {
+        insert.raw_bind_parameter(values.len() + 1, rows.null_list(row))?;
+    }
     insert.raw_execute()
 }
 

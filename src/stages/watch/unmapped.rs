@@ -3,38 +3,30 @@
 //! Keys can be data. So only objects from which a column reads a field are searched, only names
 //! that look like those of fields are kept, and no name reaches the log.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
 
 use super::settings::key_within_sink;
 use crate::base::clock::Timestamp;
-use crate::base::json::{self, Members};
+use crate::base::json::Members;
 use crate::base::value::DataType;
 use crate::message::expression::{Operand, Outline};
 use crate::message::proposal::column::ProposedColumn;
-use crate::message::proposal::names::{RESERVED, is_system_column, numbered, snake_case};
+use crate::message::proposal::names::{
+    RESERVED, is_field_name, is_system_column, numbered, snake_case,
+};
 use crate::message::proposal::shape::{Shape, declared_options};
-use crate::message::record::{FieldPath, PathStep, child_path};
+use crate::message::record::{FieldPath, FieldTree, child_path};
 
 /// The most unmapped fields that are remembered.
 const MAX_FIELDS: usize = 500;
-/// A longer key is taken for data, not for the name of a field.
-const MAX_NAME_BYTES: usize = 64;
 /// The number of items that are searched if the setting `rows` makes a row of each item of an
 /// array.
 const MAX_ITEMS: usize = 8;
-const MAX_NAME_DIGITS: usize = 4;
 /// jetsink adds this column to a table that marks its deleted rows.
 const DELETED_COLUMN: &str = "deleted";
-
-/// The fields of one object that settings read.
-#[derive(Debug, Default)]
-struct MappedFields {
-    /// A setting reads the object as one value, or indexes it as an array.
-    reads_all_fields: bool,
-    fields: BTreeMap<String, Self>,
-}
 
 /// A field that no column reads.
 #[derive(Debug)]
@@ -54,36 +46,20 @@ pub(crate) struct FieldsWithoutColumn {
     /// A proposed TOML line of `columns` for each field, the newest field last. The lines contain
     /// keys of payloads, so they must not be logged.
     pub(crate) lines: Vec<String>,
-    /// Whether a column stores the whole payload, and so these fields too.
+    /// Whether a column stores the whole payload or item, and so these fields too.
     pub(crate) are_in_payload: bool,
 }
 
 /// Collects the fields without a column. It does nothing for a sink without `columns`.
 #[derive(Debug, Default)]
 pub(crate) struct UnmappedFields {
-    payload: MappedFields,
-    item: MappedFields,
+    payload: FieldTree,
+    item: FieldTree,
     columns: BTreeSet<String>,
     stores_payload: bool,
+    stores_item: bool,
     /// The unmapped fields, in the order in which they first appeared.
     found: Mutex<Vec<UnmappedField>>,
-}
-
-impl MappedFields {
-    fn add(&mut self, steps: &[PathStep]) {
-        match steps.split_first() {
-            Some((PathStep::Field(name), rest)) => {
-                self.fields.entry(name.clone()).or_default().add(rest);
-            }
-            Some((PathStep::Item(_), _)) | None => self.reads_all_fields = true,
-        }
-    }
-
-    /// Returns whether the settings read only some fields of the object, so that others can be
-    /// unmapped.
-    fn can_miss_fields(&self) -> bool {
-        !self.reads_all_fields && !self.fields.is_empty()
-    }
 }
 
 impl UnmappedFields {
@@ -104,19 +80,19 @@ impl UnmappedFields {
                         Some(steps) => fields.payload.add(steps),
                         // An expression can make any use of the whole payload.
                         None if column.is_some() && path.reads_body() && !stores_payload => {
-                            fields.payload.reads_all_fields = true;
+                            fields.payload.add(&[]);
                         }
                         None => {}
                     },
-                    Operand::Item(path) => {
-                        if let Some(steps) = path.steps() {
-                            fields.item.add(steps);
-                        }
-                    }
+                    Operand::Item(path) => match path.steps() {
+                        Some([]) => fields.stores_item = true,
+                        Some(steps) => fields.item.add(steps),
+                        None => {}
+                    },
                 }
             }
         }
-        if fields.columns.is_empty() || fields.payload.reads_all_fields {
+        if fields.columns.is_empty() || fields.payload.is_whole() {
             return Self::default();
         }
         fields
@@ -142,9 +118,9 @@ impl UnmappedFields {
             found: &mut self.found.lock(),
             stored_at,
         };
-        search.object(payload, &self.payload, "payload", &[]);
+        search.object(payload, &self.payload, "payload");
         for item in rows.into_iter().flat_map(Members::of).take(MAX_ITEMS) {
-            search.object(item.value, &self.item, "item", &[]);
+            search.object(item.value, &self.item, "item");
         }
     }
 
@@ -165,7 +141,7 @@ impl UnmappedFields {
     }
 
     pub(super) fn is_off(&self) -> bool {
-        !self.payload.can_miss_fields() && !self.item.can_miss_fields()
+        !self.payload.is_partial() && !self.item.is_partial()
     }
 
     /// Leaves out the fields in the list `known`.
@@ -192,9 +168,11 @@ impl UnmappedFields {
         let new = found
             .iter()
             .filter(|field| !known.iter().any(|path| overlap(path, &field.path)));
+        let are_in_item =
+            self.stores_item && new.clone().all(|field| field.path.starts_with("item"));
         FieldsWithoutColumn {
             lines: new.map(line).collect(),
-            are_in_payload: self.stores_payload,
+            are_in_payload: self.stores_payload || are_in_item,
         }
     }
 }
@@ -206,31 +184,17 @@ struct UnmappedFieldSearch<'a> {
 }
 
 impl UnmappedFieldSearch<'_> {
-    /// Notes the unmapped fields of the JSON `object` at `path`, and of the partly mapped objects
-    /// in it.
-    fn object(&mut self, object: &str, mapped: &MappedFields, path: &str, keys: &[String]) {
-        if !mapped.can_miss_fields() {
-            return;
-        }
-        for (key, value) in json::fields(object).unwrap_or_default() {
-            let child = || (child_path(path, &key), [keys, &[key.to_string()]].concat());
-            match mapped.fields.get(&*key) {
-                Some(inner) if inner.reads_all_fields => {}
-                Some(inner) => {
-                    let (path, keys) = child();
-                    self.object(value, inner, &path, &keys);
-                }
-                // A field that has only been null has no type yet, and has lost nothing.
-                None if value == "null" || !is_field_name(&key) => {}
-                None => {
-                    let (path, keys) = child();
-                    self.note(path, keys, value);
-                }
+    /// Notes the unmapped fields of the JSON `object`, which has the path `root`.
+    fn object(&mut self, object: &str, mapped: &FieldTree, root: &str) {
+        mapped.visit_others(object, &mut |keys, value| {
+            if keys.last().is_some_and(|key| is_field_name(key)) {
+                let path = (keys.iter()).fold(root.to_owned(), |path, key| child_path(&path, key));
+                self.note(path, keys, value);
             }
-        }
+        });
     }
 
-    fn note(&mut self, path: String, keys: Vec<String>, value: &str) {
+    fn note(&mut self, path: String, keys: &[Cow<'_, str>], value: &str) {
         if let Some(known) = self.found.iter_mut().find(|known| known.path == path) {
             known.shape.add(value, self.stored_at);
         } else if self.found.len() < MAX_FIELDS {
@@ -238,7 +202,7 @@ impl UnmappedFieldSearch<'_> {
             shape.add(value, self.stored_at);
             self.found.push(UnmappedField {
                 path,
-                keys,
+                keys: keys.iter().map(ToString::to_string).collect(),
                 shape,
                 declared: None,
             });
@@ -250,17 +214,6 @@ impl UnmappedFieldSearch<'_> {
 fn overlap(one: &str, other: &str) -> bool {
     let rest = one.strip_prefix(other).or_else(|| other.strip_prefix(one));
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
-}
-
-/// False for keys that are probably data, such as e-mail addresses, numbers and UUIDs.
-pub(crate) fn is_field_name(key: &str) -> bool {
-    let name = key.trim_start_matches(['@', '$', '_']);
-    key.len() <= MAX_NAME_BYTES
-        && name.starts_with(char::is_alphabetic)
-        && name.chars().filter(|sign| sign.is_numeric()).count() <= MAX_NAME_DIGITS
-        && name
-            .chars()
-            .all(|sign| sign.is_alphanumeric() || matches!(sign, '_' | '-' | ' '))
 }
 
 #[cfg(test)]

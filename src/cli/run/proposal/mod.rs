@@ -27,6 +27,7 @@ use crate::cli::flags::{Draft, EXIT_USAGE, SavedFile};
 use crate::cli::init::{ExistingRowFlag, missing_exports};
 use crate::cli::{ConfigFile, DEFAULT_CONFIG, Done, EXIT_CONFIG, columns, fail, output, report};
 use crate::config::{self, Environment};
+use crate::operations::columns::ExistingRow;
 use crate::pipeline::Until;
 use crate::pipeline::changes::lost_protection;
 
@@ -108,7 +109,17 @@ fn continue_with_saved_file(request: &ProposalFlags, draft: &mut Draft) -> Resul
         return Err(fail(EXIT_CONFIG, &text));
     };
     let command = SavedFile::of_text(&draft.for_file());
-    let (choice, null) = (request.existing_row.choice, request.existing_row.null());
+    let (choice, null) = (
+        request.existing_row.choice,
+        request.existing_row.chosen_null(),
+    );
+    if choice == Some(ExistingRow::Replace) && saved.is_undecided() {
+        let text = format!(
+            "{name} exists, and runs instead of the flags. To let messages replace whole rows, change \
+             existing_row to \"replace\" in that file"
+        );
+        return Err(fail(EXIT_CONFIG, &text));
+    }
     if let Some(difference) = saved.job_difference(&command, choice, null) {
         let text = format!(
             "{name} exists, and is for {difference}. For a second pipeline, name a new file with --output. To propose \

@@ -5,11 +5,14 @@ use std::process::ExitCode;
 
 use super::question::{self, FileDraft};
 use super::{ProposalFlags, default_table};
+use crate::base::text::{on_one_line, shell_word};
 use crate::cli::flags::{Draft, PipelineFlags, Survey, Text};
 use crate::cli::init::{self, ProposalRequest};
 use crate::cli::{EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, fail, output, refuse, unavailable};
 use crate::config::Settings;
-use crate::operations::columns::{ColumnProposer, SampleError, has_builtin_columns};
+use crate::message::proposal::column::ProposedColumn;
+use crate::operations::columns::{ColumnProposer, Proposal, SampleError, has_builtin_columns};
+use crate::pipeline::changes::PipelineRecord;
 use crate::sinks::ReadBackError;
 use crate::sinks::catalog::ExistingTable;
 
@@ -39,6 +42,9 @@ pub(super) fn save(
         will_ask: request.will_ask(),
     };
     let (text, proposal) = proposal_request.propose(draft)?;
+    if !request.will_ask() {
+        refuse_further_columns(&proposal, &survey, &settings)?;
+    }
     let proposed = FileDraft {
         toml: text.toml(),
         loaded: text.load()?,
@@ -89,6 +95,39 @@ fn refuse_used_durable(survey: &Survey, settings: &Settings) -> Result<(), ExitC
         settings.consumer.durable
     );
     Err(fail(EXIT_CONFIG, &text))
+}
+
+/// Without its file, a repeated command would let a publisher's new field choose a column.
+fn refuse_further_columns(
+    proposal: &Proposal,
+    survey: &Survey,
+    settings: &Settings,
+) -> Result<(), ExitCode> {
+    let Some(record) = survey.durable.as_ref().and_then(PipelineRecord::read) else {
+        return Ok(());
+    };
+    let outline = settings.sink.chosen().table_outline().unwrap_or_default();
+    let further = proposal.columns.columns().filter(|column| {
+        proposal.supplied_columns.contains(&column.name)
+            && record.leaves_out(&column.name)
+            && !outline.configures(&column.name)
+    });
+    let flag = |column: &ProposedColumn| {
+        let value = shell_word(&format!("{}={}", column.name, column.from));
+        format!("--column {value}")
+    };
+    let flags: Vec<_> = further.map(flag).collect();
+    if flags.is_empty() {
+        return Ok(());
+    }
+    let text = format!(
+        "the file is missing, and the recent messages match columns that durable {} has not written so far. To \
+         write them, add {}. To leave them as they are, name the earlier file with --output, or run jetsink init \
+         with these flags, delete their lines, and run that file",
+        settings.consumer.durable,
+        flags.join(" ")
+    );
+    Err(fail(EXIT_CONFIG, &on_one_line(&text)))
 }
 
 /// Saves the file. `text` is its origin, which knows the variables of its secrets.

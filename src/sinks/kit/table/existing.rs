@@ -75,21 +75,32 @@ impl TableSchema {
         in_sql.or(column.default.as_ref()).map(String::as_str)
     }
 
-    /// Returns the SQL for the value of a column: `value`, or the column's default where that
-    /// applies.
-    pub(in crate::sinks) fn value_or_default(
+    /// Returns whether the column of this name allows NULL, so that a null never gets its default.
+    pub(in crate::sinks) fn keeps_null(&self, name: &str) -> bool {
+        self.column(name)
+            .is_some_and(|column| self.allows_null(column))
+    }
+
+    /// Returns the SQL for the value of each column: the result of `value` for its position and name, or
+    /// the column's default where that applies. `nulls` is the SQL for the row's `null_list`.
+    pub(in crate::sinks) fn values_or_defaults(
         &self,
         layout: &TableLayout,
-        name: &str,
-        value: &str,
+        value: impl Fn(usize, &str) -> String,
+        nulls: &str,
     ) -> String {
-        let default = self
-            .column(name)
-            .and_then(|column| self.default_in_sql(column));
-        match default {
-            Some(default) if layout.uses_default(name) => format!("coalesce({value}, ({default}))"),
-            Some(_) | None => value.to_owned(),
-        }
+        let values = layout.names().enumerate().map(|(position, name)| {
+            let value = value(position, name);
+            let column = self.column(name).filter(|_| layout.uses_default(name));
+            match column.and_then(|column| self.default_in_sql(column)) {
+                Some(default) if self.keeps_null(name) => format!(
+                    "coalesce({value}, CASE WHEN {nulls} NOT LIKE '%({position})%' THEN ({default}) END)"
+                ),
+                Some(default) => format!("coalesce({value}, ({default}))"),
+                None => value,
+            }
+        });
+        values.collect::<Vec<_>>().join(", ")
     }
 
     /// Returns the auto-increment columns whose numbers the updates of a key would use up.

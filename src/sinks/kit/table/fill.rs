@@ -205,7 +205,7 @@ impl TableToFill {
         });
         let identity = identity_columns(&layout);
         let subset = |names: &[&str]| {
-            let mut layout = layout.clone();
+            let mut layout = layout.clone().with_any_fields();
             layout
                 .columns
                 .retain(|candidate| names.contains(&&*candidate.name));

@@ -7,6 +7,7 @@
 use std::ops::RangeInclusive;
 
 use super::epochs::Epochs;
+use super::new_fields::KnownFields;
 use super::options::ColumnOptions;
 use super::settings::TableSettings;
 use super::sql::{literal, quoted};
@@ -57,6 +58,10 @@ pub(in crate::sinks) struct TableLayout {
     pub(super) is_of_bucket: bool,
     /// The setting `follow_source`: the fields of each message add further columns.
     pub(super) follows_source: bool,
+    /// The setting `existing_row` is `undecided`.
+    pub(super) refuses_erasures: bool,
+    /// `None` unless a new field can refuse its message.
+    pub(super) known_fields: Option<Box<KnownFields>>,
     /// Chooses what a column of all headers gets.
     pub(super) header_filter: HeaderFilter,
     /// With the setting `parent_key`: the layout of a second table, which has a row for each parent
@@ -258,6 +263,8 @@ impl TableLayout {
             delete_when: mapping.delete_when.clone(),
             is_of_bucket: mapping.is_bucket,
             follows_source: settings.follows_source(),
+            refuses_erasures: settings.refuses_erasures(),
+            known_fields: KnownFields::of(settings).map(Box::new),
             header_filter: HeaderFilter::keeping(&mapping.keep_headers),
             parents: None,
             ledger: None,
@@ -317,6 +324,12 @@ impl TableLayout {
         self.columns
             .iter()
             .any(|column| column.name == name && column.options.use_default)
+    }
+
+    /// For reading rows that are stored already, whatever fields their messages have.
+    pub(super) fn with_any_fields(mut self) -> Self {
+        self.known_fields = None;
+        self
     }
 
     /// Returns whether a message has a row for each item of an array.

@@ -23,7 +23,6 @@ pub struct RowMapping {
     /// The columns that identify the parent of the items.
     pub(super) parent_key: Vec<String>,
     pub(super) ledger: LedgerKeys,
-    /// Only the warnings about fields without a column use this setting.
     pub(super) known_fields: Vec<String>,
     pub(super) keep_headers: Vec<String>,
     /// The transform can mark messages as deletes.

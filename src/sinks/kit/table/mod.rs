@@ -8,6 +8,7 @@
 //! | `sink` | writes each batch through the `Database` trait, which each SQL sink implements |
 //! | `encoder`, `rows` | extract the values of the columns from the messages |
 //! | `convert` | converts those values to the types of the database |
+//! | `new_fields` | refuses a new field that matches a column which is not written |
 //! | `version`, `epochs`, `history` | with the setting `key`, decide which message is newer |
 //! | `session_slot` | keeps a connection between writes, and connects again |
 //! | `lookup` | finds the messages that a table has already |
@@ -49,6 +50,7 @@ pub(in crate::sinks) mod lifecycle;
 pub(in crate::sinks) mod locks;
 mod lookup;
 mod mapping;
+mod new_fields;
 mod normal_form;
 mod options;
 mod parents;
@@ -99,7 +101,7 @@ pub(in crate::sinks) use payload_update::{PayloadSyntax, json_path, number_patte
 pub(in crate::sinks) use read_back::{IntegerRow, TableReader, next_in_time};
 pub(in crate::sinks) use requirements::{TableProblem, nullable_warning};
 pub(in crate::sinks) use row_key::TimePrecision;
-pub(in crate::sinks) use rows::{BatchRows, MessageValue};
+pub(in crate::sinks) use rows::{BatchRows, Lack, MessageValue};
 pub(in crate::sinks) use search::RefusalSearch;
 pub(in crate::sinks) use session_slot::{SessionSlot, TakenSession};
 pub(in crate::sinks) use sink::{Database, IntegerRows, TableSink, TestRow};

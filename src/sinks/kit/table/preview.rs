@@ -8,6 +8,7 @@ use super::convert::{ColumnValue, RowConverter};
 use super::dialect::Dialect;
 use super::existing::{TableColumn, TableSchema};
 use super::layout::{ColumnSource, TableLayout};
+use super::rows::Lack;
 use super::settings::TableSettings;
 use crate::base::json;
 use crate::disposition::Refusal;
@@ -70,15 +71,20 @@ impl Dialect<'_> {
             let mut values = Vec::new();
             converter.convert(&rows, row, &mut values)?;
             let described = table.columns.iter().zip(&layout.columns).zip(values);
-            let row = described.map(|((existing, column), value)| RowValue {
-                is_converted: !existing.type_name.is_empty()
-                    && !matches!(value, ColumnValue::Unchecked(_)),
-                uses_default: value == ColumnValue::Null && column.options.use_default,
-                value: display_text(&value),
-                column: existing.name.clone(),
-                column_type: Some(existing.type_name.clone())
-                    .filter(|type_name| !type_name.is_empty()),
-            });
+            let nulls = Vec::from_iter(rows.lacking(row, Lack::Null));
+            let row = described
+                .enumerate()
+                .map(|(position, ((existing, column), value))| RowValue {
+                    is_converted: !existing.type_name.is_empty()
+                        && !matches!(value, ColumnValue::Unchecked(_)),
+                    uses_default: value == ColumnValue::Null
+                        && column.options.use_default
+                        && !nulls.contains(&position),
+                    value: display_text(&value),
+                    column: existing.name.clone(),
+                    column_type: Some(existing.type_name.clone())
+                        .filter(|type_name| !type_name.is_empty()),
+                });
             Ok(row.chain(followed_fields(&layout, record)).collect())
         };
         Ok(TableRows {

@@ -49,6 +49,7 @@ impl KeyMaker {
         precision: TimePrecision,
     ) -> Self {
         let layout = TableLayout::new(&settings).for_table(Some(&table));
+        let layout = layout.with_any_fields();
         Self {
             converter: RowConverter::new(&layout, &table, text),
             settings,

@@ -5,10 +5,12 @@
 //! `TableLayout` lists the columns. A parent groups the items of an array, as an order groups its
 //! lines.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 
 use super::layout::{ColumnSource, TableLayout, time_text};
+use super::new_fields::NewField;
 use crate::base::clock::Timestamp;
 use crate::disposition::{Fault, Refusal};
 use crate::message::record::Record;
@@ -36,6 +38,9 @@ pub(in crate::sinks) struct BatchRows {
     pub(super) is_strict: bool,
     /// The rows that come from events of Debezium, in their order.
     debezium: Vec<(usize, DebeziumRow)>,
+    /// The rows with fields that the setting `known_fields` lacks.
+    new_fields: BTreeMap<usize, Vec<NewField>>,
+    new_field_bytes: usize,
     /// With `parent_key`: the row of each message for the table of parents.
     pub(super) parents: Option<Box<Self>>,
     /// In a test row with `follow_source`: its message, which has the values of the other columns.
@@ -63,7 +68,7 @@ struct ValueBoundary {
 /// The variant of [`MessageValue`] as which some bytes of the buffer are read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum MessageValueKind {
-    Missing,
+    Missing(Lack),
     /// Text without a JSON type, such as a subject or a header.
     Text,
     /// The content of a JSON string, without quotes and escapes.
@@ -73,6 +78,23 @@ pub(super) enum MessageValueKind {
     Body {
         is_json: Option<bool>,
     },
+}
+
+impl MessageValueKind {
+    pub(super) const fn is_missing(self) -> bool {
+        matches!(self, Self::Missing(_))
+    }
+}
+
+/// Why a column has no value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::sinks) enum Lack {
+    /// The message has no such field.
+    Absent,
+    /// The field is `null`, or an object around it is.
+    Null,
+    /// A delete or the option `empty_is_null` has removed the value.
+    Removed,
 }
 
 /// A value as the message has it.
@@ -104,6 +126,8 @@ impl BatchRows {
             may_be_stored: false,
             is_strict: false,
             debezium: Vec::new(),
+            new_fields: BTreeMap::new(),
+            new_field_bytes: 0,
             message: None,
             parents: layout.parents.as_deref().map(|parents| {
                 Box::new(Self {
@@ -134,7 +158,10 @@ impl BatchRows {
     /// Returns the memory that the rows take.
     pub(super) fn size(&self) -> usize {
         let parents = self.parents.as_deref().map_or(0, Self::size);
-        self.bytes.len() + self.cells.len() * size_of::<ValueBoundary>() + parents
+        self.bytes.len()
+            + self.cells.len() * size_of::<ValueBoundary>()
+            + self.new_field_bytes
+            + parents
     }
 
     /// Returns the rows of the message at this position.
@@ -213,7 +240,7 @@ impl BatchRows {
             uses_default
                 && matches!(
                     kind,
-                    MessageValueKind::Missing | MessageValueKind::Body { .. }
+                    MessageValueKind::Missing(_) | MessageValueKind::Body { .. }
                 )
         };
         uses_default().any(|uses| uses)
@@ -225,13 +252,42 @@ impl BatchRows {
         self.cells(number).map(|(kind, bytes)| {
             let text = || std::str::from_utf8(bytes).unwrap_or_default();
             match kind {
-                MessageValueKind::Missing => MessageValue::Missing,
+                MessageValueKind::Missing(_) => MessageValue::Missing,
                 MessageValueKind::Text => MessageValue::Text(text()),
                 MessageValueKind::String => MessageValue::String(text()),
                 MessageValueKind::Json => MessageValue::Json(text()),
                 MessageValueKind::Body { is_json } => MessageValue::Body { bytes, is_json },
             }
         })
+    }
+
+    /// Returns the positions of the columns that have no value in this row, for this reason.
+    pub(in crate::sinks) fn lacking(&self, row: usize, lack: Lack) -> impl Iterator<Item = usize> {
+        let cells = self.cells(row).enumerate();
+        cells.filter_map(move |(position, (kind, bytes))| {
+            let is_null_body = matches!(kind, MessageValueKind::Body { .. }) && bytes == b"null";
+            let is_lacking =
+                kind == MessageValueKind::Missing(lack) || (is_null_body && lack == Lack::Null);
+            is_lacking.then_some(position)
+        })
+    }
+
+    /// Returns the positions of the row's nulls as a text such as `(2)(5)`, which SQL can search.
+    pub(in crate::sinks) fn null_list(&self, row: usize) -> String {
+        let nulls = self.lacking(row, Lack::Null);
+        nulls.fold(String::new(), |list, at| format!("{list}({at})"))
+    }
+
+    /// Notes fields of this row that the setting `known_fields` lacks.
+    pub(super) fn note_new_fields(&mut self, row: usize, fields: Vec<NewField>) {
+        if !fields.is_empty() {
+            self.new_field_bytes += fields.iter().map(NewField::size).sum::<usize>();
+            self.new_fields.entry(row).or_default().extend(fields);
+        }
+    }
+
+    pub(super) fn new_fields(&self, row: usize) -> &[NewField] {
+        self.new_fields.get(&row).map_or(&[], Vec::as_slice)
     }
 
     /// Returns one value of a row, if it is a [`MessageValue::Text`].
@@ -312,6 +368,7 @@ impl BatchRows {
                     if let Some(origin) = self.debezium_row(row) {
                         copy.debezium.push((copy.len(), origin));
                     }
+                    copy.note_new_fields(copy.len(), self.new_fields(row).to_vec());
                     self.cells(row).for_each(|cell| copy.push_value(cell));
                 }
             }
@@ -336,7 +393,7 @@ impl BatchRows {
                     None if column.source == ColumnSource::Deleted => {
                         (MessageValueKind::Json, b"true".as_slice())
                     }
-                    None => (MessageValueKind::Missing, b"".as_slice()),
+                    None => (MessageValueKind::Missing(Lack::Removed), b"".as_slice()),
                 });
             }
         }
@@ -353,6 +410,8 @@ impl BatchRows {
             may_be_stored: self.may_be_stored,
             is_strict: self.is_strict,
             debezium: Vec::new(),
+            new_fields: BTreeMap::new(),
+            new_field_bytes: 0,
             parents: None,
             message: None,
         }
@@ -388,7 +447,7 @@ impl BatchRows {
     pub(super) fn repeat_value(&mut self, row: usize) {
         let index = row * self.columns + self.cells.len() % self.columns.max(1);
         let Some(cell) = self.cells.get(index).copied() else {
-            return self.end_value(MessageValueKind::Missing);
+            return self.end_value(MessageValueKind::Missing(Lack::Absent));
         };
         let before = index.checked_sub(1).and_then(|index| self.cells.get(index));
         let start = before.map_or(0, |before| before.end);
@@ -413,6 +472,7 @@ impl BatchRows {
             None => self.len(),
         };
         self.cells.truncate(complete * self.columns);
+        self.new_fields.retain(|row, _| *row < complete);
         self.bytes
             .truncate(self.cells.last().map_or(0, |cell| cell.end));
         if let Some(parents) = &mut self.parents {

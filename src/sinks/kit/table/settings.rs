@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::encoder::RowEncoder;
 use super::epochs::Epochs;
 use super::layout::{ITEM_INDEX, TableLayout};
-use super::ledger::{LedgerKeys, SqlSetting};
+use super::ledger::{ExistingRowSetting, LedgerKeys, SqlSetting};
 use super::mapping::RowMapping;
 use super::options::{ColumnOptions, ColumnSetting};
 use super::routing::TableRouter;
@@ -67,8 +67,8 @@ struct TableKeys {
     /// Example: `{ id = { from = "payload.id", type = "integer" }, region = "tokens[1]" }`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     columns: BTreeMap<String, ColumnSetting>,
-    /// The fields that the messages had when the columns were proposed. A run does not report them if
-    /// they have no column. See docs/guides/tables.md#when-the-messages-change.
+    /// The fields that the messages had when the columns were proposed. A run reports other fields
+    /// without a column, and refuses those that match a column which it does not write. See docs/guides/tables.md#when-the-messages-change.
     /// Example: `["payload.id", "payload.buyer.email"]`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     known_fields: Vec<String>,
@@ -106,6 +106,11 @@ struct TableKeys {
     /// See docs/guides/own-tables.md. Example: `"jetsink.orders"`.
     #[serde(skip_serializing_if = "Option::is_none")]
     ledger: Option<String>,
+    /// With `ledger` and `key`: whether a message erases the stored values for which it has no field.
+    /// `replace` does, and `undecided` makes it a dead letter. Not set: `replace`.
+    /// See docs/guides/own-tables.md#what-happens-to-an-existing-row. Example: `"undecided"`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    existing_row: Option<ExistingRowSetting>,
     /// With `ledger`, and instead of `table`: the statements that run for each message. `columns`
     /// defines their parameters. The long form of a statement is `{ run = …, must_match = true }`.
     /// See docs/guides/own-tables.md#your-own-statements.
@@ -148,6 +153,7 @@ impl From<TableKeys> for TableSettings {
                 keep_headers: keys.keep_headers,
                 ledger: LedgerKeys {
                     name: keys.ledger,
+                    existing_row: keys.existing_row,
                     sql: keys.sql,
                     merge_key: keys.merge_key,
                     apply_pruned: keys.apply_pruned,
@@ -199,6 +205,7 @@ impl From<TableSettings> for TableKeys {
             keep_headers: settings.mapping.keep_headers,
             payload_mode: settings.payload_mode,
             ledger: settings.mapping.ledger.name,
+            existing_row: settings.mapping.ledger.existing_row,
             sql: settings.mapping.ledger.sql,
             merge_key: settings.mapping.ledger.merge_key,
             apply_pruned: settings.mapping.ledger.apply_pruned,

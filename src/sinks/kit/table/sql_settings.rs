@@ -182,6 +182,7 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
             has_statements: self.table().has_sql(),
             can_set_rows_back: (self.dialect().ledger)
                 .is_some_and(|ledger| self.table().can_set_rows_back(ledger.grammar)),
+            has_row_choice: self.table().mapping.ledger.existing_row.is_some(),
             has_merge_key: self.table().has_merge_key(),
             has_several_tables: !self.table().mapping.tables.is_empty(),
             supports_fill: matches!(self.dialect().replacement, Replacement::Immediate),

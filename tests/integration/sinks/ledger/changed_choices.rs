@@ -44,7 +44,7 @@ impl Shop {
 }
 
 #[tokio::test]
-async fn the_printed_null_clears_keeps_guarding_the_values_of_the_earlier_file() {
+async fn a_changed_null_clears_keeps_guarding_the_values_of_the_earlier_file() {
     let shop = Shop::with_events(&[
         json!({ "id": 1, "status": "taken", "note": "old" }),
         json!({ "id": 1, "status": "shipped" }),
@@ -53,17 +53,17 @@ async fn the_printed_null_clears_keeps_guarding_the_values_of_the_earlier_file()
     ])
     .await;
     let line = shop.command("run", "--until-end --existing-row merge");
-    let said = shop.succeeds(&line).await;
-    assert!(said.contains("keep their old values: note\n"), "{said}");
+    shop.succeeds(&format!("{line} --null-clears=false")).await;
     assert_eq!(shop.rows().await, ["1|shipped|", "2||open"]);
     let ignored = shop.shell.run(&format!("{line} --null-clears")).await;
-    assert_ended(&ignored, 78, "without --null-clears");
+    assert_ended(&ignored, 78, "another --null-clears");
+    // Without the flag, the saved file keeps its meaning.
+    shop.succeeds(&line).await;
 
     let cleared = json!({ "id": 2, "note": null }).to_string();
     shop.shell.client.publish("orders.a", cleared).await;
-    let advice = said.lines().find(|line| line.contains("-nulls.toml"));
-    let said = shop.succeeds(advice.unwrap()).await;
-    assert!(!said.contains("old values"), "{said}");
+    shop.succeeds(&format!("{line} --output jetsink-nulls.toml"))
+        .await;
     shop.database.sql("DELETE FROM orders WHERE id = 0").await;
     shop.succeeds("jetsink dlq redrive -c jetsink-nulls.toml --through-pipeline --yes")
         .await;
@@ -118,7 +118,7 @@ async fn each_preview_warns_until_a_file_gets_its_merge_key() {
         .shell
         .run("jetsink columns --add coupon:text=payload.coupon")
         .await;
-    assert_ended(&addition, 78, "with --null-clears and another --output");
+    assert_ended(&addition, 78, "jetsink init with another --output");
 
     // The ledger of the earlier file gets its third table, and repeats no message.
     let check = shop.shell.run("jetsink check --connect").await.combined();

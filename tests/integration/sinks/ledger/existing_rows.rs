@@ -38,16 +38,18 @@ impl Model {
                 .replace('"', "")
                 .replace("null", "")
         });
-        let [customer, mut status, total] = values.clone();
+        let [customer, mut status, total] = values;
         if status.is_empty() {
             status = "new".to_owned();
         }
         match (self.choice, self.rows.get_mut(&id)) {
             ("keep", Some(_)) => {}
             ("replace", Some(row)) => *row = [customer, status, total, row[3].clone()],
+            // The column is NOT NULL, and has no default.
+            (_, Some(_)) if event.get("customer") == Some(&Value::Null) => self.dead_letters += 1,
             (_, Some(row)) => {
-                let changes = row.iter_mut().zip(values);
-                for (stored, value) in changes.filter(|(_, value)| !value.is_empty()) {
+                let changes = row.iter_mut().zip([customer, status, total]).zip(FIELDS);
+                for ((stored, value), _) in changes.filter(|(_, name)| event.get(name).is_some()) {
                     *stored = value;
                 }
             }
@@ -203,7 +205,7 @@ async fn statements_store_each_type_as_a_mirror_does(database: &Database) {
     for (choice, events) in [
         ("replace", &states[..]),
         ("merge", &events[..]),
-        ("merge --null-clears", &events[..]),
+        ("merge --null-clears=false", &events[..]),
     ] {
         let table = format!("kinds_{}", tables.len());
         let columns = common.replace('"', database.pick(["\"", "`", "\""]));

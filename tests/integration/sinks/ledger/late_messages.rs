@@ -56,8 +56,8 @@ impl<'a> Scenario<'a> {
     async fn write_file(&self) {
         let table = &self.table;
         let choice = match self.job {
-            Job::Merge => "merge",
-            Job::MergeWithNulls => "merge --null-clears",
+            Job::Merge => "merge --null-clears=false",
+            Job::MergeWithNulls => "merge",
             Job::Counter => {
                 let counter = format!("INSERT INTO {table} (id, total) VALUES (0, 0)");
                 self.database.sql(&counter).await;

@@ -1,5 +1,6 @@
 //! The settings `ledger` and `sql`, at each database.
 
+mod absent_fields;
 mod application;
 mod backlog;
 mod changed_choices;

@@ -1,6 +1,8 @@
 //! A message gives the same row in every database. The servers are not in UTC.
 
+mod kept_fields;
 mod keys;
+mod lacking;
 mod proposals;
 mod times;
 
@@ -59,4 +61,12 @@ async fn each_time_is_the_same_in_all_table_sinks_unless_the_manual_names_the_di
 async fn the_unedited_proposal_stores_every_message_in_every_database() {
     let databases = start_databases().await;
     futures_util::future::join_all(databases.iter().map(proposals::store_all_events)).await;
+}
+
+#[tokio::test]
+async fn nulls_absent_fields_and_new_fields_mean_the_same_in_every_database() {
+    for database in &start_databases().await {
+        lacking::a_null_gets_no_default_where_null_is_allowed(database).await;
+        lacking::a_new_field_neither_takes_nor_misses_its_column(database).await;
+    }
 }

@@ -25,6 +25,7 @@ use self::respelling::Respelling;
 use super::column_type::{ColumnType, DurationKind};
 use super::existing::TableSchema;
 use super::layout::{LayoutColumn, TableLayout};
+use super::new_fields::UnwrittenColumns;
 use super::options::ColumnOptions;
 use super::rows::{BatchRows, DebeziumRow, MessageValue};
 use crate::base::json;
@@ -115,6 +116,7 @@ pub(in crate::sinks) struct RowConverter {
     /// The extra step of the few columns that normalize UUIDs or numbers, with the column's
     /// position. The list is separate, so that other columns pay nothing for it.
     respellings: Vec<(usize, Respelling)>,
+    unwritten: UnwrittenColumns,
     rules: TextRules,
     warned: WarnedColumns,
 }
@@ -153,6 +155,7 @@ impl RowConverter {
         Self {
             columns: columns.collect(),
             respellings: respellings.collect(),
+            unwritten: UnwrittenColumns::of(table, |column| layout.can_write(column)),
             warned: WarnedColumns::default(),
             rules,
         }
@@ -171,6 +174,7 @@ impl RowConverter {
     ) -> Result<(), Refusal> {
         values.clear();
         self.check_debezium_row(rows, row)?;
+        self.unwritten.check(rows, row)?;
         for (field, column) in rows.row(row).zip(&self.columns) {
             let value = self.convert_value(column, field);
             values.push(value.map_err(|refusal| rows.refusal_of(row, refusal))?);

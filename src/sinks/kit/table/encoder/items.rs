@@ -131,6 +131,9 @@ impl RowEncoder<'_> {
                 }
             }
             first.get_or_insert(row_number);
+            if let Some(known) = layout.known_fields.as_ref().filter(|_| !is_delete) {
+                rows.note_new_fields(row_number, known.new_in_item(member.value));
+            }
             if rows.size() > max_size {
                 return Err(Refusal::by_sink(format!(
                     "rows: the rows of the message take more than {MAX_ROWS_MIB} MiB; leave out large \

@@ -8,7 +8,7 @@ mod items;
 use self::following::{check_truncate, is_left_to_ledger};
 use super::epochs::Epochs;
 use super::layout::{ColumnSource, LayoutColumn, TableLayout, write_time};
-use super::rows::{BatchRows, DebeziumRow, MessageValueKind};
+use super::rows::{BatchRows, DebeziumRow, Lack, MessageValueKind};
 use super::storable::{replace_escaped_nul, write_storable_payload};
 use super::version::Rank;
 use crate::base::clock::Timestamp;
@@ -20,11 +20,13 @@ use crate::message::record::payload::PayloadWriter;
 use crate::message::record::time_text::TimeText;
 use crate::message::record::{
     FieldPath, JsonBody, PathValue, PayloadMode, Record, RecordContent, RecordEncoder, Spelling,
-    unavailable,
+    follow, unavailable,
 };
 
 const TOMBSTONE_HINT: &str =
     "; if an empty payload deletes its row, set delete_when = 'payload == \"\"'";
+
+const ABSENT: MessageValueKind = MessageValueKind::Missing(Lack::Absent);
 
 /// How the schema of a Debezium event names a decimal in base64.
 const DECIMAL_SCHEMA: &[u8] = b"\"org.apache.kafka.connect.data.Decimal\"";
@@ -44,6 +46,8 @@ pub(super) struct RowEncoder<'a> {
     needs_object: bool,
     /// Whether the columns read events of Debezium that no transform has decoded.
     reads_change_event: bool,
+    /// Whether a null and an absent field can have different effects.
+    tells_nulls: bool,
 }
 
 /// A message, with its parsed payload and the version that all its rows get.
@@ -73,6 +77,8 @@ impl<'a> RowEncoder<'a> {
             reads_json: layout.columns.iter().any(reads_json),
             needs_object: needs_object(layout),
             reads_change_event: layout.reads_change_event(),
+            tells_nulls: layout.refuses_erasures
+                || (layout.columns.iter()).any(|column| column.options.use_default),
         }
     }
 
@@ -147,8 +153,11 @@ impl<'a> RowEncoder<'a> {
         rows: &mut BatchRows,
     ) -> Result<(), Refusal> {
         let layout = self.layout;
+        let first_row = rows.len();
         if let Some(array) = &layout.rows {
-            return self.write_array(array, message, rows);
+            self.write_array(array, message, rows)?;
+            self.note_new_fields(message, first_row, rows);
+            return Ok(());
         }
         if message.record.is_truncate() {
             check_truncate(layout, message)?;
@@ -161,7 +170,20 @@ impl<'a> RowEncoder<'a> {
         for column in &layout.columns {
             self.write_cell(column, message, row, &mut None, rows)?;
         }
+        if !is_delete {
+            self.note_new_fields(message, first_row, rows);
+        }
         Ok(())
+    }
+
+    /// Notes the new fields of the payload at the first row of its message, if it has a row.
+    fn note_new_fields(&self, message: &MessageContext<'_>, row: usize, rows: &mut BatchRows) {
+        if let Some(known) = &self.layout.known_fields
+            && row < rows.len()
+            && let Some(payload) = message.body.text()
+        {
+            rows.note_new_fields(row, known.new_in_payload(payload));
+        }
     }
 
     /// Returns whether the message is a delete without a payload, in which there is no array to
@@ -214,15 +236,15 @@ impl<'a> RowEncoder<'a> {
         rows: &mut BatchRows,
     ) -> Result<(), Refusal> {
         if row.is_delete && self.layout.delete_clears(column) {
-            rows.end_value(MessageValueKind::Missing);
+            rows.end_value(MessageValueKind::Missing(Lack::Removed));
             return Ok(());
         }
         let start = rows.bytes.len();
         let mut kind = self.write_value(column, message, row, evaluation, &mut rows.bytes)?;
-        if column.options.empty_is_null && rows.bytes.len() == start {
-            kind = MessageValueKind::Missing;
+        if column.options.empty_is_null && rows.bytes.len() == start && !kind.is_missing() {
+            kind = MessageValueKind::Missing(Lack::Removed);
         }
-        if kind == MessageValueKind::Missing {
+        if kind.is_missing() {
             self.check_may_be_missing(column, message, row)?;
         } else if !self.layout.key.is_empty() {
             refuse_placeholder(column, kind, rows.bytes.get(start..).unwrap_or_default())?;
@@ -265,7 +287,7 @@ impl<'a> RowEncoder<'a> {
                 replace_escaped_nul(out, start);
                 MessageValueKind::Json
             }
-            ColumnSource::Payload if record.body != Body::Present => MessageValueKind::Missing,
+            ColumnSource::Payload if record.body != Body::Present => ABSENT,
             ColumnSource::Payload => match &mut self.payload {
                 Some(writer) => {
                     write_storable_payload(writer, &record.json_body(), out)?;
@@ -288,14 +310,10 @@ impl<'a> RowEncoder<'a> {
                     evaluation.get_or_insert_with(|| value.prepare(record, &message.body));
                 match evaluation.json(row.item) {
                     Ok(Some(json)) => write_json(&json, out),
-                    Ok(None) => MessageValueKind::Missing,
+                    Ok(None) => ABSENT,
                     // A delete is not expected to have more than its key.
-                    Err(_) if row.is_delete && !self.layout.key.contains(&column.name) => {
-                        MessageValueKind::Missing
-                    }
-                    Err(Failure::NotJson) if row.is_delete || !has_values(record) => {
-                        MessageValueKind::Missing
-                    }
+                    Err(_) if row.is_delete && !self.layout.key.contains(&column.name) => ABSENT,
+                    Err(Failure::NotJson) if row.is_delete || !has_values(record) => ABSENT,
                     Err(failure) => {
                         return Err(message.failed(&format!("column {}", column.name), &failure));
                     }
@@ -321,7 +339,8 @@ impl<'a> RowEncoder<'a> {
             kind
         };
         match path.find(message.record, &message.body) {
-            None => MessageValueKind::Missing,
+            None if self.has_null_parent(path, message) => MessageValueKind::Missing(Lack::Null),
+            None => ABSENT,
             // jetsink's own table takes every message.
             Some(PathValue::Text(text)) if self.layout.is_builtin && text.contains('\0') => {
                 write(&text.replace('\0', "\u{fffd}"), MessageValueKind::Text)
@@ -329,6 +348,17 @@ impl<'a> RowEncoder<'a> {
             Some(PathValue::Text(text)) => write(&text, MessageValueKind::Text),
             Some(PathValue::Json(json)) => write_json(&json, out),
         }
+    }
+
+    /// Returns whether an object on the way to a missing field is `null`, where that matters.
+    fn has_null_parent(&self, path: &FieldPath, message: &MessageContext<'_>) -> bool {
+        let steps = path.payload_steps().filter(|_| self.tells_nulls);
+        let steps = steps.unwrap_or_default();
+        let mut parents = (1..steps.len()).filter_map(|length| steps.get(..length));
+        parents.any(|parent| {
+            let payload = message.body.text();
+            payload.and_then(|payload| follow(payload, parent)) == Some("null")
+        })
     }
 
     /// Refuses the message, with the most helpful cause, unless the column may stay without a
@@ -407,7 +437,9 @@ fn refuse_placeholder(
     let is_placeholder = match kind {
         MessageValueKind::String => unavailable::is_text(value),
         MessageValueKind::Json => str::from_utf8(value).is_ok_and(unavailable::is_within),
-        MessageValueKind::Missing | MessageValueKind::Text | MessageValueKind::Body { .. } => false,
+        MessageValueKind::Missing(_) | MessageValueKind::Text | MessageValueKind::Body { .. } => {
+            false
+        }
     };
     if is_placeholder {
         let detail = format!(
@@ -424,7 +456,7 @@ fn refuse_placeholder(
 /// missing.
 fn write_json(json: &str, out: &mut Vec<u8>) -> MessageValueKind {
     if json == "null" {
-        return MessageValueKind::Missing;
+        return MessageValueKind::Missing(Lack::Null);
     }
     match json::string(json) {
         Some(content) => {

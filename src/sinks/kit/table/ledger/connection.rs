@@ -72,6 +72,8 @@ pub(in crate::sinks) enum FailureCause {
     AwaitsMigration,
     /// With `follow_source`: an update omits a long value, and the table lacks its row.
     MissingRow,
+    /// An absent field would erase a value, and the setting `existing_row` does not permit that.
+    Erasure,
     Other,
 }
 
@@ -144,7 +146,12 @@ impl Execution<'_> {
                     "row-level security lets the user read the row, but not change it; add a policy",
                 ))))
             }
+            StatementRole::ErasureTest if rows == 0 => Err(SavepointFailure {
+                cause: FailureCause::Erasure,
+                ..SavepointFailure::new(index, Fault::Refused(Refusal::by_sink("")))
+            }),
             StatementRole::Plain
+            | StatementRole::ErasureTest
             | StatementRole::InsertAfterUpdate
             | StatementRole::SecurityTest
             | StatementRole::LockWithoutWait => Ok(()),

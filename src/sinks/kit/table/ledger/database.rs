@@ -12,6 +12,7 @@ use async_trait::async_trait;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
+use super::absent_fields::Lacks;
 use super::connection::{ConnectionPurpose, FailureCause, TextRows};
 use super::parameters::RunMode;
 use super::plan::BoundMessage;
@@ -425,7 +426,9 @@ impl Ledger {
                 may_wait: true,
                 is_last_try: true,
             };
-            let executions: Vec<_> = program.executions(&values, &[], mode).collect();
+            // Newer messages can have filled the columns that this one lacks, and nothing is committed.
+            let lacks = Lacks::default();
+            let executions: Vec<_> = program.executions(&values, &[], &lacks, mode).collect();
             result = match session.connection.run(&executions).await {
                 Ok(()) => Some(TestRow::Accepted),
                 // The first run can have removed the row that the message needs.

@@ -8,6 +8,7 @@
 //! | `statements`, `parse` | generate the statements for a table, or parse the user's |
 //! | `target` | describes the application's table, and compares it with the configured columns |
 //! | `integer_columns` | warns of integer columns that are configured for fractions or texts |
+//! | `absent_fields` | tells an absent field from a null, and guards the values that it would erase |
 //! | `plan` | chooses the statements for the messages of one transaction |
 //! | `replica` | the columns, values and warnings of a table that copies another |
 //! | `layout`, `parameters` | list and convert the values for the statements |
@@ -21,6 +22,7 @@
 //! | `prune` | deletes old rows of the ledger |
 //! | `last_commit` | notices that the database has lost commits |
 
+mod absent_fields;
 mod connection;
 mod database;
 mod divisions;
@@ -44,6 +46,7 @@ mod target;
 mod transaction;
 mod waits;
 
+pub(super) use absent_fields::ExistingRowSetting;
 pub(in crate::sinks) use connection::{
     ConnectionPurpose, Execution, FailureCause, LEDGER_LOCK_TIMEOUT, LedgerConnection,
     SavepointFailure, TableDescription, TextRows,

@@ -9,6 +9,7 @@
 
 use sha2::{Digest as _, Sha256};
 
+use super::absent_fields::Lacks;
 use super::connection::Execution;
 use super::statements::{Statement, StatementRole};
 use crate::base::value::DataType;
@@ -23,6 +24,8 @@ use crate::sinks::kit::table::{
 };
 
 static NULL: ColumnValue<'static> = ColumnValue::Null;
+static TRUE: ColumnValue<'static> = ColumnValue::Boolean(true);
+static FALSE: ColumnValue<'static> = ColumnValue::Boolean(false);
 
 /// Describes one value in the list of converted values.
 #[derive(Debug)]
@@ -164,6 +167,7 @@ impl StatementProgram {
         &'a self,
         values: &'a [ColumnValue<'a>],
         outdated: &[usize],
+        lacks: &Lacks,
         mode: RunMode,
     ) -> impl Iterator<Item = Execution<'a>> {
         let statements = self.statements.iter().zip(&self.bindings).enumerate();
@@ -178,14 +182,29 @@ impl StatementProgram {
         statements
             .filter(move |(_, (statement, _))| statement.is_for_deletes == mode.is_delete)
             .filter(move |(_, (statement, _))| {
+                lacks.can_erase() || statement.role != StatementRole::ErasureTest
+            })
+            .filter(move |(_, (statement, _))| {
                 !mode.may_wait || statement.role != StatementRole::LockWithoutWait
             })
             .map(move |(number, (statement, binding))| {
                 let placeholders = binding.iter().zip(&statement.columns);
+                let mut arguments: Vec<_> = placeholders.filter_map(argument).collect();
+                for &(index, lack) in &statement.lack_tests {
+                    if let Some((position, (_, value))) =
+                        statement.columns.get(index).zip(arguments.get_mut(index))
+                    {
+                        *value = if lacks.has(*position, lack) {
+                            &TRUE
+                        } else {
+                            &FALSE
+                        };
+                    }
+                }
                 Execution {
                     number: self.first_number + number,
                     statement,
-                    arguments: placeholders.filter_map(argument).collect(),
+                    arguments,
                     may_wait: mode.may_wait,
                     is_last_try: mode.is_last_try,
                 }

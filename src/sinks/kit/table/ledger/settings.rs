@@ -7,6 +7,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::absent_fields::ExistingRowSetting;
 use super::statements::Statement;
 use super::tables::STATE_SUFFIX;
 use crate::base::value::{Checks, Sql};
@@ -18,6 +19,7 @@ use crate::sinks::sql_text::Grammar;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::sinks::kit::table) struct LedgerKeys {
     pub(in crate::sinks::kit::table) name: Option<String>,
+    pub(in crate::sinks::kit::table) existing_row: Option<ExistingRowSetting>,
     pub(in crate::sinks::kit::table) sql: Vec<SqlSetting>,
     pub(in crate::sinks::kit::table) merge_key: Vec<String>,
     pub(in crate::sinks::kit::table) apply_pruned: bool,
@@ -79,6 +81,12 @@ impl TableSettings {
         self.mapping.ledger.follows_source
     }
 
+    /// With `follow_source`, an absent field changes nothing anyway.
+    pub(in crate::sinks::kit::table) fn refuses_erasures(&self) -> bool {
+        self.mapping.ledger.existing_row == Some(ExistingRowSetting::Undecided)
+            && !self.follows_source()
+    }
+
     pub(in crate::sinks) fn requires_matches(&self) -> bool {
         self.mapping.ledger.sql.iter().any(SqlSetting::must_match)
     }
@@ -128,6 +136,13 @@ impl TableSettings {
             &["follow_source"],
             "works only for a replica",
             "set replica = true, or remove it",
+        );
+        checks.require(
+            self.mapping.ledger.existing_row.is_none()
+                || (self.ledger().is_some() && !self.key.is_empty()),
+            &["existing_row"],
+            "works only in a table with ledger and key",
+            "remove it",
         );
         self.check_merge_key(checks);
         match (self.ledger(), grammar) {
@@ -354,6 +369,7 @@ mod tests {
                 "key = ['id']\nfollow_source = true",
                 "only for a replica",
             ),
+            (table, "existing_row = 'replace'", "with ledger and key"),
             (table, "add_columns = true", "does not work with ledger"),
             (table, "rows = 'payload.items'", "does not work with ledger"),
             (

@@ -1,6 +1,7 @@
 //! The SQL statements that a sink with the setting `ledger` runs for each message. They are either
 //! the user's (the setting `sql`), or generated for the application's table, the *target*.
 
+use super::absent_fields::differs;
 use super::connection::FailureCause;
 use super::parse::SqlError;
 use super::settings::SqlSetting;
@@ -8,7 +9,7 @@ use super::target::TargetTable;
 use crate::base::value::DataType;
 use crate::disposition::Fault;
 use crate::sinks::kit::table::layout::LayoutColumn;
-use crate::sinks::kit::table::{TableLayout, list, literal, quoted};
+use crate::sinks::kit::table::{Lack, TableLayout, list, literal, quoted};
 use crate::sinks::sql_text::{Grammar, with_column_values};
 
 /// A statement with the database's own placeholders.
@@ -21,6 +22,8 @@ pub(in crate::sinks) struct Statement {
     pub(super) role: StatementRole,
     /// For each placeholder, the position of its column in the layout.
     pub(super) columns: Vec<usize>,
+    /// The placeholders, by index, that get no value but whether their column lacks one for this reason.
+    pub(super) lack_tests: Vec<(usize, Lack)>,
     /// For each placeholder of the user's statements, the name of its parameter.
     pub(in crate::sinks) parameter_names: Vec<String>,
     /// For each placeholder of the user's statements, the `type` of its column.
@@ -45,6 +48,9 @@ pub(super) enum StatementRole {
     SecurityTest,
     /// The statement runs only for a message that may not wait for a lock.
     LockWithoutWait,
+    /// The statement runs only for a message that lacks a field, and finds no row if that would erase
+    /// a value.
+    ErasureTest,
 }
 
 impl Statement {
@@ -77,6 +83,7 @@ impl Statement {
             declared_types: parsed.columns.iter().map(declared_type).collect(),
             in_divisions: parsed.in_divisions,
             columns: parsed.columns,
+            lack_tests: Vec::new(),
             is_for_deletes: false,
         })
     }
@@ -166,8 +173,48 @@ impl StatementGenerator<'_> {
                 .has_row_security
                 .then(|| self.test_before_update()),
         );
+        statements.extend(self.erasure_test());
         statements.push(update);
         statements
+    }
+
+    /// Returns a query that finds nothing if an absent field would change the row. It locks the row, so
+    /// that the application cannot write a value between the query and the update.
+    fn erasure_test(&self) -> Option<Statement> {
+        let mut statement = self.empty_statement("UPDATE");
+        statement.role = StatementRole::ErasureTest;
+        let (schema, grammar) = (&self.table.schema, self.table.grammar);
+        let mut erasures = Vec::new();
+        for (position, column) in self.columns() {
+            if let Some(stored) = schema.column(&column.name)
+                && self.layout.guards(column)
+            {
+                let is_absent = self.lack_test(position, Lack::Absent, &mut statement);
+                let default = (column.options.use_default)
+                    .then(|| self.default(&column.name, 0, &mut statement));
+                let differs = differs(stored, default.flatten().as_deref(), grammar);
+                erasures.push(format!("WHEN {is_absent} AND {differs} THEN 1"));
+            }
+        }
+        let (from, lock) = match grammar {
+            Grammar::Postgres => ("", " FOR NO KEY UPDATE"),
+            Grammar::Mysql => (" FROM DUAL", " FOR UPDATE"),
+            Grammar::Sqlite => ("", ""),
+        };
+        statement.text = format!(
+            "SELECT 1{from} WHERE 1 NOT IN (SELECT CASE {} ELSE 0 END FROM {} WHERE {}{lock})",
+            erasures.join(" "),
+            self.table.name_in_sql,
+            self.key_condition(&mut statement)
+        );
+        (!erasures.is_empty()).then_some(statement)
+    }
+
+    /// Returns a placeholder that is true if the column at this position has no value for this reason.
+    fn lack_test(&self, position: usize, lack: Lack, statement: &mut Statement) -> String {
+        statement.lack_tests.push((statement.columns.len(), lack));
+        statement.columns.push(position);
+        self.table.grammar.placeholder(statement.columns.len())
     }
 
     /// Returns a `SELECT … NOWAIT` that locks the row for `change`, or `None` if `change` itself
@@ -328,12 +375,19 @@ impl StatementGenerator<'_> {
     ) -> String {
         statement.columns.push(position);
         let placeholder = self.table.grammar.placeholder(statement.columns.len());
-        if column.options.use_default
-            && let Some(default) = self.default(&column.name, depth, statement)
-        {
-            return format!("coalesce({placeholder}, ({default}))");
+        if !column.options.use_default {
+            return placeholder;
         }
-        placeholder
+        let keeps_null = self.table.schema.keeps_null(&column.name);
+        let is_null = keeps_null.then(|| self.lack_test(position, Lack::Null, statement));
+        let default = self.default(&column.name, depth, statement);
+        let default = default.as_deref().unwrap_or("NULL");
+        match is_null {
+            Some(is_null) => {
+                format!("coalesce({placeholder}, CASE WHEN NOT {is_null} THEN ({default}) END)")
+            }
+            None => format!("coalesce({placeholder}, ({default}))"),
+        }
     }
 
     /// Returns the SQL for the default of a column, as it is for a new row with the message's values.

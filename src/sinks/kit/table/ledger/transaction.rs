@@ -20,6 +20,7 @@ use std::ops::Range;
 
 use tokio::time::Instant;
 
+use super::absent_fields::Lacks;
 use super::connection::{Execution, FailureCause};
 use super::entries::{
     EntryId, LedgerDecision, LedgerIdentity, TRUNCATE_KEY, TransactionEntries, stored_identity,
@@ -79,6 +80,7 @@ struct ConvertedMessage<'a> {
     /// With `merge_key`, unless the conversion has failed.
     change: Option<RowChange<'a>>,
     is_delete: bool,
+    lacks: Lacks,
     repeats_left: u8,
 }
 
@@ -307,6 +309,10 @@ impl LedgerSession {
             let awaits_migration = failure.cause == FailureCause::AwaitsMigration;
             let fault = if awaits_migration {
                 failure.fault
+            } else if failure.cause == FailureCause::Erasure
+                && let Some(message) = converted.get(index)
+            {
+                Fault::Refused(message.lacks.erasure_refusal(&context.parameters))
             } else {
                 failure.fault.with_prefix(&execution.statement.name)
             };
@@ -421,6 +427,7 @@ impl<'a> ConvertedMessage<'a> {
                 .and_then(|values| plan.bind(index, record, (rows, row), values)),
             change: None,
             is_delete: context.layout.is_delete(rows, row),
+            lacks: Lacks::of(&context.parameters, rows, row),
             repeats_left: if context.tables.has_key() {
                 MAX_REPEATS
             } else {
@@ -501,7 +508,7 @@ impl<'a> SavepointBatch<'a> {
                     };
                     let outdated = (message.change.as_ref())
                         .map_or_else(Vec::new, |change| entries.writers.merge(change));
-                    let executions = program.executions(values, &outdated, mode);
+                    let executions = program.executions(values, &outdated, &message.lacks, mode);
                     batch.executions.extend(executions);
                     batch.messages.resize(batch.executions.len(), index);
                     if repeats_snapshot {
