@@ -136,7 +136,8 @@ fn a_configured_key_and_ledger_win() {
         ..FitScenario::default()
     };
     let proposal = case.propose("a primary, b", &[r#"{"a":1,"b":2}"#]);
-    assert!(proposal.settings().is_empty());
+    let keys = proposal.settings().into_iter().map(|setting| setting.key);
+    assert_eq!(Vec::from_iter(keys), ["existing_row"]);
 }
 
 #[test]

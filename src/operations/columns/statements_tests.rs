@@ -187,14 +187,9 @@ fn statements_need_a_key_with_values_and_an_update_needs_another_column() {
 }
 
 #[test]
-fn notes_name_the_columns_without_a_field_and_a_sequence_that_an_insert_bypasses() {
+fn a_note_names_a_sequence_that_an_insert_bypasses() {
     for (write, definitions, expected) in [
         (PartialWrite::Merge, "id primary, state, twice computed", ""),
-        (
-            PartialWrite::Merge,
-            "id primary, city, zip",
-            "a field for city, zip,",
-        ),
         (
             PartialWrite::Keep,
             "id primary serial, state",

@@ -43,7 +43,7 @@ async fn only_an_absent_field_that_changes_its_row_is_refused(database: &Databas
         json!({ "id": 2 }),
     ];
     let refused = [
-        (6, "no field for total, "),
+        (6, "no field for extra, fee, ratio, total;"),
         (7, "--existing-row merge"),
         (8, r#"existing_row = "replace""#),
         (9, "would erase"),
@@ -205,7 +205,7 @@ async fn without_its_file_a_repeated_command_writes_no_further_column_unasked() 
     shop.run(&[json!({ "name": "bob", "other": 1 })], 0).await;
     shop.publish(&[json!({ "name": "eve", "isAdmin": 1 })])
         .await;
-    let flag = "--column is_admin=payload.isAdmin";
+    let flag = "--column 'is_admin=payload.isAdmin'";
     assert_ended(&shop.shell.run(&shop.line).await, 78, flag);
     let rows = async || database.sql("SELECT * FROM users").await;
     assert_eq!(rows().await, ["ada|", "bob|"]);

@@ -64,7 +64,7 @@ impl Lacks {
         let columns = self.absent.iter().filter_map(|at| layout.columns.get(*at));
         let names: Vec<_> = columns.map(|column| column.name.as_str()).collect();
         Refusal::by_sink(format!(
-            "the message has no field for {}, and would erase a value of its row; to keep such values, propose \
+            "the message would erase a value of its row, because it has no field for {}; to keep such values, propose \
              again with --existing-row merge and another --output; to erase them, set existing_row = \"replace\" \
              in the file",
             names.join(", ")

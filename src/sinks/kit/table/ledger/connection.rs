@@ -146,10 +146,6 @@ impl Execution<'_> {
                     "row-level security lets the user read the row, but not change it; add a policy",
                 ))))
             }
-            StatementRole::ErasureTest if rows == 0 => Err(SavepointFailure {
-                cause: FailureCause::Erasure,
-                ..SavepointFailure::new(index, Fault::Refused(Refusal::by_sink("")))
-            }),
             StatementRole::Plain
             | StatementRole::ErasureTest
             | StatementRole::InsertAfterUpdate

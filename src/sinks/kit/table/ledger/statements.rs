@@ -7,7 +7,7 @@ use super::parse::SqlError;
 use super::settings::SqlSetting;
 use super::target::TargetTable;
 use crate::base::value::DataType;
-use crate::disposition::Fault;
+use crate::disposition::{Fault, Refusal};
 use crate::sinks::kit::table::layout::LayoutColumn;
 use crate::sinks::kit::table::{Lack, TableLayout, list, literal, quoted};
 use crate::sinks::sql_text::{Grammar, with_column_values};
@@ -183,6 +183,9 @@ impl StatementGenerator<'_> {
     fn erasure_test(&self) -> Option<Statement> {
         let mut statement = self.empty_statement("UPDATE");
         statement.role = StatementRole::ErasureTest;
+        // The transaction knows the absent fields, and names them in place of this text.
+        let fault = Fault::Refused(Refusal::by_sink("an absent field would erase a value"));
+        statement.without_row = Some((fault, FailureCause::Erasure));
         let (schema, grammar) = (&self.table.schema, self.table.grammar);
         let mut erasures = Vec::new();
         for (position, column) in self.columns() {
