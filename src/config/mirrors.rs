@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use super::Settings;
 use crate::base::subject::SubjectPattern;
 use crate::base::value::Checks;
 use crate::nats::ConsumerSettings;
@@ -18,6 +19,20 @@ const CRASH_LIMIT_OF_FOLLOWER: u64 = 1_000_000;
 
 const ONE_SOURCE_TABLE: &str = "name the subject of one table in consumer.filter_subjects, such as \
     [\"shop.public.customers\"], or let a column of the key read the subject";
+
+const SHARED_ROWS: &str =
+    "rows of several source tables would replace each other where their keys are equal";
+
+/// How many of Debezium's tables can write the row of one key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum SourceTables {
+    One,
+    Listed,
+    /// All that match a wildcard.
+    Any,
+    /// As `Any`, but only the key suggests that the messages are Debezium's.
+    Undecoded,
+}
 
 /// `key` is `None` if the sink has none. `filters` are those of the durable.
 pub(super) fn check(
@@ -37,15 +52,10 @@ pub(super) fn check(
         return;
     };
     for index in transform.rules_leaving_old_rows() {
-        checks.warn(format!(
-            "transform.rules[{index}].keep can skip the newest message of a key, and the sink then keeps the older values: add \
-             otherwise = \"delete\" to the rule to delete that key, or otherwise = \"skip\" if that is intended"
-        ));
-    }
-    if transform.filter_leaves_old_rows() {
-        checks.warn(
-            "transform.where (--where) can skip the newest message of a key, and the sink then keeps the older values: use a \
-             rule with keep and otherwise instead (docs/guides/table-recipes.md#a-filter-that-ends-rows)",
+        checks.missing(
+            &format!("transform.rules[{index}].otherwise"),
+            "keep can skip the newest message of a key: set otherwise = \"delete\" to delete that key, or \
+             otherwise = \"skip\" to keep its older values",
         );
     }
     if key.reads_change_event {
@@ -54,8 +64,23 @@ pub(super) fn check(
              or their decimals, JSON and times are not converted (docs/guides/table-recipes.md#debezium)",
         );
     }
-    if !key.separates_subjects {
-        check_source_tables(transform, filters, key, checks);
+    match source_tables(transform, filters, key) {
+        SourceTables::One | SourceTables::Undecoded => {}
+        // They can be shards of one table.
+        SourceTables::Listed => checks.warn(format!("{SHARED_ROWS}: {ONE_SOURCE_TABLE}")),
+        SourceTables::Any => {
+            checks.refuse("consumer.filter_subjects", SHARED_ROWS, ONE_SOURCE_TABLE)
+        }
+    }
+}
+
+impl Settings {
+    /// Returns whether the key reads events of Debezium without `decode`, and from any subjects that
+    /// match a wildcard. Other publishers have `before` and `after` too, so users can accept that.
+    pub(crate) fn may_mix_source_tables(&self) -> bool {
+        let (transform, filters) = (&self.gate.transform, &self.consumer.filter_subjects);
+        let key = self.sink.chosen().record_key();
+        key.is_some_and(|key| source_tables(transform, filters, key) == SourceTables::Undecoded)
     }
 }
 
@@ -76,25 +101,25 @@ pub(super) fn follow_source(
 }
 
 /// Debezium gives each table a subject, and equal keys of two tables would share a row.
-fn check_source_tables(
+fn source_tables(
     transform: &TransformSettings,
     filters: &[String],
     key: RecordKey,
-    checks: &mut Checks<'_>,
-) {
+) -> SourceTables {
+    if key.separates_subjects {
+        return SourceTables::One;
+    }
     let everything = SubjectPattern::everything();
     let mut decoded: Vec<_> = transform.debezium_subjects().collect();
     let is_decoded = !decoded.is_empty();
     if key.reads_change_event && !is_decoded {
         decoded.push(&everything);
     }
-    let problem =
-        "rows of several source tables would replace each other where their keys are equal";
     match count_subjects(&decoded, filters) {
-        Some(0 | 1) => {}
-        None if is_decoded => checks.refuse("consumer.filter_subjects", problem, ONE_SOURCE_TABLE),
-        // A list of tables can be shards of one, and the columns without `decode` work as before.
-        Some(_) | None => checks.warn(format!("{problem}: {ONE_SOURCE_TABLE}")),
+        Some(0 | 1) => SourceTables::One,
+        Some(_) => SourceTables::Listed,
+        None if is_decoded => SourceTables::Any,
+        None => SourceTables::Undecoded,
     }
 }
 
@@ -166,7 +191,6 @@ mod tests {
 
         let by_expression = "key = ['id']\ncolumns.id = 'payload.after.id'";
         let rule = "keep = 'payload != \"\"'";
-        assert!(said("", rule, by_expression).unwrap().contains(SHARED_ROWS));
         let warning = said("'a'", rule, by_expression).unwrap();
         assert!(
             warning.contains("use decode") && !warning.contains('\n'),
@@ -179,7 +203,7 @@ mod tests {
         let keep = "keep = 'payload.consent'";
         assert!(
             said("", keep, ID)
-                .unwrap()
+                .unwrap_err()
                 .contains("otherwise = \"delete\"")
         );
         assert_eq!(said("", keep, "").unwrap(), "");

@@ -118,7 +118,7 @@ async fn search(
             catalog: &*catalog,
             pattern: "*",
             taken: &[],
-            is_replica: false,
+            replica: None,
         };
         uncovered.extend(subjects(&search, &files).await?);
     }

@@ -56,9 +56,11 @@ pub(super) struct Arguments {
     #[command(flatten)]
     existing_row: ExistingRowFlag,
     /// With --table '*': the tables are a copy of a database, so write without foreign keys and,
-    /// except in MySQL, without triggers, and follow the columns of the source
-    #[arg(long, conflicts_with = "watch")]
-    replica: bool,
+    /// except in MySQL, without triggers, and follow the columns of the source. That is the default
+    /// for Debezium's events, and --replica=false prevents it
+    #[arg(long, conflicts_with = "watch", value_name = "BOOL", num_args = 0..=1, require_equals = true,
+          default_missing_value = "true", hide_possible_values = true)]
+    replica: Option<bool>,
     #[command(flatten)]
     flags: PipelineFlags,
     #[command(flatten)]
@@ -101,7 +103,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     let flags = arguments.format.add_to(&arguments.flags);
     let streams = flags.stream().filter(|name| name.contains('*'));
     let tables = flags.table().filter(|name| name.contains('*'));
-    if arguments.replica && tables.is_none() {
+    if arguments.replica == Some(true) && tables.is_none() {
         return Err(fail(
             EXIT_USAGE,
             "--replica needs --table '*'; to copy only one table, also name its subject with --subject",

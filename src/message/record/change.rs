@@ -16,6 +16,19 @@ pub(crate) struct Change {
     pub(crate) spelling: Spelling,
     /// The top-level fields whose `null` in the body does not stand for SQL's NULL.
     pub(crate) special_nulls: Vec<(String, SpecialNull)>,
+    pub(crate) doubt: Option<Doubt>,
+}
+
+/// What an event of PostgreSQL can misstate if its table lacks `REPLICA IDENTITY FULL`. Only the
+/// stored row tells whether it does.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Doubt {
+    /// An update without `before` has null in these fields. Debezium also sends that for a long
+    /// array that is unchanged.
+    Nulls(Vec<String>),
+    /// Only these fields of a delete certainly have the row's values. Debezium fills the fields
+    /// outside the replica identity with zeros and defaults, even those of the primary key.
+    Identity(Vec<String>),
 }
 
 /// What a message does to the rows of a table.
@@ -63,6 +76,7 @@ impl Change {
             kind,
             spelling: Spelling::Plain,
             special_nulls: Vec::new(),
+            doubt: None,
         }
     }
 
@@ -99,6 +113,14 @@ impl Change {
         self.special_nulls.retain(|(field, _)| field != target);
         self.special_nulls
             .extend(meaning.map(|meaning| (target.to_owned(), meaning)));
+        if let Some(Doubt::Nulls(fields) | Doubt::Identity(fields)) = &mut self.doubt {
+            let is_listed = matches!(
+                &original.doubt,
+                Some(Doubt::Nulls(listed) | Doubt::Identity(listed)) if listed.iter().any(|field| field == source)
+            );
+            fields.retain(|field| field != target);
+            fields.extend(is_listed.then(|| target.to_owned()));
+        }
         if let Spelling::Converted(types) = &mut self.spelling {
             let data_type = original.field_type(source).cloned();
             types.retain(|(field, _)| field != target);

@@ -29,7 +29,7 @@ pub use payload::{PayloadMode, RecordContent};
 pub use template::{Missing, Template, TemplateError};
 
 pub(crate) use body::JsonBody;
-pub(crate) use change::{Change, ChangeKind, FieldName, SpecialNull, Spelling};
+pub(crate) use change::{Change, ChangeKind, Doubt, FieldName, SpecialNull, Spelling};
 pub(crate) use field_path::{
     Absent, PathValue, Step as PathStep, TextType, child_path, follow, step as parse_step,
 };

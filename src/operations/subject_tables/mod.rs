@@ -39,8 +39,8 @@ pub(crate) enum TableSearchError {
     TooManySubjects(String),
     #[error(
         "these foreign keys have an ON DELETE action. If the parent's pipeline is behind, an old delete would \
-         remove or change newer rows of the child. For a copy of a database, repeat this command with \
-         --replica. Otherwise change them in the destination, and repeat this command:\n  {}",
+         remove or change newer rows of the child. \
+         Change them in the destination, and repeat this command:\n  {}",
         .0.join("\n  ")
     )]
     Cascades(Vec<String>),
@@ -57,7 +57,7 @@ pub(crate) enum SubjectExclusion {
     NoTable(String),
     #[error(
         "the destination has no table {0} with a primary key; add a primary key to that table, also in \
-         the source. With --replica, a single unique index of NOT NULL columns is enough"
+         the source. For a replica, a single unique index of NOT NULL columns is enough"
     )]
     NoKey(String),
     #[error(
@@ -79,6 +79,7 @@ pub(crate) struct SubjectTable {
     /// `None` for plain events.
     pub(crate) debezium: Option<DebeziumKind>,
     pub(crate) origin: DebeziumOrigin,
+    pub(crate) is_replica: bool,
     pub(crate) features: TableFeatures,
     /// The table has no primary key, so `existing` has its only unique index in that place.
     pub(crate) has_unique_key: bool,
@@ -99,7 +100,8 @@ pub(crate) struct TableSearch<'a> {
     pub(crate) pattern: &'a str,
     /// The tables that have a pipeline already.
     pub(crate) taken: &'a [String],
-    pub(crate) is_replica: bool,
+    /// The flag `--replica`. Without it, the tables of Debezium's events are replicas.
+    pub(crate) replica: Option<bool>,
 }
 
 impl TableSearch<'_> {
@@ -155,7 +157,7 @@ impl TableSearch<'_> {
         let mut claimed = self.taken.to_vec();
         claimed.extend(preferred_tables.iter().map(|table| table.name.clone()));
         for mut table in preferred_tables {
-            if self.is_replica {
+            if table.is_replica {
                 table.use_unique_key();
             }
             let is_shared = self.count(&claimed, &table.name) > 1;
@@ -242,6 +244,7 @@ impl TableSearch<'_> {
             existing: None,
             debezium,
             origin,
+            is_replica: self.replica.unwrap_or(debezium.is_some()),
             features: TableFeatures::default(),
             has_unique_key: false,
         };

@@ -18,6 +18,7 @@ mod shorthand;
 mod types;
 mod views;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -34,7 +35,7 @@ use self::session::Session;
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::{
-    BatchRows, Database, IntegerRows, Literals, RowVersion, WarnedColumns, qualified,
+    BatchRows, Database, IntegerRows, Literals, RowVersion, StoredMessage, WarnedColumns, qualified,
 };
 use crate::sinks::kit::web_client::WebClient;
 use crate::sinks::sql_failure::SqlFailure;
@@ -199,6 +200,44 @@ impl Database for Clickhouse {
         call: &Call<'_>,
     ) -> Result<Vec<RowVersion>, Fault> {
         self.insert(rows, call).await
+    }
+
+    /// Only a table with `key` asks, after the insert, so each key has a row that is new enough.
+    async fn look_up(
+        &self,
+        rows: &Arc<BatchRows>,
+        positions: &[usize],
+        _call: &Call<'_>,
+    ) -> Result<Vec<StoredMessage>, Fault> {
+        const ROWS_PER_QUERY: usize = 200;
+        let session = self.session().await?;
+        let literals = session.literals(rows);
+        let of_message = |position: &usize| {
+            let position = *position;
+            let of_rows = literals.get(rows.of_message(position)).unwrap_or_default();
+            of_rows
+                .iter()
+                .flatten()
+                .map(move |row| (position, row.as_slice()))
+        };
+        let wanted: Vec<_> = positions.iter().flat_map(of_message).collect();
+        let mut found = BTreeMap::<usize, Vec<RowVersion>>::new();
+        for chunk in wanted.chunks(ROWS_PER_QUERY) {
+            let query = &session.version_query;
+            let Some(sql) = query.sql_by_message(&session.table, &session.layout, chunk) else {
+                break;
+            };
+            for row in self.select_integers(sql).await? {
+                if let Some((Some(position), version)) = row.split_first()
+                    && let Ok(position) = usize::try_from(*position)
+                {
+                    let versions = found.entry(position).or_default();
+                    versions.extend(RowVersion::read(version));
+                }
+            }
+        }
+        let stored = |(position, versions)| StoredMessage { position, versions };
+        Ok(found.into_iter().map(stored).collect())
     }
 
     fn table(&self) -> String {

@@ -83,6 +83,40 @@ impl VersionQuery {
         sql.extend_from_slice(order.as_bytes());
         Some(sql)
     }
+
+    /// The query for the newest version of each of these rows, after the position of its message.
+    /// Each row comes with that position and the literals of its values. `None` if literals cannot
+    /// name a key.
+    pub(super) fn sql_by_message(
+        &self,
+        table: &str,
+        layout: &TableLayout,
+        rows: &[(usize, &[String])],
+    ) -> Option<String> {
+        if self.columns.len() != layout.key.len() {
+            return None;
+        }
+        let condition = |literals: &[String]| {
+            let equations = self.columns.iter().filter_map(|(at, name)| {
+                Some(format!("{} = {}", quoted(name), literals.get(*at)?))
+            });
+            format!("({})", equations.collect::<Vec<_>>().join(" AND "))
+        };
+        let (conditions, positions): (Vec<_>, Vec<_>) = rows
+            .iter()
+            .map(|(position, literals)| {
+                let condition = condition(literals);
+                let position = format!("if({condition}, {position}, -1)");
+                (condition, position)
+            })
+            .unzip();
+        Some(format!(
+            "SELECT arrayJoin(arrayFilter(at -> at >= 0, [{}])), {} FROM {table} FINAL WHERE {}",
+            positions.join(", "),
+            layout.version_in_sql(DIALECT.microseconds),
+            conditions.join(" OR ")
+        ))
+    }
 }
 
 /// Appends a value as a string, which ClickHouse converts to the type of its column.

@@ -84,8 +84,8 @@ struct RuleTable {
     /// stored. Example: `"payload.total > 100"`.
     keep: Option<Expression>,
     /// If `keep` is false, `skip` leaves the stored row or document with the message's key
-    /// unchanged, and `delete` deletes it. Not set: `skip`, with a warning if the sink has a row
-    /// key. See docs/guides/table-recipes.md#a-filter-that-ends-rows. Example: `"delete"`.
+    /// unchanged, and `delete` deletes it. Not set: `skip`, but a sink with a row key must
+    /// set it. See docs/guides/table-recipes.md#a-filter-that-ends-rows. Example: `"delete"`.
     otherwise: Option<Otherwise>,
     /// An expression whose result replaces the payload. The later steps work on the new payload.
     /// Example: `"payload.order"`.

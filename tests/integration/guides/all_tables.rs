@@ -65,7 +65,7 @@ impl Replica {
 
     pub(super) async fn run_without_replica(&self) -> CommandOutput {
         self.shell
-            .run(&self.recipe().replace(" --replica", ""))
+            .run(&self.recipe().replace(" --replica", " --replica=false"))
             .await
     }
 

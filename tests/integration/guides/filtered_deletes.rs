@@ -59,6 +59,15 @@ async fn a_delete_with_excluded_values_gets_one_warning_unless_a_rule_empties_it
 
     let keyed = "jetsink run --stream ORDERS --subject orders.users --to sqlite:db --key subject --until-end \
         --where 'payload.id == 1' --set 'transform.rules=[{decode=\"debezium\"}]'";
-    let ran = shell.run(keyed).await.assert_success();
+    let refused = shell.run(keyed).await;
+    assert_eq!(refused.code, Some(78), "{}", refused.err);
+    assert!(!shell.path("db").exists());
+    let mut words = refused.err.split([' ', '\n', '=', '"', '\'']);
+    let token = words.find(|word| word.starts_with("old_rows_kept:"));
+    let accepted = format!(
+        "{keyed} --set consumer.accept={}",
+        token.expect(&refused.err)
+    );
+    let ran = shell.run(&accepted).await.assert_success();
     assert!(!ran.err.contains("#deletes-and-filters"), "{}", ran.err);
 }

@@ -23,14 +23,19 @@ use crate::operations::subject_tables::{
 use crate::stages::transform::DebeziumKind;
 
 const LOAD_SCHEMA: &str = "\
-jetsink never guesses a key. Load the source's schema into the destination, and repeat this command with --replica. For example:
+jetsink never guesses a key. Load the source's schema into the destination, and repeat this command. For example:
   pg_dump --schema-only --no-owner --no-privileges --no-publications SOURCE | psql DESTINATION
   mysqldump --no-data --skip-triggers --skip-add-drop-table SOURCE | mysql --force DESTINATION
 ";
 const WITHOUT_SCHEMAS: &str = "Warning: Debezium sends events without their schemas, so decimals, times and JSON can \
     become dead letters; set schemas.enable=true in Debezium";
 
-pub(super) fn run(flags: &PipelineFlags, pattern: &str, path: &Path, is_replica: bool) -> Done {
+pub(super) fn run(
+    flags: &PipelineFlags,
+    pattern: &str,
+    path: &Path,
+    replica: Option<bool>,
+) -> Done {
     let mut pipelines = PipelineDirectory::open(flags, path)?;
     let sink = &pipelines.settings.sink;
     let outline = sink.chosen().table_outline().unwrap_or_default();
@@ -76,7 +81,7 @@ pub(super) fn run(flags: &PipelineFlags, pattern: &str, path: &Path, is_replica:
             catalog: &*catalog,
             pattern,
             taken: &taken,
-            is_replica,
+            replica,
         };
         let tables = find_tables(&search, &mut pipelines)
             .await
@@ -146,14 +151,13 @@ async fn plan(
     flags: &PipelineFlags,
     pipelines: &mut PipelineDirectory<'_>,
 ) -> Result<(), ExitCode> {
-    let is_replica = search.is_replica;
     let sink = pipelines.sink();
     // The tables whose deletes run with foreign keys, and can therefore cascade.
     let mut ordinary_mirrors = Vec::new();
     for file in &pipelines.existing {
         if file.is_mirror(sink) && !file.is_replica(sink) {
             ordinary_mirrors.extend(file.own_part(sink).map(str::to_owned));
-            if is_replica && !file.is_off {
+            if search.replica == Some(true) && !file.is_off {
                 report(&format!(
                     "Warning: {}.toml does not write as a replica; add replica = true to its section [sink.{sink}]",
                     file.name
@@ -164,27 +168,25 @@ async fn plan(
     let mut new = Vec::new();
     let mut copies = Vec::new();
     for table in tables {
-        let Some(pipeline) =
-            SubjectPipeline::propose(&table, flags, search.connection, is_replica).await?
+        let Some(pipeline) = SubjectPipeline::propose(&table, flags, search.connection).await?
         else {
             continue;
         };
         pipelines.plan(&table.subject, pipeline.text)?;
         new.push(table.name.clone());
-        if pipeline.is_mirror && !is_replica {
+        if pipeline.is_mirror && !table.is_replica {
             ordinary_mirrors.push(table.name.clone());
         }
-        if pipeline.is_mirror && (is_replica || table.debezium.is_some()) {
+        if pipeline.is_mirror && (table.is_replica || table.debezium.is_some()) {
             copies.push(table);
         }
     }
-    advice::report_differences(search.catalog, &copies, is_replica)
+    advice::report_differences(search.catalog, &copies)
         .await
         .map_err(|error| search_failure(error.into()))?;
-    if is_replica {
-        advice::report_late_start(&copies, &pipelines.settings);
-        source_settings::report_for(&copies);
-    }
+    copies.retain(|table| table.is_replica);
+    advice::report_late_start(&copies, &pipelines.settings);
+    source_settings::report_for(&copies);
     search
         .refuse_cascades(&ordinary_mirrors, &new)
         .await

@@ -24,7 +24,7 @@ must be empty.
 const POSTGRES: &str = "  debezium.source.interval.handling.mode=string
   debezium.source.driver.stringtype=unspecified
 In the source, run ALTER TABLE ... REPLICA IDENTITY FULL for each table with values above 2 kB. Otherwise an
-update omits such a value: vectors and most arrays then become NULL in the copy, and a reload can miss rows.
+update omits such a value: with a vector or most arrays it becomes a dead letter, and a reload can miss rows.
 ";
 
 /// `copies` are the tables that have just got a replica's pipeline.

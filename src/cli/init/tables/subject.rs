@@ -22,6 +22,7 @@ const WAIT_FOR_PARENTS: &str = r#""24h"  # how long a row waits for the row that
 const REPLICA: &str =
     "true  # the source has already run the triggers and checked the foreign keys";
 const FOLLOW_SOURCE: &str = "true  # each field goes into the column of its name, and a field without a column waits for one";
+const LISTED_COLUMNS: &str = "false  # only the listed columns are stored";
 const FLATTENED_DELETES: &str = "its events are flattened, so a delete (__deleted) would be stored as \
     a row; remove ExtractNewRecordState from Debezium, and publish a new snapshot to an empty stream";
 
@@ -38,9 +39,8 @@ impl SubjectPipeline {
         table: &SubjectTable,
         flags: &PipelineFlags,
         connection: &Connection,
-        is_replica: bool,
     ) -> Result<Option<Self>, ExitCode> {
-        let subject = &table.subject;
+        let (subject, is_replica) = (&table.subject, table.is_replica);
         let leave_out = |reason: String| {
             report(&format!("Left out {subject}: {reason}"));
             Ok(None)
@@ -114,9 +114,12 @@ impl SubjectPipeline {
                 return leave_out(obstacle.to_string());
             }
             text.set_default(&section, "replica", REPLICA);
-            if proposal.follows_source {
-                text.set_default(&section, "follow_source", FOLLOW_SOURCE);
-            }
+            let value = if proposal.follows_source {
+                FOLLOW_SOURCE
+            } else {
+                LISTED_COLUMNS
+            };
+            text.set_default(&section, "follow_source", value);
         } else if table.existing.is_some() {
             text.set_default("delivery", "give_up_after", WAIT_FOR_PARENTS);
         }

@@ -28,9 +28,9 @@ pub(super) const MAX_CONDITION_BYTES: usize = 8 << 10;
 /// A message that would change nothing, since the table has all its rows. With `key`, those rows
 /// can also be from newer messages.
 pub(in crate::sinks) struct StoredMessage {
-    pub(super) position: usize,
+    pub(in crate::sinks) position: usize,
     /// With `key`: the versions of the stored rows.
-    pub(super) versions: Vec<RowVersion>,
+    pub(in crate::sinks) versions: Vec<RowVersion>,
 }
 
 /// Plans lookups in one table, as the table was when it was read.

@@ -3,10 +3,14 @@
 
 use std::ops::Range;
 
-use super::layout::{ColumnSource, TableLayout};
+use super::layout::{ColumnSource, LayoutColumn, TableLayout};
 use super::rows::BatchRows;
 use super::sql::quoted;
 use crate::base::clock::Timestamp;
+
+/// With `key`, a table that jetsink creates has this column for the time of each row's message,
+/// unless a configured column has that time. Other tables can lack it.
+pub(super) const MESSAGE_TIME: &str = "jetsink_timestamp";
 
 /// The part of a version that is compared: `stream_created`, then the sequence.
 pub(super) type Rank = (Timestamp, u64);
@@ -40,6 +44,23 @@ impl RowVersion {
 }
 
 impl TableLayout {
+    /// Appends the column [`MESSAGE_TIME`] where it applies. It is the last column, so a table without
+    /// it ignores that value of an encoded row.
+    pub(super) fn with_message_time(mut self) -> Self {
+        if let Some(parents) = self.parents.take() {
+            // The parents decide which message is newer.
+            self.parents = Some(Box::new(parents.with_message_time()));
+        } else if !self.key.is_empty()
+            && self.ledger.is_none()
+            && self.timestamp().is_none()
+            && self.names().all(|name| name != MESSAGE_TIME)
+        {
+            let column = LayoutColumn::added(MESSAGE_TIME, ColumnSource::Timestamp, None);
+            self.columns.push(column);
+        }
+        self
+    }
+
     /// Returns the SQL select list for a [`RowVersion`]. `microseconds` wraps an SQL time so that
     /// it gives microseconds since 1970.
     pub(in crate::sinks) fn version_in_sql(&self, microseconds: fn(&str) -> String) -> String {

@@ -12,8 +12,7 @@ use crate::sinks::kit::table::{TableLayout, qualified};
 use crate::sinks::postgres::copy_text::text_literal;
 use crate::sinks::postgres::query::{Responses, rows};
 use crate::sinks::table_features::TableFeature::{
-    Ancestor, Deferrable, Erased, Filling, Grant, IdentityIndex, Inheritable, Name, Reference,
-    Required, Router, Trigger, View,
+    Ancestor, Filling, Grant, Inheritable, Name, Required, Router, View,
 };
 
 /// Sets the role until the transaction ends, so a pooler passes it on to nobody. A user who has the
@@ -27,10 +26,6 @@ const SELECT_REMEDY: &str = "SELECT CASE WHEN current_setting('server_version_nu
 
 /// The bits of `tgtype` for `BEFORE INSERT … FOR EACH ROW`.
 const BEFORE_INSERT: u8 = 0b111;
-
-/// For unchanged long arrays of these types, Debezium 3.6.1 sends its placeholder. For other arrays,
-/// and for the types of pgvector, it sends null.
-const ARRAYS_WITH_PLACEHOLDER: &str = "'_bpchar', '_bytea', '_date', '_int4', '_int8', '_json', '_jsonb', '_text', '_uuid', '_varchar'";
 
 /// Tries to set the role. The catalog cannot tell whether that works, since hosted servers allow it
 /// by rules of their own.
@@ -110,32 +105,15 @@ pub(in crate::sinks::postgres) fn select_features(name: &str) -> String {
     let table = select_oid(name);
     let triggers = format!("FROM pg_trigger WHERE tgrelid = {table} AND NOT tgisinternal");
     let before_insert = format!("{triggers} AND tgtype & {BEFORE_INSERT} = {BEFORE_INSERT}");
-    let full_identity = "format('ALTER TABLE %s REPLICA IDENTITY FULL;', c.oid::regclass)";
     format!(
         "SELECT '{Name}', oid::regclass FROM pg_class WHERE oid = {table};
-         SELECT '{Erased}', format('%s (%s)', attname, format_type(atttypid, atttypmod)), {full_identity}
-            FROM pg_class c JOIN pg_attribute ON attrelid = c.oid JOIN pg_type own ON own.oid = atttypid
-            JOIN pg_type base ON base.oid = coalesce(nullif(own.typbasetype, 0), own.oid)
-            WHERE c.oid = {table} AND relreplident <> 'f' AND attnum > 0 AND attstorage <> 'p'
-            AND (base.typname IN ('vector', 'halfvec')
-                OR base.typcategory = 'A' AND base.typname NOT IN ({ARRAYS_WITH_PLACEHOLDER}))
-            ORDER BY attnum;
-         SELECT '{IdentityIndex}', chosen.indexrelid::regclass, {full_identity}
-            FROM pg_class c JOIN pg_index chosen ON chosen.indrelid = c.oid AND chosen.indisreplident
-            JOIN pg_index of_key ON of_key.indrelid = c.oid AND of_key.indisprimary
-            WHERE c.oid = {table} AND relreplident = 'i'
-            AND NOT (of_key.indkey::int2[])[0:of_key.indnkeyatts - 1] <@ chosen.indkey::int2[];
          SELECT '{View}' FROM pg_class WHERE oid = {table} AND relkind = 'v';
          SELECT '{Inheritable}' FROM pg_class WHERE oid = {table} AND relkind = 'r';
          SELECT '{Grant}', '', format('GRANT USAGE, CREATE ON SCHEMA %s TO %I;', relnamespace::regnamespace, current_user)
             FROM pg_class WHERE oid = {table} AND NOT has_schema_privilege(relnamespace, 'USAGE');
-         SELECT '{Reference}', confrelid::regclass FROM pg_constraint WHERE conrelid = {table} AND contype = 'f';
-         SELECT '{Deferrable}', conname FROM pg_constraint
-            WHERE conrelid = {table} AND condeferrable AND contype <> 't' ORDER BY 2;
          WITH RECURSIVE line (member) AS (SELECT {table} UNION SELECT inhparent FROM line
                 JOIN pg_inherits ON inhrelid = member JOIN pg_class ON pg_class.oid = member WHERE relispartition)
             SELECT '{Ancestor}', member::regclass FROM line WHERE member <> {table};
-         SELECT '{Trigger}', tgname {triggers} AND tgenabled = 'O' ORDER BY 2;
          SELECT '{Router}', 'rule ' || rulename, format('ALTER TABLE %s DISABLE RULE %I;', ev_class::regclass, rulename)
             FROM pg_rewrite WHERE ev_class = {table} AND ev_enabled = 'O';
          SELECT '{Router}', 'trigger ' || tgname, format('ALTER TABLE %s DISABLE TRIGGER %I;', tgrelid::regclass, tgname)

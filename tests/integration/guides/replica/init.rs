@@ -113,9 +113,13 @@ async fn each_subject_gets_its_own_table_in_postgres() {
 
     let without_flag = format!(
         "rm pipelines/*moved.toml\n{}",
-        recipe.replace(" --replica", "")
+        recipe.replace(" --replica", " --replica=false")
     );
-    assert_ended(&replica.shell.run(&without_flag).await, 0, "one_each");
+    assert_ended(
+        &replica.shell.run(&without_flag).await,
+        0,
+        "Wrote 1 pipeline",
+    );
     assert_ended(
         &replica.shell.run(&recipe).await,
         0,

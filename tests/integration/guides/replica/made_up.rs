@@ -150,9 +150,7 @@ async fn copy_equals_source(database: Database) {
     source.publish_changes(&replica).await;
 
     let refusal = replica.run_without_replica().await;
-    for words in ["count_order", "cycle of foreign keys", "--replica"] {
-        assert_ended(&refusal, 78, words);
-    }
+    assert_ended(&refusal, 78, "ON DELETE action");
 
     let recipe = replica.recipe().replace(" --until-end", "");
     let (init, run) = recipe.rsplit_once('\n').unwrap();

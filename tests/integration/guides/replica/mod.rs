@@ -3,6 +3,7 @@
 //! other modules test single rules.
 
 mod articles;
+mod identities;
 mod init;
 mod listed_columns;
 mod made_up;

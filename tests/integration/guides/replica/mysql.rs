@@ -17,13 +17,14 @@ async fn init_names_only_the_columns_that_a_snapshot_changes() {
     replica
         .sql(
             "SET sql_mode = '';
-             CREATE TABLE visits (id int PRIMARY KEY, revenue float, exact double, hidden int INVISIBLE,
+             CREATE TABLE visits (id int PRIMARY KEY, revenue float, price float, exact double, hidden int INVISIBLE,
              seen date NOT NULL DEFAULT '0000-00-00', born date DEFAULT '2000-01-01')",
         )
         .await;
     let types = [
         ("id", "int32"),
         ("revenue", "float"),
+        ("price", "float"),
         ("exact", "double"),
         ("hidden", "int32"),
     ];
@@ -32,7 +33,7 @@ async fn init_names_only_the_columns_that_a_snapshot_changes() {
         "schema": { "type": "struct", "fields": [{ "field": "after", "type": "struct", "fields": fields }] },
         "payload": {
             "op": "r",
-            "after": { "id": 1, "revenue": 1.5, "exact": 1.5, "hidden": 9 },
+            "after": { "id": 1, "revenue": 1_234_570.0, "price": 19.99, "exact": 1_234_567.9, "hidden": 9 },
             "source": { "connector": "mysql" },
         },
     });
@@ -43,8 +44,12 @@ async fn init_names_only_the_columns_that_a_snapshot_changes() {
         .await;
     let ran = replica.backfill().await;
     assert_ended(&ran, 0, "reload their tables: visits.revenue\n");
-    assert_ended(&ran, 0, "column.exclude.list: visits.hidden\n");
-    assert_ended(&ran, 0, "as their default: visits.seen\n");
+    assert_eq!(
+        ran.err.matches("visits.").count(),
+        ran.err.matches("visits.toml").count() + 1,
+        "{}",
+        ran.err
+    );
     assert_prints_settings(&ran, "A MySQL or MariaDB source");
     assert_eq!(replica.sql("SELECT hidden FROM visits").await, ["9"]);
 }

@@ -87,54 +87,18 @@ async fn only_an_added_default_that_has_filled_rows_asks_for_a_reload_in_postgre
 }
 
 #[tokio::test]
-async fn init_and_check_name_a_harmful_identity_until_their_statement_has_run_in_postgres() {
+async fn init_names_a_sparse_vector_in_postgres() {
     let replica = Replica::new(Database::Postgres(Postgres::start().await)).await;
     replica
-        .sql(
-            "CREATE TYPE sparsevec AS (x int);
-             CREATE TYPE halfvec AS (x int);
-             CREATE TABLE documents (id int PRIMARY KEY, tags text[], weights float8[], half halfvec, few sparsevec);
-             CREATE TABLE accounts (id int PRIMARY KEY, login text NOT NULL UNIQUE);
-             ALTER TABLE accounts REPLICA IDENTITY USING INDEX accounts_login_key;
-             CREATE TABLE harmless (id int PRIMARY KEY, tags text[]);
-             ALTER TABLE harmless REPLICA IDENTITY USING INDEX harmless_pkey",
-        )
+        .sql("CREATE TYPE sparsevec AS (x int); CREATE TABLE documents (id int PRIMARY KEY, few sparsevec)")
         .await;
-    for (table, row) in [
-        ("documents", json!({ "id": 1, "few": null })),
-        ("accounts", json!({ "id": 1, "login": "a" })),
-        ("harmless", json!({ "id": 1 })),
-    ] {
-        replica.change(&format!("public.{table}"), "r", row).await;
-    }
-    let statements = |text: &str| -> Vec<String> {
-        let remedies = text.split("to end this warning, run: ").skip(1);
-        remedies
-            .map(|rest| rest.split(';').next().unwrap().to_owned())
-            .collect()
-    };
-    let recipe = replica.recipe();
-    let (init, _) = recipe.rsplit_once('\n').unwrap();
-    let init = replica.shell.run(init).await;
+    let row = json!({ "id": 1, "few": null });
+    replica.change("public.documents", "r", row).await;
     assert_ended(
-        &init,
+        &replica.backfill().await,
         0,
-        "of weights (double precision[]), half (halfvec) unchanged",
+        "cannot replicate few (sparsevec)",
     );
-    assert_ended(&init, 0, "cannot replicate few (sparsevec)");
-    let before = replica
-        .command("jetsink check --connect -c pipelines")
-        .await;
-    let printed = statements(&init.err);
-    assert_eq!(printed.len(), 2, "{}", init.err);
-    assert_eq!(statements(&before.combined()), printed);
-
-    replica.sql(&printed.join(";")).await;
-    let after = replica
-        .command("jetsink check --connect -c pipelines")
-        .await;
-    assert!(statements(&after.combined()).is_empty(), "{after:?}");
-    assert_eq!(before.code, after.code);
 }
 
 #[tokio::test]

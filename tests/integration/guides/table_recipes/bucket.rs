@@ -131,7 +131,7 @@ async fn a_marker_passes_a_transform_and_is_acknowledged_only_after_its_row() {
     rig.client.create_stream(&stream()).await;
     let mut settings = settings(&rig, &database, "table");
     settings.merge(&Settings::parse(
-        "[[transform.rules]]\nsubject = '>'\nkeep = 'payload.item.count > 0'\n\
+        "[[transform.rules]]\nsubject = '>'\nkeep = 'payload.item.count > 0'\notherwise = 'skip'\n\
          payload = 'payload.item'\nset = { pieces = 'payload.count' }",
     ));
     let mut daemon = Daemon::start(&settings, &[]);

@@ -12,6 +12,7 @@ use jetsink::testing::builders;
 use jetsink::testing::conformance::write_now;
 use parking_lot::Mutex;
 use tempfile::TempDir;
+use tokio::sync::OnceCell;
 
 use super::{Database, open};
 
@@ -107,9 +108,12 @@ struct Pipeline<'a> {
     table: &'a str,
     lines: String,
     stream: Arc<Stream>,
+    created: OnceCell<()>,
 }
 
-const WITHOUT_TIME: &str = "key = ['id']";
+/// The table is one of an earlier release, which has no column for the time.
+const WITHOUT_TIME: &str = "key = ['id'] # without time";
+const NEW_TABLE: &str = "key = ['id']";
 const WITH_TIME: &str = "key = ['id']\ncolumns.stored_at = 'timestamp'";
 
 impl<'a> Pipeline<'a> {
@@ -126,13 +130,27 @@ impl<'a> Pipeline<'a> {
             table,
             lines,
             stream: Arc::default(),
+            created: OnceCell::new(),
         }
     }
 
     async fn daemon(&self) -> Arc<dyn Sink> {
-        let sink = open(&self.database.sink(&self.lines)).await;
-        sink.note_stream(CREATED).await;
-        sink.note_history(Arc::<Stream>::clone(&self.stream)).await;
+        self.daemon_of(&self.stream, CREATED).await
+    }
+
+    async fn daemon_of(&self, stream: &Arc<Stream>, created: i64) -> Arc<dyn Sink> {
+        let settings = self.database.sink(&self.lines);
+        let create_without_time = async || {
+            drop(open(&settings).await);
+            let sql = format!("ALTER TABLE {} DROP COLUMN jetsink_timestamp", self.table);
+            self.database.sql(&sql).await;
+        };
+        if self.lines.contains(WITHOUT_TIME) {
+            self.created.get_or_init(create_without_time).await;
+        }
+        let sink = open(&settings).await;
+        sink.note_stream(created).await;
+        sink.note_history(Arc::<Stream>::clone(stream)).await;
         sink
     }
 
@@ -213,6 +231,7 @@ pub(super) async fn idle_daemons_notice(database: &Database) {
     }
 
     // The row of key 3 has the same sequence as its new message.
+    messages_of_two_streams_are_stored_or_refused_unless_they_are_older(database).await;
     let pipeline = Pipeline::new(database, "same_version", WITHOUT_TIME);
     let idle = pipeline.daemon().await;
     pipeline.lose_writes(&pipeline.daemon().await).await;
@@ -221,6 +240,45 @@ pub(super) async fn idle_daemons_notice(database: &Database) {
 }
 
 /// No row keeps the later message out. Without an epoch it would lose against the earlier one.
+async fn messages_of_two_streams_are_stored_or_refused_unless_they_are_older(database: &Database) {
+    for (table, more, refused) in [
+        ("two_new", NEW_TABLE, [4, 6].as_slice()),
+        ("two_old", WITHOUT_TIME, &[2, 4, 6]),
+    ] {
+        let pipeline = Pipeline::new(database, table, more);
+        let (first, second) = (&pipeline.stream, Arc::<Stream>::default());
+        let mut messages = first.publish("before the other stream", &[1]);
+        first.0.lock().clock = 10;
+        messages.extend(first.publish("before the row", &[2]));
+        second.0.lock().clock = 20;
+        let other = pipeline.daemon_of(&second, CREATED + 5 * SECOND).await;
+        store(&other, &second.publish("other", &[1, 2, 3])).await;
+        first.0.lock().clock = 30;
+        messages.extend(first.publish("later", &[4, 3, 5, 3]));
+
+        let mut failed = write_now(&*pipeline.daemon().await, messages).await;
+        failed.sort_by_key(|(sequence, _)| *sequence);
+        let is_refused = |(_, fault): &(u64, Fault)| matches!(fault, Fault::Refused(why) if why.detail.contains("another stream"));
+        assert!(failed.iter().all(is_refused), "{failed:?}");
+        let failed: Vec<_> = failed.iter().map(|(sequence, _)| *sequence).collect();
+        assert_eq!(failed, refused, "{table}");
+        assert_eq!(
+            pipeline.states().await,
+            ["other", "other", "other", "later", "later"]
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_new_table_notices_a_stream_that_has_outgrown_the_lost_rows_while_no_daemon_ran() {
+    let (_folder, database) = sqlite();
+    let pipeline = Pipeline::new(&database, "orders", NEW_TABLE);
+    pipeline.lose_writes(&pipeline.daemon().await).await;
+    let new = pipeline.stream.publish("new", &[1, 2, 3, 4, 4, 4, 4]);
+    store(&pipeline.daemon().await, &new).await;
+    assert_eq!(pipeline.states().await, ["new"; 4]);
+}
+
 #[tokio::test]
 async fn an_idle_daemon_compares_table_and_stream_after_a_reconnect() {
     let (_folder, database) = sqlite();

@@ -57,7 +57,8 @@ async fn a_start_holds_only_for_missing_messages_and_its_advice_repairs_them_in_
         let database = Database::sqlite();
         database.create("paid (n int CHECK (n < 6))").await;
         let rig = Rig::start().await;
-        let recipe = recipe("paid", key) + "\n[[transform.rules]]\nkeep = 'int(payload) != 5'";
+        let recipe = recipe("paid", key)
+            + "\n[[transform.rules]]\nkeep = 'int(payload) != 5'\notherwise = 'skip'";
         let settings = database.pipeline(&rig, &recipe);
         let advice_of_run = async || {
             let ran = jetsink(&settings, &["run", "--until-end"]).await;

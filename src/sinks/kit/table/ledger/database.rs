@@ -419,7 +419,10 @@ impl Ledger {
         let bound = plan.bind_single(record, row);
         // A message from before a migration says nothing about the table.
         let mut result = matches!(bound, Err(Misfit::Refused(_))).then_some(TestRow::Refused);
-        if let Ok(BoundMessage { program, values }) = bound {
+        if let Ok(BoundMessage {
+            program, values, ..
+        }) = bound
+        {
             let mode = RunMode {
                 is_delete: false,
                 may_wait: true,

@@ -113,7 +113,7 @@ impl<'sink> Writer for TableBatchWriter<'sink> {
     }
 
     fn begin(&self, messages: &[&Record]) -> Self::Request {
-        let TableSink { tables, layout, .. } = self.sink;
+        let (tables, layout) = (&self.sink.tables, &self.sink.row_layout);
         let table = self.sink.route(messages.first()?).ok()?;
         let history = self.histories.get(table)?;
         let mut rows = BatchRows::new(layout);
@@ -172,7 +172,7 @@ impl<'sink> Writer for TableBatchWriter<'sink> {
                 encoded,
                 shared,
             } = request.as_mut().ok_or_else(|| Fault::Refused(no_table()))?;
-            let layout = &self.sink.layout;
+            let layout = &self.sink.row_layout;
             let rows = &*shared
                 .get_or_insert_with(|| Arc::new(std::mem::replace(rows, BatchRows::new(layout))));
             for deferred in *encoded..call.positions().end {

@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use tracing::warn;
 
 use super::attempt::StoreAttempt;
+use super::other_streams::other_stream_refusal;
 use super::{BoundStream, Database, OpenTable, TableSink};
 use crate::delivery::{SinkNotice, StreamHistory, StreamUnavailable, WriteBatch};
 use crate::disposition::{Fault, Refusal};
@@ -66,7 +67,7 @@ impl KeyedTable<'_> {
             if prepared.map_err(unavailable)? {
                 let created = messages.iter().map(|message| message.created);
                 let created: Vec<_> = positions.iter().copied().zip(created).collect();
-                rows = Arc::new(rows.with_stream_created(&self.sink.layout, &created));
+                rows = Arc::new(rows.with_stream_created(&self.sink.row_layout, &created));
             }
             let conflicting_versions = self.target.store(self.sink, &rows, attempt).await?;
             (positions, messages) = positions
@@ -77,6 +78,9 @@ impl KeyedTable<'_> {
             let has_skipped_rows = self.sink.dialect.replacement == Replacement::Immediate
                 && !conflicting_versions.is_empty()
                 && positions.len() == call.positions().len();
+            let hidden =
+                self.hidden_by_other_streams(&rows, &conflicting_versions, &positions, call);
+            let hidden = Box::pin(hidden).await?;
             let review = self.history.review(
                 &messages,
                 conflicting_versions,
@@ -87,8 +91,12 @@ impl KeyedTable<'_> {
                 for position in undecided
                     .into_iter()
                     .filter_map(|index| positions.get(index))
+                    .filter(|position| !hidden.contains(position))
                 {
                     call.report(*position, Err(Fault::Refused(undecided_copy_refusal())));
+                }
+                for position in hidden {
+                    call.report(position, Err(Fault::Refused(other_stream_refusal())));
                 }
                 return Ok(());
             }

@@ -13,6 +13,7 @@ mod attempt;
 mod batch;
 mod items;
 mod keyed;
+mod other_streams;
 mod restored;
 
 use std::fmt;
@@ -66,8 +67,7 @@ pub(in crate::sinks) enum TestRow {
 /// A connection to one table of a database.
 #[async_trait]
 pub(in crate::sinks) trait Database: Send + Sync {
-    /// Returns whether a trigger can run for a row that the table has already. Such a database
-    /// implements [`look_up`](Self::look_up).
+    /// Returns whether a trigger can run for a row that the table has already.
     fn has_triggers(&self) -> bool {
         false
     }
@@ -150,7 +150,10 @@ pub(in crate::sinks) struct TableSink {
     tables: Vec<OpenTable>,
     /// Picks the table of a message. `None` if there is one table.
     router: Option<TableRouter>,
+    /// The columns that each table has.
     layout: TableLayout,
+    /// The values of encoded rows, which include the message's time for the tables that store it.
+    row_layout: TableLayout,
     payload_mode: PayloadMode,
     source: Arc<SourceNames>,
     stream: Mutex<Arc<BoundStream>>,
@@ -254,6 +257,7 @@ impl TableSink {
             profile: sink.profile(),
             dialect: sink.dialect(),
             router,
+            row_layout: layout.clone().with_message_time(),
             layout,
             payload_mode: settings.payload_mode,
             source: Arc::clone(source),

@@ -4,6 +4,9 @@
 use super::members;
 use crate::base::json;
 
+/// How many digits of a `FLOAT` a snapshot of MySQL keeps.
+const SNAPSHOT_DIGITS: usize = 6;
+
 /// The kind of messages that Debezium publishes on a subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DebeziumKind {
@@ -54,7 +57,8 @@ pub(crate) struct DebeziumOrigin {
     pub(crate) schema: Option<String>,
     /// The source is MySQL or MariaDB.
     pub(crate) is_mysql: bool,
-    /// The columns of such a source whose type is `FLOAT` without a scale.
+    /// The columns of such a source whose type is `FLOAT` without a scale, and whose value in this
+    /// event needs all the digits that a snapshot keeps.
     pub(crate) mysql_floats: Vec<String>,
     pub(crate) is_snapshot: bool,
     /// `ExtractNewRecordState` has replaced the event by its row and [`Self::DELETED_FIELD`].
@@ -71,12 +75,15 @@ impl DebeziumOrigin {
         let [operation, source, deleted] = members(event, ["op", "source", Self::DELETED_FIELD]);
         let [schema, connector] = members(source.unwrap_or("{}"), ["schema", "connector"]);
         let is_mysql = matches!(connector, Some("\"mysql\"" | "\"mariadb\""));
+        let mut mysql_floats = float_fields(message).unwrap_or_default();
+        mysql_floats.retain(|name| {
+            let value = json::field(event, "after").and_then(|row| json::field(row, name));
+            is_mysql && value.is_some_and(|number| significant_digits(number) >= SNAPSHOT_DIGITS)
+        });
         event.starts_with('{').then(|| Self {
             schema: schema.and_then(json::string).map(String::from),
             is_mysql,
-            mysql_floats: float_fields(message)
-                .filter(|_| is_mysql)
-                .unwrap_or_default(),
+            mysql_floats,
             is_snapshot: operation == Some("\"r\""),
             is_flattened: deleted.is_some(),
         })
@@ -98,6 +105,12 @@ fn float_fields(message: &str) -> Option<Vec<String>> {
         .filter(|field| has(field, "type", "float"));
     let names = floats.filter_map(|field| json::string(json::field(field, "field")?));
     Some(names.map(String::from).collect())
+}
+
+fn significant_digits(number: &str) -> usize {
+    let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
+    let digits = mantissa.trim_matches(['-', '0', '.']);
+    digits.bytes().filter(u8::is_ascii_digit).count()
 }
 
 /// Returns whether the message has the schema of its event, and the event.

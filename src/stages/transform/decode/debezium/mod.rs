@@ -5,6 +5,7 @@
 //! schema, encoded values such as decimals and dates are converted to readable JSON.
 
 mod decimal;
+mod doubts;
 mod kind;
 mod schema;
 mod values;
@@ -150,6 +151,12 @@ pub(super) fn read(
     let schema = schema.map(|json| ConnectSchema::of_row(json, side).ok_or(EventError::NoSchema));
     let schema = schema.transpose()?;
     let mut change = Change::plain(kind);
+    let has_before = before.is_some_and(|row| row != "null");
+    change.doubt = match operation {
+        "u" if !has_before => doubts::of_update(row, schema.as_ref(), source),
+        "d" => doubts::of_delete(row, schema.as_ref(), source),
+        _ => None,
+    };
     let keeps_placeholders = accepted.placeholders && operation == "u";
     let json = write_row(row, schema.as_ref(), &mut change, keeps_placeholders, limit)?;
     change.spelling = schema.map_or(Spelling::Unconverted, |schema| {

@@ -24,6 +24,8 @@ pub(super) struct ConnectSchema {
     /// The name of the logical type.
     name: Option<String>,
     parameters: BTreeMap<String, String>,
+    /// The column's default in the source, if that is a constant.
+    default: Option<serde_json::Value>,
     items: Option<Box<Self>>,
     fields: Vec<Self>,
 }
@@ -75,6 +77,17 @@ impl ConnectSchema {
         let fields = self.fields.iter();
         let types = fields.map(|field| (field.field.clone(), field.data_type()));
         types.collect()
+    }
+
+    pub(super) const fn is_array(&self) -> bool {
+        self.items.is_some()
+    }
+
+    /// Returns whether this value, as the event has it, is the default of its column.
+    pub(super) fn is_default(&self, json: &str) -> bool {
+        self.default.as_ref().is_some_and(|default| {
+            serde_json::from_str::<serde_json::Value>(json).is_ok_and(|value| value == *default)
+        })
     }
 
     pub(super) fn logical_type(&self) -> ConnectLogicalType<'_> {

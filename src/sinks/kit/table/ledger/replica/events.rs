@@ -43,11 +43,13 @@ pub(in crate::sinks::kit::table::ledger) enum SourceEvent<'a> {
     NoRow,
 }
 
-/// The events that one transaction can apply. Without `follow_source` there are none.
+/// The events that one transaction can apply. Without `follow_source`, only `doubtful` is filled.
 #[derive(Default)]
 pub(in crate::sinks::kit::table::ledger) struct SourceEvents<'a> {
     pub(in crate::sinks::kit::table::ledger) shapes: Vec<EventShape>,
     pub(in crate::sinks::kit::table::ledger) events: Vec<SourceEvent<'a>>,
+    /// The messages that may need a guard, each with its index.
+    pub(in crate::sinks::kit::table::ledger) doubtful: Vec<(usize, &'a Record)>,
 }
 
 impl<'a> SourceEvents<'a> {
@@ -73,9 +75,23 @@ impl<'a> SourceEvents<'a> {
             let Some(event) = event else {
                 break;
             };
+            if is_doubtful(record) {
+                read.doubtful.push((read.events.len(), record));
+            }
             read.events.push(event);
         }
         read
+    }
+
+    /// Reads messages for a table whose columns are all configured.
+    pub(in crate::sinks::kit::table::ledger) fn without_shapes(
+        messages: impl Iterator<Item = &'a Record>,
+    ) -> Self {
+        let messages = messages.enumerate();
+        Self {
+            doubtful: messages.filter(|(_, record)| is_doubtful(record)).collect(),
+            ..Self::default()
+        }
     }
 
     /// Returns the shape of an event that has a value for each column. Its statements need every
@@ -101,7 +117,7 @@ impl<'a> SourceEvents<'a> {
             .map(|name| (name.to_owned(), FieldKind::Other));
         Self {
             shapes: vec![EventShape(fields.collect())],
-            events: Vec::new(),
+            ..Self::default()
         }
     }
 
@@ -135,6 +151,10 @@ impl<'a> SourceEvents<'a> {
         };
         Some(SourceEvent::Row(EventRow { shape, fields }))
     }
+}
+
+fn is_doubtful(record: &Record) -> bool {
+    record.change().is_some_and(|change| change.doubt.is_some())
 }
 
 impl FieldKind {

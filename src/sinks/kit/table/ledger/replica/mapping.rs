@@ -66,18 +66,22 @@ impl FieldMapping {
         table: &TargetTable,
         configured: &TableLayout,
     ) -> Result<Self, Misfit> {
-        let mut mapping = Self {
-            layout: configured.clone(),
-            fields: Vec::new(),
-            omitted: Vec::new(),
-            without_row: None,
-        };
+        let mut mapping = Self::of_configured(configured);
         mapping.add_fields(shape, table, configured)?;
         mapping.omit_absent_values(shape, configured)?;
         if mapping.without_row.is_none() {
             mapping.without_row = mapping.unfilled_columns(table);
         }
         Ok(mapping)
+    }
+
+    fn of_configured(configured: &TableLayout) -> Self {
+        Self {
+            layout: configured.clone(),
+            fields: Vec::new(),
+            omitted: Vec::new(),
+            without_row: None,
+        }
     }
 
     /// Returns how the event fails if its row is missing, unless it can insert that row.
@@ -213,6 +217,27 @@ impl FieldMapping {
             ))
         })
     }
+}
+
+/// Returns the column that gets the value of one top-level field unchanged.
+pub(super) fn column_of_field(
+    field: &str,
+    table: &TargetTable,
+    configured: &TableLayout,
+) -> Option<LayoutColumn> {
+    let mut listed = configured.columns.iter();
+    let listed = listed.find(|column| column.source.as_field() == Some(field));
+    if listed.is_some() || !configured.follows_source {
+        return listed.cloned();
+    }
+    let shape = EventShape(vec![(field.to_owned(), FieldKind::Other)]);
+    let mut mapping = FieldMapping::of_configured(configured);
+    mapping.add_fields(&shape, table, configured).ok()?;
+    mapping
+        .layout
+        .columns
+        .into_iter()
+        .nth(configured.columns.len())
 }
 
 fn options(column: &TableColumn, kind: FieldKind) -> ColumnOptions {

@@ -35,7 +35,7 @@ fn map(fields: &str, columns: &str, overrides: &str) -> Result<FieldMapping, Mis
         required_columns: Vec::new(),
     };
     let settings = format!(
-        "table = 't'\nledger = 'l'\nkey = ['id']\nfollow_source = true\ncolumns.id = 'payload.id'\n{overrides}"
+        "table = 't'\nledger = 'l'\nkey = ['id']\nreplica = true\ncolumns.id = 'payload.id'\n{overrides}"
     );
     let layout = TableLayout::new(&toml::from_str(&settings).unwrap()).into_parameters();
     FieldMapping::new(
