@@ -154,11 +154,17 @@ mod tests {
 
     /// What a keyed table gets for a payload on the subject `a`.
     fn outcome(steps: &str, body: &'static str) -> String {
+        let lacks_choice = steps.contains("keep") && !steps.contains("otherwise");
+        let choice = if lacks_choice {
+            "otherwise = 'skip'"
+        } else {
+            ""
+        };
         let text = format!(
             "nats.servers = ['nats://127.0.0.1:1']
              consumer = {{ stream = 'S', durable = 'd', filter_subjects = ['a'] }}
              sink = {{ type = 'sqlite', sqlite = {{ path = '/db', table = 't', key = ['subject'] }} }}
-             [[transform.rules]]\ndecode = 'debezium'\n{steps}"
+             [[transform.rules]]\ndecode = 'debezium'\n{steps}\n{choice}"
         );
         let loaded = config::parse(&text, Path::new("t.toml"), &Environment::with([])).unwrap();
         let gate = Gate::open(loaded.settings.gate).unwrap();

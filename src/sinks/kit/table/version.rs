@@ -61,6 +61,13 @@ impl TableLayout {
         self
     }
 
+    /// Removes the column [`MESSAGE_TIME`]. It cannot identify a message, since it is NULL in the
+    /// rows from before it was added.
+    pub(super) fn without_message_time(mut self) -> Self {
+        self.columns.retain(|column| column.name != MESSAGE_TIME);
+        self
+    }
+
     /// Returns the SQL select list for a [`RowVersion`]. `microseconds` wraps an SQL time so that
     /// it gives microseconds since 1970.
     pub(in crate::sinks) fn version_in_sql(&self, microseconds: fn(&str) -> String) -> String {
@@ -116,5 +123,40 @@ impl TableLayout {
     pub(in crate::sinks) fn key_positions(&self) -> impl Iterator<Item = (usize, &str)> {
         let columns = self.names().enumerate();
         columns.filter(|(_, name)| self.key.iter().any(|key| key == name))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sinks::kit::table::{ColumnType, TableColumn, TableSchema};
+
+    #[test]
+    fn the_columns_of_each_table_are_the_first_values_of_an_encoded_row() {
+        let settings = "columns.id = 'payload.id'\nkey = ['id']\ndelete_when = 'payload.gone'";
+        let layout = TableLayout::new(&toml::from_str(settings).unwrap());
+        let encoded = layout.clone().with_message_time();
+        let encoded: Vec<_> = encoded.names().collect();
+        assert_eq!(encoded[3..], ["deleted", MESSAGE_TIME]);
+        let column = |name: &&str| TableColumn {
+            name: (*name).to_owned(),
+            type_name: String::new(),
+            column_type: ColumnType::Boolean,
+            default: None,
+            needs_value: false,
+        };
+        for (optional, count) in [
+            (None, 5),
+            (Some(["deleted", MESSAGE_TIME].as_slice()), 5),
+            (Some(&["deleted"]), 4),
+            (Some(&[MESSAGE_TIME]), 3),
+        ] {
+            let table = optional.map(|names| TableSchema {
+                columns: names.iter().map(column).collect(),
+                ..TableSchema::default()
+            });
+            let written = layout.clone().for_table(table.as_ref());
+            assert_eq!(Vec::from_iter(written.names()), encoded[..count]);
+        }
     }
 }
