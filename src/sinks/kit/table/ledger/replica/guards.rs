@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use super::mapping::column_of_field;
+use super::mapping::{Misfit, column_of_field};
 use crate::base::json;
 use crate::base::value::DataType;
 use crate::disposition::{Fault, Refusal};
@@ -132,7 +132,7 @@ impl EventGuards {
         record: &'a Record,
         origin: Option<DebeziumRow>,
         configured: &[ColumnValue<'a>],
-    ) -> Result<Option<BoundGuard<'a>>, Refusal> {
+    ) -> Result<Option<BoundGuard<'a>>, Misfit> {
         let guard = self.of_messages.get(&index);
         let Some((suspicion, program)) = guard.and_then(|guard| self.guards.get(*guard)) else {
             return Ok(None);
