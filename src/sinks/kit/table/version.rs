@@ -3,10 +3,14 @@
 
 use std::ops::Range;
 
-use super::layout::{ColumnSource, TableLayout};
+use super::layout::{ColumnSource, LayoutColumn, TableLayout};
 use super::rows::BatchRows;
 use super::sql::quoted;
 use crate::base::clock::Timestamp;
+
+/// With `key`, a table that jetsink creates has this column for the time of each row's message,
+/// unless a configured column has that time. Other tables can lack it.
+pub(super) const MESSAGE_TIME: &str = "jetsink_timestamp";
 
 /// The part of a version that is compared: `stream_created`, then the sequence.
 pub(super) type Rank = (Timestamp, u64);
@@ -40,6 +44,30 @@ impl RowVersion {
 }
 
 impl TableLayout {
+    /// Appends the column [`MESSAGE_TIME`] where it applies. It is the last column, so a table without
+    /// it ignores that value of an encoded row.
+    pub(super) fn with_message_time(mut self) -> Self {
+        if let Some(parents) = self.parents.take() {
+            // The parents decide which message is newer.
+            self.parents = Some(Box::new(parents.with_message_time()));
+        } else if !self.key.is_empty()
+            && self.ledger.is_none()
+            && self.timestamp().is_none()
+            && self.names().all(|name| name != MESSAGE_TIME)
+        {
+            let column = LayoutColumn::added(MESSAGE_TIME, ColumnSource::Timestamp, None);
+            self.columns.push(column);
+        }
+        self
+    }
+
+    /// Removes the column [`MESSAGE_TIME`]. It cannot identify a message, since it is NULL in the
+    /// rows from before it was added.
+    pub(super) fn without_message_time(mut self) -> Self {
+        self.columns.retain(|column| column.name != MESSAGE_TIME);
+        self
+    }
+
     /// Returns the SQL select list for a [`RowVersion`]. `microseconds` wraps an SQL time so that
     /// it gives microseconds since 1970.
     pub(in crate::sinks) fn version_in_sql(&self, microseconds: fn(&str) -> String) -> String {
@@ -95,5 +123,40 @@ impl TableLayout {
     pub(in crate::sinks) fn key_positions(&self) -> impl Iterator<Item = (usize, &str)> {
         let columns = self.names().enumerate();
         columns.filter(|(_, name)| self.key.iter().any(|key| key == name))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sinks::kit::table::{ColumnType, TableColumn, TableSchema};
+
+    #[test]
+    fn the_columns_of_each_table_are_the_first_values_of_an_encoded_row() {
+        let settings = "columns.id = 'payload.id'\nkey = ['id']\ndelete_when = 'payload.gone'";
+        let layout = TableLayout::new(&toml::from_str(settings).unwrap());
+        let encoded = layout.clone().with_message_time();
+        let encoded: Vec<_> = encoded.names().collect();
+        assert_eq!(encoded[3..], ["deleted", MESSAGE_TIME]);
+        let column = |name: &&str| TableColumn {
+            name: (*name).to_owned(),
+            type_name: String::new(),
+            column_type: ColumnType::Boolean,
+            default: None,
+            needs_value: false,
+        };
+        for (optional, count) in [
+            (None, 5),
+            (Some(["deleted", MESSAGE_TIME].as_slice()), 5),
+            (Some(&["deleted"]), 4),
+            (Some(&[MESSAGE_TIME]), 3),
+        ] {
+            let table = optional.map(|names| TableSchema {
+                columns: names.iter().map(column).collect(),
+                ..TableSchema::default()
+            });
+            let written = layout.clone().for_table(table.as_ref());
+            assert_eq!(Vec::from_iter(written.names()), encoded[..count]);
+        }
     }
 }
