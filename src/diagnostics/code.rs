@@ -254,10 +254,6 @@ codes! {
     /// statement in `sql`. The finding names the parameter, and the casts that settle the result.
     /// The daemon logs it as a warning.
     ParameterType = "parameter_type", "info";
-    /// With its present replica identity, a [database replica's](docs/reference/replica.md#long-values) table in
-    /// PostgreSQL can lose long values or deletes. The finding has the `ALTER TABLE`. The daemon
-    /// logs it as a warning.
-    ReplicaIdentity = "replica_identity", "info";
     /// The user of a [database replica](docs/reference/replica.md#triggers-and-foreign-keys) in MySQL lacks the
     /// privilege `TRIGGER`, so jetsink cannot warn of the copy's triggers. The finding has the `GRANT`.
     TriggersUnseen = "triggers_unseen", "info";

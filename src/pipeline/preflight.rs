@@ -377,7 +377,7 @@ fn log(finding: &Finding) {
             debug!(code, "{text}");
         }
         // As findings they are only for information, so that `check --connect` keeps its exit code.
-        Level::Info if matches!(finding.code, Code::ParameterType | Code::ReplicaIdentity) => {
+        Level::Info if matches!(finding.code, Code::ParameterType) => {
             warn!(code, "{text}")
         }
         Level::Info => info!(code, "{text}"),

@@ -14,10 +14,7 @@ closed_set! {
     /// row begins from here, and each member fills one field of [`TableFeatures`].
     pub(super) enum TableFeature {
         Name = "name",
-        Reference = "reference",
         Ancestor = "ancestor",
-        Trigger = "trigger",
-        Deferrable = "deferrable",
         Grant = "grant",
         Inheritable = "inheritable",
         View = "view",
@@ -25,37 +22,24 @@ closed_set! {
         Unavoidable = "unavoidable",
         Filling = "filling",
         Required = "required",
-        Erased = "erased",
-        IdentityIndex = "identity_index",
-        Invisible = "invisible",
         Vector = "vector",
-        ZeroDate = "zero_date",
     }
 }
 
 /// The triggers, constraints and related tables of a table.
 #[derive(Debug, Default)]
 pub(crate) struct TableFeatures {
-    /// The table's name as `referenced_tables` and `partition_ancestors` of other tables spell it.
+    /// The table's name as `partition_ancestors` of other tables spells it.
     /// Empty if the table does not exist.
     pub(crate) catalog_name: String,
-    /// The tables to which its foreign keys refer.
-    pub(crate) referenced_tables: Vec<String>,
     /// The tables of which it is a partition, directly or not.
     pub(crate) partition_ancestors: Vec<String>,
-    /// The triggers that fire in an ordinary session.
-    pub(crate) triggers: Vec<String>,
-    pub(crate) deferrable_constraints: Vec<String>,
     /// The `GRANT` without which the user cannot see the table.
     pub(crate) missing_grant: Option<String>,
     /// MySQL: the `GRANT` without which the user sees no trigger of the table.
     pub(super) missing_trigger_grant: Option<String>,
-    /// MySQL: the columns that `SELECT *` leaves out.
-    pub(crate) invisible_columns: Vec<String>,
     /// MySQL: the columns of the type `vector`, which jetsink cannot write.
     pub(crate) vector_columns: Vec<String>,
-    /// MySQL: the columns whose default is the date `0000-00-00`.
-    pub(crate) zero_date_columns: Vec<String>,
     /// PostgreSQL: other tables can inherit from it, so a `DELETE` needs `ONLY` to spare their rows.
     /// That is not so for a partitioned table, which has no rows of its own.
     pub(super) is_inheritable: bool,
@@ -68,14 +52,9 @@ pub(crate) struct TableFeatures {
     filling_triggers: TableObjects,
     /// The `NOT NULL` columns that neither a default nor a trigger fills for a replica.
     pub(super) required_columns: Vec<String>,
-    /// PostgreSQL: the columns whose unchanged long values Debezium sends as null, if the source has
-    /// this table's replica identity. The statements set the identity `FULL`.
-    erased_columns: TableObjects,
-    /// PostgreSQL: the index that is the replica identity, if it lacks a part of the primary key.
-    identity_index: TableObjects,
 }
 
-/// Triggers, rules, columns or indexes, and a statement for each.
+/// Triggers or rules, and a statement for each.
 #[derive(Debug, Default)]
 struct TableObjects {
     names: Vec<String>,
@@ -121,10 +100,7 @@ impl TableFeatures {
             };
             match feature {
                 TableFeature::Name => features.catalog_name = name,
-                TableFeature::Reference => features.referenced_tables.push(name),
                 TableFeature::Ancestor => features.partition_ancestors.push(name),
-                TableFeature::Trigger => features.triggers.push(name),
-                TableFeature::Deferrable => features.deferrable_constraints.push(name),
                 TableFeature::Grant => features.missing_grant = Some(sql),
                 TableFeature::Inheritable => features.is_inheritable = true,
                 TableFeature::View => features.is_view = true,
@@ -132,10 +108,6 @@ impl TableFeatures {
                 TableFeature::Unavoidable => features.unavoidable_triggers.add(name, sql),
                 TableFeature::Filling => features.filling_triggers.add(name, sql),
                 TableFeature::Required => features.required_columns.push(name),
-                TableFeature::Erased => features.erased_columns.add(name, sql),
-                TableFeature::IdentityIndex => features.identity_index.add(name, sql),
-                TableFeature::Invisible => features.invisible_columns.push(name),
-                TableFeature::ZeroDate => features.zero_date_columns.push(name),
                 TableFeature::Vector => features.vector_columns.push(name),
             }
         }
@@ -182,33 +154,6 @@ impl TableFeatures {
             columns: unfilled.join(", "),
             remedy,
         })
-    }
-
-    /// Names what goes wrong without an error if the source has the replica identity of this copy.
-    /// `pg_dump` copies that setting, and the events do not show it.
-    pub(crate) fn identity_findings(&self, table: &str) -> Vec<Finding> {
-        let erased = format!(
-            "an update that leaves a long value of {} unchanged sets it to NULL in table {table}, because \
-             Debezium sends null for it",
-            self.erased_columns.names.join(", ")
-        );
-        let without_key = format!(
-            "table {table} has REPLICA IDENTITY USING INDEX {}, so Debezium's deletes lack the primary key, \
-             and delete no row or a wrong row",
-            self.identity_index.names.join(", ")
-        );
-        let finding = |(objects, description): (&TableObjects, String)| {
-            let sql = objects.statements.first()?;
-            Some(Finding {
-                remedy: format!("in the source, and in the copy to end this warning, run: {sql}"),
-                ..Finding::info(Code::ReplicaIdentity, description)
-            })
-        };
-        let problems = [
-            (&self.erased_columns, erased),
-            (&self.identity_index, without_key),
-        ];
-        problems.into_iter().filter_map(finding).collect()
     }
 
     /// Warns of the triggers that fire despite `replica`.

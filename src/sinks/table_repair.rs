@@ -9,12 +9,13 @@ pub(crate) const BUILTIN_COLUMNS: [&str; 4] = ["subject", "message_id", "headers
 /// The columns by which jetsink recognizes a message in a table without a key.
 pub(crate) const IDENTITY_COLUMNS: [&str; 3] = ["stream", "stream_sequence", "timestamp"];
 /// The columns that jetsink can add for itself. The settings decide which of them a table has.
-pub(crate) const BOOKKEEPING_COLUMNS: [&str; 7] = [
+pub(crate) const BOOKKEEPING_COLUMNS: [&str; 8] = [
     "stream",
     "stream_sequence",
     "timestamp",
     "stream_created",
     "jetsink_version",
+    "jetsink_timestamp",
     "item_index",
     "deleted",
 ];

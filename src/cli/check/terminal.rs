@@ -6,7 +6,7 @@ use crate::config::Settings;
 use crate::diagnostics::{Code, Finding, Level};
 
 /// Findings for information that often mean a mistake, or that a part was not checked.
-const WORTH_A_LOOK: [Code; 13] = [
+const WORTH_A_LOOK: [Code; 12] = [
     Code::DeadLetterNotConfigured,
     Code::DurableToBeChanged,
     Code::DurableUnwatched,
@@ -15,7 +15,6 @@ const WORTH_A_LOOK: [Code; 13] = [
     Code::ParameterType,
     Code::PermissionMissing,
     Code::PipelineMissing,
-    Code::ReplicaIdentity,
     Code::SampleMismatch,
     Code::SampleMissing,
     Code::SinkDown,

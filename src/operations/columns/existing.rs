@@ -316,7 +316,7 @@ impl<'a> TableFit<'a> {
             _ if self.uses_ledger() => false,
             _ if IDENTITY_COLUMNS.contains(&name) && self.belongs_to_application(name) => false,
             "item_index" => self.outline.rows.is_some(),
-            "deleted" => self.has_all(&VERSION_COLUMNS),
+            "deleted" | "jetsink_timestamp" => self.has_all(&VERSION_COLUMNS),
             _ if self.has_all(&VERSION_COLUMNS) => VERSION_COLUMNS.contains(&name),
             _ => IDENTITY_COLUMNS.contains(&name),
         };

@@ -154,6 +154,7 @@ impl RecordKeeper {
         };
         let mut harms = losses::of_shared_rules(new);
         harms.extend(letters::harms(new));
+        harms.extend(super::wrong_rows::harms(new));
         let names = |settings: &Settings| {
             let consumer = &settings.consumer;
             (consumer.stream.clone(), consumer.durable.clone())

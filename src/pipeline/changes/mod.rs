@@ -11,6 +11,7 @@
 //! | `record`, `destination`, `mark` | what the server remembers of a pipeline |
 //! | `losses`, `gaps` | what settings would lose of a record, and which subjects their rules leave out |
 //! | `letters` | what dead letters would show of the hidden values |
+//! | `wrong_rows` | the filters that would leave wrong rows in a sink with a key |
 //! | `review` | reads the state of server and destination |
 //! | `new_durable`, `stored_again`, `restored` | what a new durable would repeat |
 //! | `gone` | what has gone from outside, and makes a pipeline hold |
@@ -33,6 +34,7 @@ mod stored_again;
 #[cfg(test)]
 mod tests;
 mod update;
+mod wrong_rows;
 
 use std::path::Path;
 
@@ -121,10 +123,11 @@ pub(crate) async fn check_writer(
 /// The harms of a start that need no server.
 ///
 /// # Errors
-/// As [`check_shared_rules`] and [`check_letters`].
+/// As [`check_shared_rules`] and [`check_letters`], or a sink with a key would get wrong rows.
 pub(crate) fn check_file(settings: &Settings) -> Result<(), Refusal> {
     let mut harms = losses::of_shared_rules(settings);
     harms.extend(letters::harms(settings));
+    harms.extend(wrong_rows::harms(settings));
     Refusal::unless_accepted(harms, settings)
 }
 

@@ -98,6 +98,7 @@ impl Review<'_> {
     pub(super) async fn changes(&mut self) -> Vec<Harm> {
         let mut harms = self.losses().await;
         harms.extend(letters::harms(self.settings));
+        harms.extend(super::wrong_rows::harms(self.settings));
         harms.extend(self.unmarked_expiry());
         harms.extend(Box::pin(self.of_new_durable()).await);
         if self.is_new() {

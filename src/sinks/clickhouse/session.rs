@@ -203,7 +203,7 @@ pub(super) struct Session {
     schema: Schema,
     converter: RowConverter,
     views: Views,
-    version_query: VersionQuery,
+    pub(super) version_query: VersionQuery,
     pub(super) has_created_table: bool,
     created_at: Instant,
 }

@@ -2,9 +2,7 @@
 
 use crate::sinks::kit::table::Dependence::{Certain, Indexed, Named};
 use crate::sinks::kit::table::{RetypedColumn, literal};
-use crate::sinks::table_features::TableFeature::{
-    Invisible, Name, Reference, Unavoidable, Vector, View, ZeroDate,
-};
+use crate::sinks::table_features::TableFeature::{Name, Unavoidable, Vector, View};
 
 pub(super) fn select_cascades(parent: &str) -> String {
     format!(
@@ -45,12 +43,7 @@ pub(super) fn select_features(name: &str) -> String {
     format!(
         "SELECT '{Name}', CONCAT(table_schema, '.', table_name) {tables}; \
          SELECT '{View}' {tables} AND table_type = 'VIEW'; \
-         SELECT '{Invisible}', {columns} AND extra LIKE '%INVISIBLE%' ORDER BY ordinal_position; \
          SELECT '{Vector}', {columns} AND data_type = 'vector' ORDER BY ordinal_position; \
-         SELECT '{ZeroDate}', {columns} AND data_type IN ('date', 'datetime', 'timestamp') \
-           AND column_default LIKE '%0000-00-00%' ORDER BY ordinal_position; \
-         SELECT '{Reference}', CONCAT(unique_constraint_schema, '.', referenced_table_name) \
-           FROM information_schema.referential_constraints WHERE constraint_schema = {schema} AND table_name = {table}; \
          SELECT '{Unavoidable}', trigger_name, CONCAT('DROP TRIGGER ', {}, '.', {}, ';') FROM information_schema.triggers \
            WHERE event_object_schema = {schema} AND event_object_table = {table} ORDER BY 2",
         quoted("trigger_schema"),

@@ -9,7 +9,7 @@ use crate::sinks::kit::table::{
     Syntax, TextRules, TimePrecision, json_path, literal, quoted,
 };
 use crate::sinks::sql_text::Grammar;
-use crate::sinks::table_features::TableFeature::{Name, Reference, Router, Trigger, View};
+use crate::sinks::table_features::TableFeature::{Name, Router, View};
 
 pub(super) const DIALECT: Dialect<'_> = Dialect {
     number: "integer",
@@ -100,10 +100,8 @@ fn select_features(name: &str) -> String {
     format!(
         "SELECT '{Name}', lower(name), '' {objects} AND type = 'table' \
          UNION ALL SELECT '{View}', name, '' {objects} AND type = 'view' \
-         UNION ALL SELECT '{Trigger}', name, '' {objects} AND type = 'trigger' \
          UNION ALL SELECT '{Router}', 'trigger ' || name, printf('DROP TRIGGER \"%w\";', name) {objects} \
-           AND type = 'trigger' AND sql LIKE '%BEGIN%INTO%RAISE%(%IGNORE%)%' \
-         UNION ALL SELECT '{Reference}', lower(\"table\"), '' FROM pragma_foreign_key_list({name})"
+           AND type = 'trigger' AND sql LIKE '%BEGIN%INTO%RAISE%(%IGNORE%)%'"
     )
 }
 

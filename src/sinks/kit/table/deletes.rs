@@ -11,6 +11,7 @@ use super::layout::{ColumnSource, DELETED, LayoutColumn, TableLayout};
 use super::requirements::TableProblem;
 use super::settings::TableSettings;
 use super::sql::{list, quoted};
+use super::version::MESSAGE_TIME;
 use crate::base::value::DataType;
 use crate::diagnostics::{Code, Finding};
 use crate::message::record::FieldPath;
@@ -68,14 +69,18 @@ impl TableLayout {
         self.column_of(&ColumnSource::Deleted).is_some()
     }
 
-    /// Removes the column `deleted` from the layout if the existing table lacks it, except with
-    /// `parent_key`, which requires the column. It is the last column, so the other values of
-    /// encoded rows keep their positions.
+    /// Fits the two optional columns to the table, which is `None` if it is to be created: `deleted`,
+    /// which only `parent_key` requires, and then the message's time. They are the last values of
+    /// encoded rows, so the time keeps its position only behind all others.
     pub(in crate::sinks) fn for_table(mut self, table: Option<&TableSchema>) -> Self {
         let lacks_flag = table.is_some_and(|table| !table.columns.iter().any(is_deleted_flag));
-        if lacks_flag && self.parents.is_none() {
+        if lacks_flag && self.parents.is_none() && self.marks_deleted() {
             self.columns
                 .pop_if(|column| column.source == ColumnSource::Deleted);
+            return self;
+        }
+        if table.is_none_or(|table| table.column(MESSAGE_TIME).is_some()) {
+            return self.with_message_time();
         }
         self
     }

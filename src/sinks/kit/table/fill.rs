@@ -187,6 +187,7 @@ impl TableToFill {
         let absent = || ReadBackError::Unavailable(format!("table {name} does not exist"));
         let table = table.ok_or_else(absent)?;
         let layout = TableLayout::new(settings).for_table(Some(&table));
+        let layout = layout.without_message_time();
         if let Some(absent) = layout.names().find(|name| table.column(name).is_none()) {
             return Err(ReadBackError::Unavailable(format!(
                 "table {name} has no column {absent}; run jetsink columns --add, or start the daemon with this configuration first"

@@ -133,8 +133,10 @@ struct TableKeys {
     /// With `replica`: each top-level field goes into the table's column of its name, and the
     /// pipeline waits if the table has no such column. `columns` then needs only the key. Debezium's
     /// `TRUNCATE` and its placeholder for an unchanged value are applied.
-    /// See docs/guides/replica.md.
-    follow_source: bool,
+    /// Not set: as `replica`, but a replica whose `columns` has more than the key must set it.
+    /// See docs/guides/replica.md. Example: `false`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    follow_source: Option<bool>,
 }
 
 impl From<TableKeys> for TableSettings {
@@ -158,7 +160,7 @@ impl From<TableKeys> for TableSettings {
                     merge_key: keys.merge_key,
                     apply_pruned: keys.apply_pruned,
                     is_replica: keys.replica,
-                    follows_source: keys.follow_source,
+                    follows_source: keys.follow_source.unwrap_or(keys.replica),
                     ..LedgerKeys::default()
                 },
                 ..RowMapping::default()
@@ -210,7 +212,7 @@ impl From<TableSettings> for TableKeys {
             merge_key: settings.mapping.ledger.merge_key,
             apply_pruned: settings.mapping.ledger.apply_pruned,
             replica: settings.mapping.ledger.is_replica,
-            follow_source: settings.mapping.ledger.follows_source,
+            follow_source: Some(settings.mapping.ledger.follows_source),
         }
     }
 }

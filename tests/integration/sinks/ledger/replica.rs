@@ -14,7 +14,7 @@ const LOGGING_TRIGGER: &str = "CREATE FUNCTION log_copy() RETURNS trigger LANGUA
 
 fn replica_of(table: &str) -> String {
     format!(
-        "[sink.postgres]\nledger = '{table}_ledger'\ntable = '{table}'\nkey = ['id']\ncolumns.id = 'payload'\nreplica = true"
+        "[sink.postgres]\nledger = '{table}_ledger'\ntable = '{table}'\nkey = ['id']\ncolumns.id = 'payload'\nreplica = true\nfollow_source = false"
     )
 }
 

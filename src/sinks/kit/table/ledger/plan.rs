@@ -5,6 +5,7 @@
 //! statements, and so has a `TRUNCATE`.
 
 use super::parameters::{ParameterTypes, StatementProgram};
+use super::replica::{BoundGuard, EventGuards};
 use super::replica::{
     EventRow, FieldMapping, Misfit, SourceEvent, SourceEvents, may_need_restoring, source_value,
 };
@@ -25,6 +26,7 @@ pub(super) struct TransactionPlan<'a> {
     truncate: Option<StatementProgram>,
     shapes: Vec<Result<ShapeProgram, Misfit>>,
     events: Vec<SourceEvent<'a>>,
+    event_guards: EventGuards,
 }
 
 /// The statements for the events of one shape.
@@ -38,6 +40,8 @@ struct ShapeProgram {
 
 /// The statements of a message, and the values of their parameters.
 pub(super) struct BoundMessage<'a> {
+    /// Runs first, if the event may misstate its row.
+    pub(super) event_guard: Option<BoundGuard<'a>>,
     pub(super) program: &'a StatementProgram,
     pub(super) values: Vec<ColumnValue<'a>>,
 }
@@ -51,6 +55,7 @@ impl<'a> TransactionPlan<'a> {
             truncate: None,
             shapes: Vec::new(),
             events: Vec::new(),
+            event_guards: EventGuards::none(),
         }
     }
 
@@ -99,6 +104,7 @@ impl<'a> TransactionPlan<'a> {
                 }
             }));
         }
+        plan.event_guards = EventGuards::new(&source.doubtful, table, layout, program);
         plan.events = source.events;
         plan
     }
@@ -109,7 +115,8 @@ impl<'a> TransactionPlan<'a> {
         let programs = [&self.configured]
             .into_iter()
             .chain(&self.truncate)
-            .chain(of_shapes);
+            .chain(of_shapes)
+            .chain(self.event_guards.programs());
         programs
             .flat_map(|program| program.statements.clone())
             .collect()
@@ -117,7 +124,8 @@ impl<'a> TransactionPlan<'a> {
 
     /// Returns how many messages the plan can apply, unless it can apply any number.
     pub(super) fn message_limit(&self) -> Option<usize> {
-        (!self.events.is_empty()).then_some(self.events.len())
+        let of_events = (!self.events.is_empty()).then_some(self.events.len());
+        self.event_guards.message_limit.or(of_events)
     }
 
     /// Converts the message that has this index in the transaction. `values` are those of its
@@ -130,6 +138,8 @@ impl<'a> TransactionPlan<'a> {
         mut values: Vec<ColumnValue<'a>>,
     ) -> Result<BoundMessage<'a>, Misfit> {
         self.restore_configured(record, &mut values)?;
+        let origin = rows.debezium_row(row);
+        let event_guard = self.event_guards.bind(index, record, origin, &values)?;
         let program = match self.events.get(index) {
             None | Some(SourceEvent::Delete) => &self.configured,
             Some(SourceEvent::Truncate) => self.truncate.as_ref().unwrap_or(&self.configured),
@@ -141,7 +151,11 @@ impl<'a> TransactionPlan<'a> {
                 &shape.program
             }
         };
-        Ok(BoundMessage { program, values })
+        Ok(BoundMessage {
+            event_guard,
+            program,
+            values,
+        })
     }
 
     /// Converts the only message of the plan, which has the first row.
@@ -154,6 +168,7 @@ impl<'a> TransactionPlan<'a> {
         match record {
             Some(record) => self.bind(0, record, (rows, 0), values),
             None => Ok(BoundMessage {
+                event_guard: None,
                 program: &self.configured,
                 values,
             }),

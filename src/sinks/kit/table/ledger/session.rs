@@ -76,7 +76,7 @@ impl LedgerContext {
         messages: impl Iterator<Item = (usize, &'a Record)>,
     ) -> SourceEvents<'a> {
         if !self.layout.follows_source {
-            return SourceEvents::default();
+            return SourceEvents::without_shapes(messages.map(|(_, record)| record));
         }
         let is_delete = |position| self.layout.is_delete(rows, rows.of_message(position).start);
         SourceEvents::read(messages.map(|(position, record)| (record, is_delete(position))))
@@ -248,7 +248,6 @@ impl LedgerSession {
         self.findings
             .extend(features.unavoidable_trigger_warning(name));
         self.findings.extend(features.unseen_triggers_finding());
-        self.findings.extend(features.identity_findings(name));
         let checked = if context.layout.follows_source {
             features.check_stores_rows(name)
         } else {

@@ -144,6 +144,7 @@ impl TableSettings {
             "works only in a table with ledger and key",
             "remove it",
         );
+        self.check_listed_replica(checks);
         self.check_merge_key(checks);
         match (self.ledger(), grammar) {
             (Some(name), Some(grammar)) => {
@@ -165,6 +166,18 @@ impl TableSettings {
                 "needs a ledger, which records the applied messages",
                 "name a new table, like ledger = \"jetsink_orders\"",
             ),
+        }
+    }
+
+    /// Further columns can be all that the replica may store, or only exceptions among the source's.
+    fn check_listed_replica(&self, checks: &mut Checks<'_>) {
+        let lists_more = self.values().keys().any(|name| !self.key.contains(name));
+        if self.is_replica() && lists_more && !checks.is_written("follow_source") {
+            checks.missing(
+                "follow_source",
+                "this replica lists more columns than its key; set true to store the source's other fields too, \
+                 or false to store only these",
+            );
         }
     }
 

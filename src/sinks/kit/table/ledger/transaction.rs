@@ -500,12 +500,26 @@ impl<'a> SavepointBatch<'a> {
                     .for_each(|identity| entries.record(identity))
             };
             match (decision, &message.bound) {
-                (LedgerDecision::Apply, Ok(BoundMessage { program, values })) => {
+                (
+                    LedgerDecision::Apply,
+                    Ok(BoundMessage {
+                        event_guard,
+                        program,
+                        values,
+                    }),
+                ) => {
                     let mode = RunMode {
                         is_delete: message.is_delete,
                         may_wait: index == 0,
                         is_last_try: message.repeats_left == 0,
                     };
+                    if let Some(guard) = event_guard {
+                        let executions =
+                            guard
+                                .program
+                                .executions(&guard.values, &[], &message.lacks, mode);
+                        batch.executions.extend(executions);
+                    }
                     let outdated = (message.change.as_ref())
                         .map_or_else(Vec::new, |change| entries.writers.merge(change));
                     let executions = program.executions(values, &outdated, &message.lacks, mode);
