@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::value::{ColumnOptions, DataType, Digits};
 use crate::message::expression::RowExpression;
+use crate::message::proposal::shape::Shape;
 use crate::message::record::FieldPath;
 
 /// The settings of a table, and the limits of its database.
@@ -133,10 +134,23 @@ pub(crate) struct ColumnLimits {
     pub(crate) width_of: fn(&DataType) -> usize,
     /// Whether a decimal is shown with all digits of its type, so that it should have a size.
     pub(crate) pads_decimals: bool,
-    /// Whether a decimal beyond 64-bit signed integers loses digits.
-    pub(crate) rounds_decimals: bool,
+    pub(crate) decimals: DecimalStorage,
     /// Without a type for arrays, the database stores them as JSON, which cannot hold bytes.
     pub(crate) has_arrays: bool,
+}
+
+/// How a database stores a `decimal` that is declared without a size.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(
+    not(all(feature = "postgres", feature = "sqlite")),
+    allow(dead_code, reason = "each database has one")
+)]
+pub(crate) enum DecimalStorage {
+    AnyLength,
+    /// With a size that jetsink chooses.
+    Sized,
+    /// As a float, whatever its size.
+    Float,
 }
 
 impl ColumnLimits {
@@ -145,12 +159,12 @@ impl ColumnLimits {
         row_width: 1900,
         width_of: |_| 1,
         pads_decimals: false,
-        rounds_decimals: false,
+        decimals: DecimalStorage::Sized,
         has_arrays: true,
     };
 
-    /// The type to propose for the type that a schema declares.
-    pub(crate) fn lossless(&self, declared: DataType) -> DataType {
+    /// The type to propose for the type that a schema declares, and the sampled values.
+    pub(crate) fn lossless(&self, declared: DataType, sample: &Shape) -> DataType {
         let is_long_integer = matches!(
             declared,
             DataType::Decimal(Some(Digits {
@@ -158,7 +172,9 @@ impl ColumnLimits {
                 scale: 0
             }))
         );
-        if is_long_integer && self.rounds_decimals {
+        if (is_long_integer && self.decimals == DecimalStorage::Float)
+            || self.refuses(&declared, sample)
+        {
             DataType::Text
         } else if !self.has_arrays && declared == DataType::Array(Box::new(DataType::Bytes)) {
             DataType::Json
@@ -167,19 +183,64 @@ impl ColumnLimits {
         }
     }
 
-    /// The type to propose instead of `data_type`. A decimal gets the size that it has in Parquet.
-    pub(crate) fn sized(&self, data_type: &DataType) -> Option<DataType> {
-        let digits = Digits {
-            precision: 38,
-            scale: 9,
-        };
-        (self.pads_decimals && *data_type == DataType::Decimal(None))
-            .then_some(DataType::Decimal(Some(digits)))
+    /// The type to propose for the sampled values. A decimal can get the size that it has in Parquet.
+    pub(crate) fn type_for(&self, sample: &Shape) -> DataType {
+        let data_type = sample.data_type();
+        if self.refuses(&data_type, sample) {
+            DataType::Text
+        } else if self.pads_decimals && data_type == DataType::Decimal(None) {
+            DataType::Decimal(Some(Digits {
+                precision: 38,
+                scale: 9,
+            }))
+        } else {
+            data_type
+        }
+    }
+
+    /// Whether a new column of this type could refuse one of the sampled numbers.
+    const fn refuses(&self, data_type: &DataType, sample: &Shape) -> bool {
+        match (data_type, self.decimals) {
+            (DataType::Decimal(_), DecimalStorage::Float) => sample.exceeds_float(),
+            (DataType::Decimal(None), DecimalStorage::Sized) => sample.exceeds_default_decimal(),
+            (_, _) => false,
+        }
     }
 }
 
 impl Default for ColumnLimits {
     fn default() -> Self {
         Self::DEFAULT
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::clock::Timestamp;
+
+    #[test]
+    fn a_proposed_type_takes_each_sampled_number() {
+        use DataType::{Decimal, Float, Text};
+        use DecimalStorage::AnyLength;
+        for (decimals, values, expected) in [
+            (AnyLength, ["0.123456", "1234567"], Float),
+            (AnyLength, ["0.123456", "9007199254740993"], Text),
+            (AnyLength, ["0.123456", "1e999"], Text),
+            (AnyLength, ["0.5", "9007199254740993"], Decimal(None)),
+            (DecimalStorage::Float, ["0.5", "19.99"], Decimal(None)),
+            (DecimalStorage::Float, ["0.5", "1234567890123456.78"], Text),
+            (AnyLength, ["0.5", "123456789012345678901234567890.5"], Text),
+        ] {
+            let mut sample = Shape::default();
+            for value in values {
+                sample.add(value, Timestamp(0));
+            }
+            let limits = ColumnLimits {
+                decimals,
+                ..ColumnLimits::DEFAULT
+            };
+            assert_eq!(limits.type_for(&sample), expected, "{values:?}");
+        }
     }
 }

@@ -15,6 +15,10 @@ const NEAR: i128 = 31 * DAY_NANOS;
 const FAR: i128 = 25 * 365 * DAY_NANOS;
 /// Prices have no more digits after the point. Longer fractions are measurements.
 const MAX_DECIMAL_PLACES: u8 = 4;
+/// A float keeps any number with so many digits.
+const FLOAT_DIGITS: usize = 15;
+/// A `decimal` without a size has room for so many digits before and after the point, in every sink.
+const DECIMAL_DIGITS: (usize, usize) = (29, 9);
 /// A name with one of these words is that of a time.
 const TIME_WORDS: [&str; 6] = ["at", "ts", "time", "timestamp", "date", "epoch"];
 /// So is a name that ends with one of these. `created_by` is not.
@@ -36,6 +40,18 @@ pub(crate) struct Shape {
     numeric_strings: usize,
     has_time_without_offset: bool,
     unix_time: UnixTime,
+    longest: LongestNumbers,
+}
+
+/// The most digits that the numbers without an exponent have had.
+#[derive(Clone, Copy, Debug, Default)]
+struct LongestNumbers {
+    /// Of any number, without the zeros at either end.
+    significant: usize,
+    /// The same for integers alone.
+    of_integer: usize,
+    whole: usize,
+    fraction: usize,
 }
 
 /// Whether the numbers are times since 1970.
@@ -60,11 +76,15 @@ impl Shape {
             _ => match json::items(json) {
                 Some(items) => {
                     self.arrays += 1;
-                    items.into_iter().for_each(|item| self.widen(type_of(item)));
+                    for item in items {
+                        self.longest.add(item);
+                        self.widen(type_of(item));
+                    }
                 }
                 None => {
                     self.scalars += 1;
                     self.note_ambiguities(json);
+                    self.longest.add(json);
                     self.widen(type_of(json));
                     self.unix_time = self.unix_time.with_value(json, stored_at);
                 }
@@ -105,7 +125,11 @@ impl Shape {
 
     /// The type of the values as they are written. A time since 1970 is a number.
     pub(crate) fn data_type(&self) -> DataType {
-        let element = self.data_type.clone().unwrap_or(DataType::Text);
+        let element = match self.data_type.clone() {
+            Some(DataType::Float) if self.longest.of_integer > FLOAT_DIGITS => DataType::Text,
+            Some(DataType::Decimal(_)) if self.exceeds_default_decimal() => DataType::Text,
+            element => element.unwrap_or(DataType::Text),
+        };
         match (self.arrays, self.scalars) {
             (0, _) => element,
             (_, 0) if element != DataType::Json => DataType::Array(Box::new(element)),
@@ -116,6 +140,16 @@ impl Shape {
     /// The unit, if a field of this name with these numbers is a time since 1970.
     pub(crate) fn unit(&self, name: &str) -> Option<Unit> {
         self.unix_time.unit(name).filter(|_| self.arrays == 0)
+    }
+
+    /// Whether a number has more digits than a float is sure to keep.
+    pub(crate) const fn exceeds_float(&self) -> bool {
+        self.longest.significant > FLOAT_DIGITS
+    }
+
+    /// Whether a number has more digits than a `decimal` without a size has in some sinks.
+    pub(crate) const fn exceeds_default_decimal(&self) -> bool {
+        self.longest.whole > DECIMAL_DIGITS.0 || self.longest.fraction > DECIMAL_DIGITS.1
     }
 
     pub(crate) const fn has_empty_strings(&self) -> bool {
@@ -149,6 +183,26 @@ impl Shape {
             (Some(Date | Timestamp), Date | Timestamp) => Timestamp,
             _ => Text,
         });
+    }
+}
+
+impl LongestNumbers {
+    /// Also counts a number within a string, as schemas write decimals.
+    fn add(&mut self, json: &str) {
+        let unsigned = json.trim_matches('"').trim_start_matches('-');
+        let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
+        let digits = [whole, fraction].concat();
+        if !digits.bytes().all(|digit| digit.is_ascii_digit()) {
+            return;
+        }
+        let significant = digits.trim_matches('0').len();
+        let places = fraction.trim_end_matches('0').len();
+        self.significant = self.significant.max(significant);
+        self.whole = self.whole.max(whole.len());
+        self.fraction = self.fraction.max(places);
+        if places == 0 {
+            self.of_integer = self.of_integer.max(significant);
+        }
     }
 }
 
@@ -213,6 +267,7 @@ fn type_of(json: &str) -> DataType {
         _ if WrittenTime::of_php(json).is_some() => DataType::Timestamp,
         _ if json.starts_with(['{', '[']) => DataType::Json,
         _ if json.parse::<i64>().is_ok() => DataType::Integer,
+        _ if json.parse().is_ok_and(f64::is_infinite) => DataType::Text,
         _ if json.contains(['e', 'E']) || places > usize::from(MAX_DECIMAL_PLACES) => {
             DataType::Float
         }

@@ -136,12 +136,13 @@ impl<'a> NewTableColumns<'a> {
         let declared = field
             .declared
             .clone()
-            .map(|declared| limits.lossless(declared));
-        let data_type = declared.clone().unwrap_or_else(|| field.shape.data_type());
-        let options = match (&declared, limits.sized(&data_type)) {
-            (Some(declared), _) => declared_options(declared),
-            (None, Some(sized)) => field.shape.options_with(name, &sized),
-            (None, None) => field.shape.options(name),
+            .map(|declared| limits.lossless(declared, &field.shape));
+        let data_type = declared
+            .clone()
+            .unwrap_or_else(|| limits.type_for(&field.shape));
+        let options = match &declared {
+            Some(declared) => declared_options(declared),
+            None => field.shape.options_with(name, &data_type),
         };
         self.lines.push(NewColumn {
             column: ProposedColumn {

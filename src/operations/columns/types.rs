@@ -124,7 +124,7 @@ pub(super) fn completed_options(
     table: &TableOutline,
 ) -> ColumnOptions {
     let sampled = match &field.declared {
-        Some(declared) => declared_options(&table.limits.lossless(declared.clone())),
+        Some(declared) => declared_options(&table.limits.lossless(declared.clone(), &field.shape)),
         None => sampled_options(value, written.data_type.as_ref(), &field.shape, table),
     };
     let completed = with_reading_of(&sampled, written);
@@ -168,12 +168,12 @@ fn sampled_options(
     } else {
         shape.unit(&snake_case(&value.to_string()))
     };
-    let as_written = shape.data_type();
+    let as_written = table.limits.type_for(shape);
     ColumnOptions {
         empty_is_null: shape.needs_empty_is_null(&as_written),
         data_type: Some(match unit {
             Some(_) => DataType::Timestamp,
-            None => table.limits.sized(&as_written).unwrap_or(as_written),
+            None => as_written,
         }),
         unit,
         ..ColumnOptions::default()

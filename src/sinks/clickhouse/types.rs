@@ -5,7 +5,7 @@ use jiff::civil::{DateTime, datetime};
 
 use crate::base::value::{DataType, Digits};
 use crate::sinks::kit::table::{
-    ColumnType, DurationKind, Elements, IntegerRange, TimeLimits, TimeReader,
+    ColumnType, DurationKind, Elements, IntegerRange, TimeLimits, TimeReader, TupleElement,
 };
 
 const EPOCH: DateTime = datetime(1970, 1, 1, 0, 0, 0, 0);
@@ -94,7 +94,7 @@ pub(super) fn column_type(name: &str, support: TimeSupport) -> ColumnType {
         let nullable = name
             .trim_start_matches("LowCardinality(")
             .starts_with("Nullable(")
-            || column_type == ColumnType::Json;
+            || matches!(column_type, ColumnType::Json | ColumnType::Tuple(_));
         Box::new(Elements {
             column_type,
             nullable,
@@ -125,9 +125,12 @@ pub(super) fn column_type(name: &str, support: TimeSupport) -> ColumnType {
         "Map" => within(name, "Map")
             .and_then(last_argument)
             .map_or(ColumnType::Json, |name| ColumnType::Map(elements(name))),
-        "Tuple" | "Nested" | "JSON" | "Object" | "Variant" | "Dynamic" | "Point" => {
-            ColumnType::Json
-        }
+        "Tuple" => within(name, "Tuple").map_or(ColumnType::Json, |list| {
+            let element = |definition| tuple_element(definition, support);
+            ColumnType::Tuple(split_arguments(list).map(element).collect())
+        }),
+        "Nested" => ColumnType::Array(elements(&format!("Tuple{arguments}"))),
+        "JSON" | "Object" | "Variant" | "Dynamic" | "Point" => ColumnType::Json,
         _ => integer_range(family).map_or(ColumnType::Other, ColumnType::Integer),
     }
 }
@@ -147,14 +150,41 @@ fn within<'a>(name: &'a str, wrapper: &str) -> Option<&'a str> {
         .strip_suffix(')')
 }
 
-/// The `B` of `A, B`, where both can have commas within brackets.
+/// The `B` of `A, B`.
 fn last_argument(arguments: &str) -> Option<&str> {
-    let mut commas = arguments
-        .match_indices(", ")
-        .map(|(at, _)| arguments.split_at(at));
-    let (_, remainder) =
-        commas.find(|(first, _)| first.matches('(').count() == first.matches(')').count())?;
-    remainder.strip_prefix(", ")
+    split_arguments(arguments).nth(1)
+}
+
+/// Splits a list at the commas that are not within brackets or quotes.
+fn split_arguments(list: &str) -> impl Iterator<Item = &str> {
+    let (mut depth, mut quote, mut is_escaped) = (0, None, false);
+    let is_separator = move |sign: char| {
+        match (quote, sign) {
+            _ if is_escaped => is_escaped = false,
+            (Some(_), '\\') => is_escaped = true,
+            (Some(open), _) if open == sign => quote = None,
+            (None, '\'' | '`') => quote = Some(sign),
+            (None, '(') => depth += 1,
+            (None, ')') => depth -= 1,
+            (None, ',') => return depth == 0,
+            (_, _) => {}
+        }
+        false
+    };
+    list.split(is_separator).map(str::trim)
+}
+
+/// Reads a type, or a name and a type.
+fn tuple_element(definition: &str, support: TimeSupport) -> TupleElement {
+    let named = match definition.strip_prefix('`') {
+        Some(quoted) => quoted.split_once("` "),
+        None => (definition.split_once(' ')).filter(|(name, _)| !name.contains('(')),
+    };
+    let (name, type_name) = named.unwrap_or(("", definition));
+    TupleElement {
+        name: name.to_owned(),
+        column_type: column_type(type_name, support),
+    }
 }
 
 fn integer_range(name: &str) -> Option<IntegerRange> {

@@ -6,17 +6,15 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use tracing::warn;
-
 use super::counter::Counter;
 use super::dialect::{Flavor, has_same_bytes};
-use super::literal::{Precision, Spelling, Unfit};
+use super::literal::{Spelling, Unfit};
 use super::schema::Schema;
 use super::types::TypeName;
 use crate::disposition::Refusal;
 use crate::sinks::kit::table::{
-    BatchRows, ColumnType, ColumnValue, Literals, Lookup, LookupQueries, MessageValue,
-    RowConverter, TableLayout, list, quoted,
+    BatchRows, ColumnType, ColumnValue, Literals, Lookup, LookupQueries, RowConverter, TableLayout,
+    list, quoted,
 };
 
 /// No `bigint` holds this value, so assigning it fails the statement.
@@ -45,16 +43,12 @@ struct Column {
     name: String,
     type_name: String,
     spelling: Spelling,
-    /// The digits after the point, for a decimal.
-    scale: Option<u8>,
     if_missing: IfMissing,
     is_key: bool,
     /// The collation treats different values as equal.
     is_inexact: bool,
     /// The character set and the collation, if the column cannot hold all of Unicode.
     narrow_text: Option<(String, String)>,
-    /// The log has said that the column loses digits.
-    has_warned: bool,
 }
 
 /// What a column gets for a missing value.
@@ -181,7 +175,7 @@ impl Insert {
     /// # Errors
     /// A value does not fit its column. `tuples` stays as it was.
     pub(super) fn add<'a>(
-        &mut self,
+        &self,
         rows: &'a BatchRows,
         position: usize,
         values: &mut Vec<ColumnValue<'a>>,
@@ -206,7 +200,7 @@ impl Insert {
     }
 
     fn write_row<'a>(
-        &mut self,
+        &self,
         rows: &'a BatchRows,
         row: usize,
         values: &mut Vec<ColumnValue<'a>>,
@@ -215,26 +209,18 @@ impl Insert {
         let out = &mut tuples.text;
         self.converter.convert(rows, row, values)?;
         let mut separator = b'(';
-        for (column, value) in self.columns.iter_mut().zip(&*values) {
+        for (column, value) in self.columns.iter().zip(&*values) {
             out.push(std::mem::replace(&mut separator, b','));
             let start = out.len();
-            let precision = column.write(value, out).map_err(|unfit| {
+            column.write(value, out).map_err(|unfit| {
                 let detail = format!("column {} ({}): {unfit}", column.name, column.type_name);
                 rows.refusal_of(row, Refusal::by_sink(detail))
             })?;
             if column.is_key {
                 tuples.keys.push(start..out.len());
             }
-            if precision == Precision::Lost {
-                column.warn_of_lost_digits(&self.table);
-            }
         }
         out.extend_from_slice(b"),");
-        if self.columns.iter().any(Column::watches_rounding) {
-            for (column, field) in self.columns.iter_mut().zip(rows.row(row)) {
-                column.note_rounding(field, &self.table);
-            }
-        }
         Ok(())
     }
 
@@ -323,11 +309,6 @@ impl Column {
             } else {
                 Spelling::new(type_name, value_type)
             },
-            scale: if let ColumnType::Decimal(Some(digits)) = value_type {
-                Some(digits.scale)
-            } else {
-                None
-            },
             if_missing: match existing {
                 // In jetsink's `sql_mode`, only NULL asks for the next number.
                 Some(existing) if existing.is_auto_increment => IfMissing::Null,
@@ -350,16 +331,15 @@ impl Column {
                     existing.collation.clone(),
                 )
             }),
-            has_warned: false,
         }
     }
 
     /// Appends the SQL for a value.
-    fn write(&self, value: &ColumnValue<'_>, out: &mut Vec<u8>) -> Result<Precision, Unfit> {
+    fn write(&self, value: &ColumnValue<'_>, out: &mut Vec<u8>) -> Result<(), Unfit> {
         match (value, self.if_missing) {
             (ColumnValue::Null, IfMissing::Default) => {
                 out.extend_from_slice(b"DEFAULT");
-                Ok(Precision::Kept)
+                Ok(())
             }
             (ColumnValue::Null, IfMissing::Refusal) => Err(Unfit::Missing),
             _ => self.spelling.write(value, out),
@@ -386,26 +366,6 @@ impl Column {
         } else {
             is_equal
         })
-    }
-
-    const fn watches_rounding(&self) -> bool {
-        self.scale.is_some() && !self.has_warned
-    }
-
-    fn note_rounding(&mut self, field: MessageValue<'_>, table: &str) {
-        if !self.has_warned && self.scale.is_some_and(|scale| field.exceeds_scale(scale)) {
-            self.warn_of_lost_digits(table);
-        }
-    }
-
-    fn warn_of_lost_digits(&mut self, table: &str) {
-        if !std::mem::replace(&mut self.has_warned, true) {
-            warn!(
-                "column {} of table {table} has the type {}, and a message has more digits after the \
-                 point; jetsink rounds such numbers and cuts such times. To keep the digits, widen the column",
-                self.name, self.type_name
-            );
-        }
     }
 }
 

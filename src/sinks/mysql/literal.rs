@@ -38,13 +38,6 @@ pub(super) enum Spelling {
     BinaryJson,
 }
 
-/// Whether a literal has all digits of its value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Precision {
-    Kept,
-    Lost,
-}
-
 /// Why the server would not store a value as it is. No text quotes the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Unfit {
@@ -100,11 +93,7 @@ impl Spelling {
     }
 
     /// Appends the literal.
-    pub(super) fn write(
-        &self,
-        value: &ColumnValue<'_>,
-        out: &mut Vec<u8>,
-    ) -> Result<Precision, Unfit> {
+    pub(super) fn write(&self, value: &ColumnValue<'_>, out: &mut Vec<u8>) -> Result<(), Unfit> {
         match value {
             ColumnValue::Null => out.extend_from_slice(b"NULL"),
             ColumnValue::Boolean(value) => out.push(b'0' + u8::from(*value)),
@@ -129,12 +118,12 @@ impl Spelling {
             }
             ColumnValue::Array(_) | ColumnValue::Map(_) => write_quoted(&value.to_json(), out),
         }
-        Ok(Precision::Kept)
+        Ok(())
     }
 
-    fn write_text(&self, text: &str, out: &mut Vec<u8>) -> Result<Precision, Unfit> {
+    fn write_text(&self, text: &str, out: &mut Vec<u8>) -> Result<(), Unfit> {
         match self {
-            Self::Time(digits) => return Ok(write_time(text, *digits, out)),
+            Self::Time(digits) => write_time(text, *digits, out),
             Self::Uuid => write_uuid(text, out),
             Self::Characters(limit) | Self::KeyCharacters(limit)
                 if text.len() > *limit && text.chars().count() > *limit =>
@@ -162,7 +151,7 @@ impl Spelling {
             | Self::Year
             | Self::BinaryJson => write_quoted(text.as_bytes(), out),
         }
-        Ok(Precision::Kept)
+        Ok(())
     }
 }
 
@@ -179,7 +168,7 @@ pub(super) fn write_quoted(text: &[u8], out: &mut Vec<u8>) {
 }
 
 /// Appends a time, cut to `digits` after the second. `text` is in UTC, as the session is.
-fn write_time(text: &str, digits: usize, out: &mut Vec<u8>) -> Precision {
+fn write_time(text: &str, digits: usize, out: &mut Vec<u8>) {
     let text = text.strip_suffix('Z').unwrap_or(text);
     let is_digits = |fraction: &str| fraction.bytes().all(|digit| digit.is_ascii_digit());
     let end = match text.split_once('.') {
@@ -188,16 +177,11 @@ fn write_time(text: &str, digits: usize, out: &mut Vec<u8>) -> Precision {
         }
         Some(_) | None => text.len(),
     };
-    let (kept, cut) = text.split_at_checked(end).unwrap_or((text, ""));
+    let kept = text.get(..end).unwrap_or(text);
     let start = out.len();
     write_quoted(kept.as_bytes(), out);
     if let Some(separator @ b'T') = out.get_mut(start + "'2026-12-26".len()) {
         *separator = b' ';
-    }
-    if cut.bytes().all(|digit| matches!(digit, b'.' | b'0')) {
-        Precision::Kept
-    } else {
-        Precision::Lost
     }
 }
 

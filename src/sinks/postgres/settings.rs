@@ -21,6 +21,7 @@ use crate::sinks::kit::table::{
 };
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
+use crate::sinks::outline::DecimalStorage;
 use crate::sinks::sql_failure::SqlFailure;
 use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError};
 
@@ -88,7 +89,7 @@ impl SqlSettings for PostgresSettings {
                 row_width: 7700,
                 width_of: super::types::bytes_in_row,
                 pads_decimals: false,
-                rounds_decimals: false,
+                decimals: DecimalStorage::AnyLength,
                 has_arrays: true,
             },
             // Each batch costs several responses of the server and one wait for its disk.

@@ -7,6 +7,7 @@
 //! | `defaults` | finds the columns and the functions in the default of a column |
 //! | `late_messages` | tells whether a statement depends on the order of the messages |
 //! | `statement` | tells what is certain about a statement that a user can have edited |
+//! | `stores` | finds the columns in which a statement stores its placeholders unchanged |
 
 #![cfg_attr(
     not(all(feature = "postgres", feature = "mysql", feature = "sqlite")),
@@ -17,8 +18,10 @@ mod defaults;
 mod grammar;
 mod late_messages;
 mod statement;
+mod stores;
 
 pub(crate) use self::defaults::{calls_function, with_column_values};
 pub(crate) use self::grammar::Grammar;
 pub(in crate::sinks) use self::grammar::{SqlToken, UnterminatedToken, is_in_word, quoted_name};
 pub(crate) use self::statement::WrittenStatement;
+pub(in crate::sinks) use self::stores::StoreTarget;

@@ -23,41 +23,6 @@ impl<'a> WrittenStatement<'a> {
             .is_some_and(|rest| begins_with_table(rest, table))
     }
 
-    /// The table after `INSERT INTO` or `UPDATE`, as the setting `table` would name it.
-    pub(crate) fn table(&self, grammar: Grammar) -> Option<String> {
-        let name = |word: &str| match quoted_name(word) {
-            Some(name) => name,
-            None if grammar == Grammar::Postgres => word.to_ascii_lowercase(),
-            None => word.to_owned(),
-        };
-        match self
-            .after(&["INSERT", "INTO"])
-            .or_else(|| self.after(&["UPDATE"]))?
-        {
-            [schema, ".", table, ..] => Some(format!("{}.{}", name(schema), name(table))),
-            [table, ..] => Some(name(table)),
-            [] => None,
-        }
-    }
-
-    /// Whether the parameter stands beside an arithmetic sign, in a cast, or first in a function other
-    /// than `coalesce`.
-    pub(crate) fn computes_with(&self, parameter: &str) -> bool {
-        let is_sign = |word: &str| word.starts_with(['+', '-', '*', '/', '%', '|']) || word == "::";
-        let opens_values = |word: &str| {
-            ["coalesce", "VALUES", ","]
-                .iter()
-                .any(|name| word.eq_ignore_ascii_case(name))
-        };
-        let words = [&self.0[..], &[""]].concat();
-        words.windows(4).any(|words| match words {
-            [function, before, value, after] if value.strip_prefix(':') == Some(parameter) => {
-                is_sign(before) || is_sign(after) || (*before == "(" && !opens_values(function))
-            }
-            _ => false,
-        })
-    }
-
     /// Whether it is an `UPDATE`, or an `INSERT` that has no way to change a row.
     pub(crate) fn is_plain(&self) -> bool {
         let is_insert = self.after(&["INSERT", "INTO"]).is_some();
@@ -140,28 +105,5 @@ fn begins_with_table(words: &[&str], table: &str) -> bool {
         ([_, ".", second, ..], None) => is_name(second, table),
         ([first, ..], _) => is_name(first, table) || is_name(first, unqualified(table)),
         ([], _) => false,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_parameter_is_stored_unchanged_only_without_arithmetic_casts_and_functions() {
-        for (sql, computes) in [
-            ("INSERT INTO Shop.\"T\" (n) VALUES (:n)", false),
-            (
-                "UPDATE shop.\"T\" SET n = coalesce(:n, n), m = :m + 1",
-                false,
-            ),
-            ("UPDATE shop.\"T\" SET n = n + :n", true),
-            ("UPDATE shop.\"T\" SET n = :n::integer", true),
-            ("UPDATE shop.\"T\" SET n = round(:n)", true),
-        ] {
-            let statement = WrittenStatement::new(sql, Grammar::Postgres);
-            assert_eq!(statement.table(Grammar::Postgres).unwrap(), "shop.T");
-            assert_eq!(statement.computes_with("n"), computes, "{sql}");
-        }
     }
 }

@@ -18,6 +18,7 @@ use crate::sinks::kit::table::{
     AuditConnection, Database, Dialect, SqlSettings, SqlSinkProfile, TableLayout, TableSchema,
     TableSettings, quoted,
 };
+use crate::sinks::outline::DecimalStorage;
 use crate::sinks::sql_failure::SqlFailure;
 use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError};
 
@@ -49,7 +50,7 @@ impl SqlSettings for SqliteSettings {
             name: "sqlite",
             shorthand: super::shorthand::SHORTHAND,
             column_limits: ColumnLimits {
-                rounds_decimals: true,
+                decimals: DecimalStorage::Float,
                 has_arrays: false,
                 ..ColumnLimits::DEFAULT
             },

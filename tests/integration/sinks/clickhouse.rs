@@ -125,7 +125,10 @@ async fn a_table_of_the_operator_gets_typed_columns_and_refuses_single_rows() {
                 3,
                 "a constraint refuses the row (code 469, table sales, constraint positive)"
             ),
-            (4, "column id (UInt32): the number is out of range"),
+            (
+                4,
+                "column id (UInt32): the number is out of range; widen the column"
+            ),
         ]
     );
     let late = write_now(

@@ -5,6 +5,7 @@ mod column_types;
 mod databases;
 mod distance;
 pub(crate) mod elasticsearch;
+mod exact_values;
 pub(crate) mod exec;
 mod file;
 pub(crate) mod http;

@@ -200,7 +200,7 @@ fn content(column_type: &ColumnType, type_name: &str) -> ColumnContent {
         ColumnType::Timestamp(_) | ColumnType::Date(_) => ColumnContent::Time,
         ColumnType::Text | ColumnType::Other => ColumnContent::Text,
         ColumnType::Uuid => ColumnContent::Uuid,
-        ColumnType::Json => ColumnContent::Json,
+        ColumnType::Json | ColumnType::Tuple(_) => ColumnContent::Json,
         ColumnType::Bytes => ColumnContent::Bytes,
         ColumnType::Integer(_)
         | ColumnType::Decimal(_)
@@ -224,7 +224,7 @@ fn parameter_type(column_type: &ColumnType, type_name: &str) -> Option<DataType>
         ColumnType::Timestamp(_) => DataType::Timestamp,
         ColumnType::Date(_) => DataType::Date,
         ColumnType::Uuid => DataType::Uuid,
-        ColumnType::Json => DataType::Json,
+        ColumnType::Json | ColumnType::Tuple(_) => DataType::Json,
         ColumnType::Bytes => DataType::Bytes,
         ColumnType::Array(elements) => {
             DataType::Array(Box::new(parameter_type(&elements.column_type, type_name)?))

@@ -19,6 +19,7 @@ pub(in crate::sinks) enum ColumnType {
     Json,
     Array(Box<Elements>),
     Map(Box<Elements>),
+    Tuple(Vec<TupleElement>),
     Text,
     Bytes,
     /// A column of SQLite that prefers this type, stores any other value as it is, and turns
@@ -47,6 +48,14 @@ pub(in crate::sinks) struct Elements {
     pub(in crate::sinks) nullable: bool,
     /// The type leaves open how many dimensions an array has.
     pub(in crate::sinks) any_dimensions: bool,
+}
+
+/// An element of a tuple of ClickHouse.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::sinks) struct TupleElement {
+    /// Empty if the tuple has no names.
+    pub(in crate::sinks) name: String,
+    pub(in crate::sinks) column_type: ColumnType,
 }
 
 /// The limits of an integer type. They are decimal digits, since they can have 256 bits.

@@ -69,7 +69,13 @@ impl Dialect<'_> {
             }
             DataType::Text => (text.clone(), is_present, float_limit),
             DataType::Integer => (number, (syntax.is_number)(&text, true), None),
-            DataType::Float => (number, (syntax.is_number)(&text, false), None),
+            DataType::Float => {
+                let [is_number, is_whole] =
+                    [false, true].map(|is_whole| (syntax.is_number)(&text, is_whole));
+                // A float may not hold a longer integer.
+                let fits = format!("{is_number} AND NOT ({is_whole} AND length({text}) > 15)");
+                (number, fits, None)
+            }
             DataType::Decimal(_) => {
                 let mut is_number = (syntax.is_number)(&text, false);
                 if let (Some(is_exact), ColumnType::Decimal(Some(digits))) =
@@ -128,11 +134,11 @@ pub(in crate::sinks) fn json_path(keys: &[&str]) -> String {
     literal(&format!("${steps}"))
 }
 
-/// Returns the literal of a regular expression for a number.
+/// Returns the literal of a regular expression for a number without leading zeros.
 pub(in crate::sinks) const fn number_pattern(is_whole: bool) -> &'static str {
     if is_whole {
-        "'^-?[0-9]+$'"
+        "'^-?(0|[1-9][0-9]*)$'"
     } else {
-        "'^-?[0-9]+([.][0-9]+)?([eE][-+]?[0-9]+)?$'"
+        "'^-?(0|[1-9][0-9]*)([.][0-9]+)?([eE][-+]?[0-9]+)?$'"
     }
 }

@@ -1,4 +1,4 @@
-//! Warns where a writable table stores less than the configuration suggests: columns that round or
+//! Reports where a writable table stores less than the configuration suggests: columns that round or
 //! refuse declared values, and built-in columns that are no longer written.
 
 use std::sync::Arc;
@@ -15,6 +15,13 @@ use crate::base::value::{DataType, Digits};
 use crate::diagnostics::{Code, Finding};
 use crate::message::record::Record;
 use crate::sinks::DestinationCheck;
+
+/// What a column does with the declared values that it cannot hold.
+#[derive(Clone, Copy)]
+enum Loss {
+    Refusal,
+    Change(&'static str),
+}
 
 impl Dialect<'_> {
     /// Adds the warnings about the table `name`, which is quoted already. Also gives `check` a
@@ -50,9 +57,7 @@ impl Dialect<'_> {
     ) -> Vec<NarrowColumn> {
         let columns = layout.columns.iter();
         let narrow = columns.filter_map(|column| self.narrow_column(name, table, column));
-        let columns = layout.columns.iter();
-        let texts = columns.filter_map(|column| self.text_in_integer(name, table, column));
-        narrow.chain(texts).collect()
+        narrow.collect()
     }
 
     /// Gives `check` a function that converts a sample message for this table and returns its
@@ -80,7 +85,7 @@ impl Dialect<'_> {
         check.rows.add(&settings.table, Arc::new(try_record));
     }
 
-    /// Warns if the column's type in the database holds less than its configured type.
+    /// Reports a column whose type in the database holds less than its configured type.
     fn narrow_column(
         &self,
         name: &str,
@@ -96,39 +101,18 @@ impl Dialect<'_> {
             return None;
         }
         let loss = loss(&declared, &existing.column_type)?;
-        let description = format!(
-            "column {} of table {name} has the type {}, but its type in columns is {declared}: {loss}",
+        let seen = format!(
+            "column {} of table {name} has the type {}, but its type in columns is {declared}",
             existing.name, existing.type_name
         );
+        let finding = match loss {
+            Loss::Refusal => Finding::info(Code::SinkTable, seen),
+            Loss::Change(what) => Finding::warning(Code::SinkTable, format!("{seen}: {what}"), ""),
+        };
         Some(NarrowColumn {
-            finding: Finding::warning(Code::SinkTable, description, ""),
+            finding,
             column: existing.clone(),
             wanted,
-        })
-    }
-
-    /// Notes an integer column that is configured as text. Numeric strings work there, so the
-    /// finding does not change the exit code.
-    fn text_in_integer(
-        &self,
-        name: &str,
-        table: &TableSchema,
-        column: &LayoutColumn,
-    ) -> Option<NarrowColumn> {
-        let existing = table.column(&column.name)?;
-        let is_mismatch = column.options.data_type == Some(DataType::Text)
-            && existing.column_type.prefers_integers();
-        is_mismatch.then(|| {
-            let seen = format!(
-                "column {} of table {name} has the type {}, but its type in columns is text: leading zeros are lost, and \
-                 values that are not whole numbers become dead letters",
-                existing.name, existing.type_name
-            );
-            NarrowColumn {
-                finding: Finding::info(Code::SinkTable, seen),
-                column: existing.clone(),
-                wanted: self.type_for(column, table.allows_null(existing)),
-            }
         })
     }
 }
@@ -166,33 +150,31 @@ fn short_uuid_key(name: &str, table: &TableSchema, column: &LayoutColumn) -> Opt
     })
 }
 
-/// Describes what happens to values of the `declared` type in a column of the type `storage`.
-/// Returns `None` if no loss is known.
-fn loss(declared: &DataType, storage: &ColumnType) -> Option<&'static str> {
-    const ROUNDED: &str = "values are rounded";
+/// Returns what happens to values of the `declared` type in a column of the type `storage`, or
+/// `None` if no loss is known.
+fn loss(declared: &DataType, storage: &ColumnType) -> Option<Loss> {
     match (declared, storage) {
         (DataType::Array(element), ColumnType::Array(elements)) => {
             loss(element, &elements.column_type)
         }
-        (DataType::Decimal(Some(wanted)), ColumnType::Decimal(Some(actual)))
-            if actual.scale < wanted.scale =>
-        {
-            Some(ROUNDED)
-        }
         (DataType::Decimal(Some(wanted)), ColumnType::Decimal(Some(actual))) => {
-            (whole_digits(*actual) < whole_digits(*wanted))
-                .then_some("large values become dead letters")
+            let is_narrow =
+                actual.scale < wanted.scale || whole_digits(*actual) < whole_digits(*wanted);
+            is_narrow.then_some(Loss::Refusal)
         }
         (DataType::Float, ColumnType::Float32 | ColumnType::Decimal(Some(_)))
-        | (DataType::Decimal(_), ColumnType::Float32 | ColumnType::Float64) => Some(ROUNDED),
-        (
-            DataType::Float | DataType::Decimal(None | Some(Digits { scale: 1.., .. })),
+        | (DataType::Decimal(_), ColumnType::Float32) => Some(Loss::Change("values are rounded")),
+        (DataType::Decimal(_), ColumnType::Float64)
+        | (
+            DataType::Text
+            | DataType::Float
+            | DataType::Decimal(None | Some(Digits { scale: 1.., .. })),
             ColumnType::Integer(_),
-        ) => Some("values with a fraction become dead letters"),
+        ) => Some(Loss::Refusal),
         (_, ColumnType::Flexible(preferred)) if matches!(**preferred, ColumnType::Integer(_)) => {
             loss(declared, preferred)
         }
-        (DataType::Timestamp, ColumnType::Date(_)) => Some("the time of day is lost"),
+        (DataType::Timestamp, ColumnType::Date(_)) => Some(Loss::Change("the time of day is lost")),
         (_, _) => None,
     }
 }

@@ -6,6 +6,7 @@ use super::Replica;
 use crate::guides::table_recipes::database::Database;
 use crate::servers::{Mysql, Postgres};
 use crate::support::shell::assert_ended;
+use crate::support::{ensure, eventually};
 
 const JSON: &str = "io.debezium.data.Json";
 const PLACEHOLDER: &str = "__debezium_unavailable_value";
@@ -108,4 +109,49 @@ async fn a_placeholder_keeps_the_value_only_in_an_update_of_an_existing_row() {
     replica
         .assert_letters(&["the row is missing", "REPLICA IDENTITY FULL"])
         .await;
+}
+
+async fn a_value_waits_for_its_wider_column(database: Database, widen: fn(&str, &str) -> String) {
+    let replica = Replica::of_users(
+        database,
+        "name varchar(3), price numeric(9,2), age smallint",
+    )
+    .await;
+    let daemon = replica.start("jetsink run -c pipelines");
+    let mut row = json!({ "id": 1, "name": "Ada", "price": 1, "age": 1 });
+    for (column, value, wider) in [
+        ("price", json!(1.2345), "numeric(11,4)"),
+        ("age", json!(40_000), "int"),
+        ("name", json!("Ada L."), "varchar(9)"),
+    ] {
+        row[column] = value;
+        replica.change("public.users", "u", row.clone()).await;
+        replica.status_says(&format!("column {column} (")).await;
+        let change = widen(column, wider);
+        replica.sql(&format!("ALTER TABLE users {change}")).await;
+    }
+    eventually("the last event is applied", async || {
+        let users = replica.users().await;
+        ensure(users == ["1|Ada L.|1.2345|40000"], daemon.log())
+    })
+    .await;
+    replica.assert_letters(&[]).await;
+}
+
+#[tokio::test]
+async fn a_value_waits_for_its_wider_column_in_postgres() {
+    let database = Database::Postgres(Postgres::start().await);
+    a_value_waits_for_its_wider_column(database, |column, wider| {
+        format!("ALTER {column} TYPE {wider}")
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_value_waits_for_its_wider_column_in_mysql() {
+    let database = Database::Mysql(Mysql::start().await);
+    a_value_waits_for_its_wider_column(database, |column, wider| {
+        format!("MODIFY {column} {wider}")
+    })
+    .await;
 }

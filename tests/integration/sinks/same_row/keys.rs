@@ -49,10 +49,18 @@ pub(super) async fn keep_their_rows_in_postgres(database: &Database) {
 }
 
 pub(super) async fn keep_their_rows_in_clickhouse(database: &Database) {
-    let time = "2026-12-03 06:00:00 -0300 -03";
-    let report = store(database, "", &[time]).await;
-    assert!(report.contains("leaves to the database"), "{report}");
-    let is_as_read =
-        format!("SELECT at = parseDateTime64BestEffort('{time}', 6, 'UTC') FROM keyed");
-    assert_eq!(database.sql(&is_as_read).await, ["1"]);
+    // ClickHouse would add the two offsets of the second time.
+    let times = [
+        "Thu, 03 Dec 2026 10:00:00 +0100",
+        "2026-12-03 06:00:00 -0300 -03",
+    ];
+    let report = store(database, "", &times).await;
+    assert!(
+        report.contains("1 of 2 sampled messages would be rejected"),
+        "{report}"
+    );
+    assert_eq!(
+        database.sql("SELECT at FROM keyed").await,
+        ["2026-12-03 09:00:00.000000"]
+    );
 }

@@ -26,14 +26,15 @@ fn cases() -> impl Iterator<Item = Vec<&'static str>> {
     lines.map(|line| line.split(" | ").collect())
 }
 
-/// Returns the sequences of the dead letters, and the log.
-async fn deliver(sink: &Settings) -> (Vec<u64>, String) {
+/// Returns the sequences of the dead letters.
+async fn deliver(sink: &Settings) -> Vec<u64> {
     let rig = RigPlan::unlimited_deliveries().start().await;
     let bodies = cases().map(|case| format!("{{{}}}", case[0]).into_bytes());
     rig.client.publish_many("src.a", bodies.collect()).await;
     let daemon = Daemon::start(&pipeline(&rig, sink), &[]);
     rig.drained().await;
-    (rig.dead_letters().await, daemon.log_after_stop().await)
+    daemon.stop().await;
+    rig.dead_letters().await
 }
 
 /// Reads RFC 3339 in UTC, or microseconds since 1970.
@@ -72,16 +73,14 @@ async fn in_database(database: &Database) -> Vec<String> {
         Database::Sqlite(_) => ("sqlite", TIME.to_owned()),
     };
     let settings = database.settings(&format!("[sink.postgres]\ntable = 'times'{COLUMNS}"));
-    let (dead_letters, log) = deliver(&settings).await;
-    let guesses = matches!(sink, "postgres" | "clickhouse");
-    assert_eq!(log.contains("leaves to the database"), guesses, "{log}");
+    let dead_letters = deliver(&settings).await;
     let sql = format!("SELECT stream_sequence, {value} FROM times");
     mistakes(sink, &database.sql(&sql).await, &dead_letters)
 }
 
 /// `relation` is the function with which DuckDB reads the files.
 async fn in_files(sink: &str, settings: &Settings, relation: &str) -> Vec<String> {
-    let (dead_letters, _) = deliver(settings).await;
+    let dead_letters = deliver(settings).await;
     let sql =
         format!("SELECT concat(stream_sequence, '|', epoch_us({TIME})) FROM {relation} times");
     let rows = IcebergReader::DuckDb.query(&[sql]).await.remove(0);

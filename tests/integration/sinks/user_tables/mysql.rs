@@ -11,7 +11,7 @@ use serde_json::json;
 use super::{assert_refused, finding, findings, open, order, write};
 use crate::servers::Mysql;
 use crate::sinks::mysql::stored;
-use crate::support::{Daemon, Rig, Settings, eventually};
+use crate::support::eventually;
 
 pub(super) const IDENTITY: &str =
     "stream varbinary(255), stream_sequence bigint, timestamp datetime(6)";
@@ -69,7 +69,6 @@ async fn tables_of_the_operator_lose_and_change_nothing() {
     .await;
     Box::pin(a_message_without_a_partition_waits_alone(&server)).await;
     Box::pin(two_writers_of_the_same_keys_refuse_nothing(&server)).await;
-    Box::pin(the_log_names_each_column_that_loses_digits(&server)).await;
     Box::pin(declared_types_are_created(&server)).await;
     Box::pin(tables_that_cannot_work_are_named(&server)).await;
 }
@@ -396,43 +395,6 @@ async fn two_writers_of_the_same_keys_refuse_nothing(server: &Mysql) {
         stored(server, "shared").await,
         Vec::from_iter(KEYS + 1..=2 * KEYS)
     );
-}
-
-async fn the_log_names_each_column_that_loses_digits(server: &Mysql) {
-    let columns = "cents decimal(7,2), enough decimal(7,3), seconds datetime";
-    server
-        .sql(&format!(
-            "CREATE TABLE rounded ({columns}, {IDENTITY}, {UNIQUE})"
-        ))
-        .await;
-    let rig = Rig::start().await;
-    let sink = format!(
-        "[sink]\ntype = 'mysql'\n[sink.mysql]\nurl = {:?}\ntable = 'rounded'\n\
-         columns = {{ cents = 'payload.n', enough = 'payload.n', seconds = 'payload.at' }}",
-        server.url()
-    );
-    let mut settings = rig.settings_with_usual_limits();
-    settings.unset("sink").merge(&Settings::parse(&sink));
-    for _ in 0..2 {
-        rig.client
-            .publish("src.a", r#"{"n":1.2390,"at":"2026-12-31T23:59:59.7Z"}"#)
-            .await;
-    }
-    let daemon = Daemon::start(&settings, &[]);
-    rig.drained().await;
-    daemon.logs("column cents of table").await;
-    daemon.logs("column seconds of table").await;
-    assert_eq!(
-        daemon.log().matches("more digits after the point").count(),
-        2,
-        "{}",
-        daemon.log()
-    );
-    daemon.stop().await;
-    let rows = server
-        .sql("SELECT DISTINCT cents, enough, seconds FROM rounded")
-        .await;
-    assert_eq!(rows, ["1.24|1.239|2026-12-31 23:59:59"]);
 }
 
 async fn declared_types_are_created(server: &Mysql) {

@@ -8,14 +8,14 @@ use base64::alphabet;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 
 use super::duration::duration;
-use super::number::Number;
+use super::number::{ExtraDigits, Number};
 use super::{ColumnValue, ConversionError, Repertoire, TextRules, time};
 use crate::base::json;
 use crate::base::text::is_uuid;
 use crate::message::record::JsonBody;
 use crate::message::record::PayloadMode;
 use crate::message::record::payload::PayloadWriter;
-use crate::sinks::kit::table::column_type::{ColumnType, Elements};
+use crate::sinks::kit::table::column_type::{ColumnType, Elements, TupleElement};
 use crate::sinks::kit::table::options::ColumnOptions;
 use crate::sinks::kit::table::rows::MessageValue;
 use crate::sinks::kit::table::storable::{has_escaped_nul, write_storable_payload};
@@ -31,6 +31,7 @@ pub(super) struct CastContext<'a> {
     pub(super) rules: TextRules,
     /// The column is in the row key or in a unique index.
     pub(super) is_key: bool,
+    pub(super) extra_digits: ExtraDigits,
 }
 
 impl CastContext<'_> {
@@ -69,9 +70,9 @@ impl CastContext<'_> {
                 _ => self.number(text, |number| number.integer(*range)),
             },
             ColumnType::Decimal(None) => self.number(text, |number| Ok(number.json())),
-            ColumnType::Decimal(Some(digits)) => {
-                self.number(text, |number| Ok(number.decimal(*digits)?.into()))
-            }
+            ColumnType::Decimal(Some(digits)) => self.number(text, |number| {
+                Ok(number.decimal(*digits, self.extra_digits)?.into())
+            }),
             ColumnType::Float32 | ColumnType::Float64 if is_not_finite(text) => {
                 Ok(ColumnValue::Text(text.into()))
             }
@@ -103,6 +104,16 @@ impl CastContext<'_> {
                 let entries = entries
                     .map(|(key, value)| Ok((key.into_owned(), self.element(value, values)?)));
                 entries.collect::<Result<_, _>>().map(ColumnValue::Map)
+            }
+            ColumnType::Tuple(elements) => {
+                let json = as_json().ok_or(ConversionError::NotTuple)?;
+                let converted = self.tuple(json, elements)?;
+                // The stored keys are as the database has read their JSON.
+                Ok(if self.is_key {
+                    ColumnValue::Json(json.into())
+                } else {
+                    converted
+                })
             }
         }
     }
@@ -157,6 +168,7 @@ impl CastContext<'_> {
             | ColumnType::Uuid
             | ColumnType::Array(_)
             | ColumnType::Map(_)
+            | ColumnType::Tuple(_)
             | ColumnType::Flexible(_)
             | ColumnType::Other => false,
         };
@@ -207,6 +219,28 @@ impl CastContext<'_> {
         items.collect::<Result<_, _>>().map(ColumnValue::Array)
     }
 
+    /// Converts an array by position, or an object by name. What happens to missing and unknown
+    /// names is left to the database.
+    fn tuple(
+        &self,
+        json: &str,
+        elements: &[TupleElement],
+    ) -> Result<ColumnValue<'static>, ConversionError> {
+        if let Some(items) = json::items(json).filter(|items| items.len() == elements.len()) {
+            let pairs = elements.iter().zip(items);
+            let items = pairs.map(|(element, item)| self.convert_json(&element.column_type, item));
+            return items.collect::<Result<_, _>>().map(ColumnValue::Array);
+        }
+        let entry = |(name, value): (Cow<'_, str>, &str)| {
+            let element = elements.iter().find(|element| element.name == name);
+            let column_type = element.map_or(&ColumnType::Json, |element| &element.column_type);
+            Ok((name.into_owned(), self.convert_json(column_type, value)?))
+        };
+        let fields = json::fields(json).ok_or(ConversionError::NotTuple)?;
+        let entries = fields.into_iter().map(entry);
+        entries.collect::<Result<_, _>>().map(ColumnValue::Map)
+    }
+
     /// Converts one element of an array or a map. A nested array is a further dimension, if the
     /// type allows that.
     fn element(
@@ -236,7 +270,7 @@ impl CastContext<'_> {
         fit: impl FnOnce(&Number<'a>) -> Result<Cow<'a, str>, ConversionError>,
     ) -> Result<ColumnValue<'a>, ConversionError> {
         match Number::parse(text) {
-            Some(number) => fit(&number).map(ColumnValue::Number),
+            Some(number) => fit(&number.unless_padded()?).map(ColumnValue::Number),
             // PostgreSQL also reads `0x1F`, `1_000` and `NaN`.
             None if is_not_finite(text)
                 || text.contains(|character: char| character.is_ascii_digit()) =>

@@ -1,13 +1,16 @@
 //! Converts the values of a message to the types of their columns, for all databases
-//! (docs/reference/tables.md#what-a-column-takes). If a value does not fit its column, the row is
-//! refused rather than stored with another meaning.
+//! (docs/reference/tables.md#what-a-column-takes). If a column would change a value, the row is
+//! refused.
 
 mod cast;
 mod debezium;
 mod duration;
+mod error;
+mod notation;
 mod number;
 mod prediction;
 mod respelling;
+mod stored;
 pub(super) mod time;
 mod time_risk;
 mod value;
@@ -15,12 +18,15 @@ mod value;
 use std::borrow::Cow;
 use std::fmt::Display;
 
+pub(super) use error::UnfitValue;
+pub(super) use stored::StoredColumn;
 pub(in crate::sinks) use time_risk::WarnedColumns;
 use tracing::warn;
 pub(in crate::sinks) use value::ColumnValue;
 
 use self::cast::CastContext;
-use self::number::Number;
+use self::error::ConversionError;
+use self::number::{ExtraDigits, Number};
 use self::respelling::Respelling;
 use super::column_type::{ColumnType, DurationKind};
 use super::existing::TableSchema;
@@ -28,8 +34,11 @@ use super::layout::{LayoutColumn, TableLayout};
 use super::options::ColumnOptions;
 use super::rows::{BatchRows, DebeziumRow, MessageValue};
 use crate::base::json;
-use crate::base::value::DataType;
+use crate::base::value::{DataType, Digits};
 use crate::disposition::Refusal;
+
+/// The sizes that jetsink gives a `decimal` without one. Nobody has chosen to round to them.
+const DEFAULT_SIZES: [(u8, u8); 2] = [(38, 9), (65, 30)];
 
 /// A database's rules for text values.
 #[derive(Clone, Copy, Debug)]
@@ -48,66 +57,6 @@ pub(in crate::sinks) enum Repertoire {
     AnyBytes,
 }
 
-/// The reason why a value does not fit its column. No error text quotes the value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-enum ConversionError {
-    #[error("the value is an empty string; to store NULL, set empty_is_null = true for the column")]
-    Empty,
-    #[error(
-        "the value is not a number; for texts, give the column the type text in the configuration, and follow jetsink check --connect"
-    )]
-    NotNumber,
-    #[error(
-        "the number has a fraction; give the column the type decimal in the configuration, and follow jetsink check --connect"
-    )]
-    Fraction,
-    #[error("the number is out of range")]
-    OutOfRange,
-    #[error("the value is not true or false")]
-    NotBoolean,
-    #[error("the value is not a time, or is ambiguous; set format for the column")]
-    NotTime,
-    #[error("the value does not have the column's format")]
-    NotInFormat,
-    #[error(
-        "the value is a number without a unit; set unit to s, ms, us, ns or days for the column"
-    )]
-    NoUnit,
-    /// A dead letter outlives its run, so the text has the advice for a file and for a flag.
-    #[error(
-        "the value is a number without a unit; set unit to s, ms, us, ns or days, or in --column use timestamp_millis(…), or timestamp(…) for seconds"
-    )]
-    NoUnitOfUnixTime,
-    #[error("the time is out of range; if it is a number, check the column's unit")]
-    TimeOutOfRange,
-    #[error("the value is not a time of day or a length of time")]
-    NotDuration,
-    #[error(
-        "the time is out of range; check the column's unit, or give it the type timestamp if the number counts from 1970"
-    )]
-    DurationOutOfRange,
-    #[error("this server misreads a fraction of a second before 1970")]
-    EarlyFraction,
-    #[error("the value does not have the declared type")]
-    NotDeclaredType,
-    #[error("the value is not a UUID")]
-    NotUuid,
-    #[error("the value is not base64")]
-    NotBase64,
-    #[error("the value is not UTF-8")]
-    NotUtf8,
-    #[error("the value has a NUL character, which the database cannot store in this type")]
-    Nul,
-    #[error("the value is not an array")]
-    NotArray,
-    #[error("the value is not an object")]
-    NotObject,
-    #[error("an element is null")]
-    NullElement,
-    #[error("the array has an empty array in it")]
-    EmptyDimension,
-}
-
 /// Converts rows for one table, as the table was when it was read.
 #[derive(Debug)]
 pub(in crate::sinks) struct RowConverter {
@@ -117,6 +66,8 @@ pub(in crate::sinks) struct RowConverter {
     respellings: Vec<(usize, Respelling)>,
     rules: TextRules,
     warned: WarnedColumns,
+    /// See [`Self::for_stored_keys`].
+    needs_only_keys: bool,
 }
 
 /// Converts the values of one column.
@@ -133,6 +84,9 @@ struct ColumnConverter {
     options: ColumnOptions,
     /// The column is in the row key or in a unique index.
     is_key: bool,
+    extra_digits: ExtraDigits,
+    /// The most characters of a text, unless that check is left to the database.
+    max_length: Option<usize>,
 }
 
 impl RowConverter {
@@ -154,12 +108,31 @@ impl RowConverter {
             columns: columns.collect(),
             respellings: respellings.collect(),
             warned: WarnedColumns::default(),
+            needs_only_keys: false,
             rules,
         }
     }
 
-    /// Converts one row into `values`, in the order of the layout's columns. Logs a warning, once
-    /// for each column, about times that the database may misread.
+    /// Makes this the converter of a replica, which never rounds. With `limits_texts`, it also checks
+    /// the length of texts, so that the caller can tell a narrow column from other refusals.
+    pub(super) fn for_replica(mut self, limits_texts: bool) -> Self {
+        for column in &mut self.columns {
+            column.extra_digits = ExtraDigits::Refused;
+            if limits_texts && column.storage == ColumnType::Text {
+                column.max_length = declared_length(&column.type_name);
+            }
+        }
+        self
+    }
+
+    /// Makes this a converter that finds the key of a stored message. Earlier releases have stored
+    /// values that they changed, so outside the key such a value counts as NULL.
+    pub(super) const fn for_stored_keys(mut self) -> Self {
+        self.needs_only_keys = true;
+        self
+    }
+
+    /// Converts one row into `values`, in the order of the layout's columns.
     ///
     /// # Errors
     /// A value does not fit its column.
@@ -169,11 +142,25 @@ impl RowConverter {
         row: usize,
         values: &mut Vec<ColumnValue<'a>>,
     ) -> Result<(), Refusal> {
+        self.convert_row(rows, row, values)
+            .map_err(|unfit| unfit.refusal)
+    }
+
+    /// As [`convert`](Self::convert), but the error also says whether the column is too narrow.
+    pub(super) fn convert_row<'a>(
+        &self,
+        rows: &'a BatchRows,
+        row: usize,
+        values: &mut Vec<ColumnValue<'a>>,
+    ) -> Result<(), UnfitValue> {
         values.clear();
         self.check_debezium_row(rows, row)?;
         for (field, column) in rows.row(row).zip(&self.columns) {
             let value = self.convert_value(column, field);
-            values.push(value.map_err(|refusal| rows.refusal_of(row, refusal))?);
+            values.push(value.map_err(|unfit| UnfitValue {
+                refusal: rows.refusal_of(row, unfit.refusal),
+                narrow_column: unfit.narrow_column,
+            })?);
         }
         for (position, respelling) in &self.respellings {
             if let Some((field, value)) = rows.row(row).zip(values.iter_mut()).nth(*position) {
@@ -190,7 +177,7 @@ impl RowConverter {
         position: usize,
         json: &'a str,
         origin: Option<DebeziumRow>,
-    ) -> Result<ColumnValue<'a>, Refusal> {
+    ) -> Result<ColumnValue<'a>, UnfitValue> {
         let Some(column) = self.columns.get(position).filter(|_| json != "null") else {
             return Ok(ColumnValue::Null);
         };
@@ -211,7 +198,7 @@ impl RowConverter {
         column: &ColumnConverter,
         field: MessageValue<'a>,
         origin: Option<DebeziumRow>,
-    ) -> Result<ColumnValue<'a>, Refusal> {
+    ) -> Result<ColumnValue<'a>, UnfitValue> {
         origin.map_or(Ok(()), |origin| column.check_decoded(field, origin))?;
         self.convert_value(column, field)
     }
@@ -220,10 +207,15 @@ impl RowConverter {
         &self,
         column: &ColumnConverter,
         field: MessageValue<'a>,
-    ) -> Result<ColumnValue<'a>, Refusal> {
-        let value = column
-            .convert(field, self.rules)
-            .map_err(|mismatch| column.refusal(&mismatch))?;
+    ) -> Result<ColumnValue<'a>, UnfitValue> {
+        let converted = column.convert(field, self.rules);
+        let value = match converted.and_then(|value| column.within_length(value)) {
+            Ok(value) => value,
+            Err(cause) if self.needs_only_keys && !column.is_key && cause.was_once_stored() => {
+                ColumnValue::Null
+            }
+            Err(cause) => return Err(column.unfit(cause)),
+        };
         if let Some(risk) = column.time_risk(field, &value, self.rules)
             && self.warned.add(&column.name)
         {
@@ -233,34 +225,12 @@ impl RowConverter {
                 risk.finding(&column.name).text()
             );
         }
-        if loses_leading_zero(field, &value) && self.warned.add(&column.name) {
-            warn!(
-                column = column.name,
-                "column {} gets a string with a leading zero, and stores it as a number without that zero; for codes, give \
-                 the column the type text, and follow jetsink check --connect",
-                column.name
-            );
-        }
         Ok(value)
     }
 
     /// Returns the type of the values in each column, in the order of the layout.
     pub(in crate::sinks) fn value_types(&self) -> impl Iterator<Item = &ColumnType> {
         self.columns.iter().map(|column| &column.target)
-    }
-}
-
-impl MessageValue<'_> {
-    /// Returns whether this is a number that must be rounded to fit `scale` digits after the point.
-    pub(in crate::sinks) fn exceeds_scale(self, scale: u8) -> bool {
-        let text = match self {
-            Self::Missing => "",
-            Self::Text(text) | Self::String(text) | Self::Json(text) => text,
-            Self::Body { bytes, .. } => std::str::from_utf8(bytes).unwrap_or_default(),
-        };
-        let number = Number::parse(text.trim_ascii().trim_matches('"'));
-        let rounded = number.and_then(|number| number.shifted(scale.into()).ok());
-        rounded.is_some_and(|rounded| !rounded.is_exact)
     }
 }
 
@@ -314,6 +284,8 @@ impl ColumnConverter {
         };
         let mut keys = table.unique.iter().flatten().chain(&layout.key);
         Self {
+            extra_digits: extra_digits(&target, &options, layout.ledger.is_some()),
+            max_length: None,
             name: column.name.clone(),
             type_name,
             storage,
@@ -330,29 +302,68 @@ impl ColumnConverter {
         ))
     }
 
+    #[cold]
+    fn unfit(&self, cause: ConversionError) -> UnfitValue {
+        UnfitValue {
+            refusal: self.refusal(&cause),
+            narrow_column: cause
+                .needs_wider_column()
+                .then(|| format!("{} ({})", self.name, self.type_name)),
+        }
+    }
+
+    const fn cast(&self, rules: TextRules) -> CastContext<'_> {
+        CastContext {
+            options: &self.options,
+            is_key: self.is_key,
+            extra_digits: self.extra_digits,
+            rules,
+        }
+    }
+
+    /// Spaces at the end do not count, since the databases cut them.
+    fn within_length<'a>(
+        &self,
+        value: ColumnValue<'a>,
+    ) -> Result<ColumnValue<'a>, ConversionError> {
+        if let (Some(limit), ColumnValue::Text(text)) = (self.max_length, &value)
+            && text.len() > limit
+            && text.trim_end_matches(' ').chars().count() > limit
+        {
+            return Err(ConversionError::TooLong);
+        }
+        Ok(value)
+    }
+
     fn convert<'a>(
         &self,
         field: MessageValue<'a>,
         rules: TextRules,
     ) -> Result<ColumnValue<'a>, ConversionError> {
-        let cast = CastContext {
-            options: &self.options,
-            is_key: self.is_key,
-            rules,
-        };
+        let cast = self.cast(rules);
         let value = cast.convert_to(&self.target, field);
 
         match &self.storage {
-            ColumnType::Flexible(_) => {
+            ColumnType::Flexible(preferred) => {
                 // Without a declared type such a column takes any value, as SQLite itself does.
                 let value = match value {
-                    Err(_) if self.options.declared_type().is_none() => {
+                    Err(mismatch)
+                        if mismatch != ConversionError::LostDigits
+                            && self.options.declared_type().is_none() =>
+                    {
                         cast.convert_to(&ColumnType::Other, field)
                     }
                     value => value,
                 };
-                with_numeric_affinity(value?)
+                let value = with_numeric_affinity(value?)?;
+                let has_only_floats = **preferred == ColumnType::Float64;
+                let is_float = has_only_floats || self.options.data_type == Some(DataType::Float);
+                if is_float && !self.is_declared_decimal() {
+                    return Ok(value);
+                }
+                with_all_digits(value, has_only_floats)
             }
+            ColumnType::Float64 if self.is_declared_decimal() => with_all_digits(value?, true),
             ColumnType::Text if self.target != ColumnType::Text => cast.stored_as_text(value?),
             ColumnType::Other if matches!(self.target, ColumnType::Array(_)) => {
                 cast.stored_as_text(value?)
@@ -369,30 +380,68 @@ impl ColumnConverter {
             | ColumnType::Json
             | ColumnType::Array(_)
             | ColumnType::Map(_)
+            | ColumnType::Tuple(_)
             | ColumnType::Text
             | ColumnType::Bytes
             | ColumnType::Other => value,
         }
     }
+
+    const fn is_declared_decimal(&self) -> bool {
+        matches!(self.options.data_type, Some(DataType::Decimal(_)))
+    }
 }
 
-/// Returns whether a code such as `"01234"` has become a number.
-fn loses_leading_zero(field: MessageValue<'_>, value: &ColumnValue<'_>) -> bool {
-    let (MessageValue::String(text), ColumnValue::Number(_)) = (field, value) else {
-        return false;
+/// Decides whether a column outside a replica rounds. It does if somebody has chosen its scale, and
+/// the configuration does not ask for more. jetsink creates no table that `has_ledger`.
+fn extra_digits(target: &ColumnType, options: &ColumnOptions, has_ledger: bool) -> ExtraDigits {
+    let ColumnType::Decimal(Some(actual)) = target.innermost() else {
+        return ExtraDigits::Rounded;
     };
-    text.len() > 1 && text.starts_with('0') && text.bytes().all(|sign| sign.is_ascii_digit())
+    let is_default = |digits: &Digits| DEFAULT_SIZES.contains(&(digits.precision, digits.scale));
+    let declared = match &options.data_type {
+        Some(DataType::Array(element)) => Some(&**element),
+        scalar => scalar.as_ref(),
+    };
+    let asks_for_more = matches!(
+        declared,
+        Some(DataType::Decimal(Some(wanted))) if wanted.scale > actual.scale && !is_default(wanted)
+    );
+    if asks_for_more || (is_default(actual) && !has_ledger) {
+        ExtraDigits::Refused
+    } else {
+        ExtraDigits::Rounded
+    }
 }
 
-/// Turns numeric text into a number, as SQLite would. Refuses a whole number of which SQLite would
-/// silently drop digits.
+/// Returns the `n` of a type such as `varchar(n)`.
+fn declared_length(type_name: &str) -> Option<usize> {
+    let (family, length) = type_name.strip_suffix(')')?.split_once('(')?;
+    length.parse().ok().filter(|_| family.contains("char"))
+}
+
+/// Turns numeric text into a number, as SQLite would.
 fn with_numeric_affinity(value: ColumnValue<'_>) -> Result<ColumnValue<'_>, ConversionError> {
     if let ColumnValue::Text(text) | ColumnValue::Json(text) = &value
         && let Some(number) = Number::parse(text)
     {
-        return Ok(ColumnValue::Number(
-            number.integer_or_float()?.into_owned().into(),
-        ));
+        let number = number.unless_padded()?.integer_or_float()?;
+        return Ok(ColumnValue::Number(number.into_owned().into()));
+    }
+    Ok(value)
+}
+
+/// Refuses a decimal that would lose digits as a float of 64 bits. Unless the column
+/// `has_only_floats`, an integer of 64 bits stays one.
+fn with_all_digits(
+    value: ColumnValue<'_>,
+    has_only_floats: bool,
+) -> Result<ColumnValue<'_>, ConversionError> {
+    if let ColumnValue::Number(text) = &value
+        && Number::parse(text).is_some_and(|number| !number.survives_float64())
+        && (has_only_floats || text.parse::<i64>().is_err())
+    {
+        return Err(ConversionError::LostDigits);
     }
     Ok(value)
 }

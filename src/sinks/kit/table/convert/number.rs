@@ -1,6 +1,8 @@
 //! Decimal numbers of any length. No value passes through a float, so none loses a digit.
 
 use std::borrow::Cow;
+use std::fmt::LowerExp;
+use std::ops::RangeInclusive;
 
 use super::ConversionError;
 use crate::base::value::Digits;
@@ -11,6 +13,23 @@ const MAX_DIGITS: usize = 400;
 
 /// Room for a time in nanoseconds and for usual decimals, so that one allocation is enough.
 const USUAL_DIGITS: usize = 24;
+
+/// A float of 64 bits keeps any number with so many digits.
+const FLOAT64_DIGITS: usize = 15;
+/// A float of 32 bits keeps any integer with so many digits.
+const FLOAT32_DIGITS: usize = 7;
+/// The significant digits with which a float that has an error of arithmetic is printed.
+const NOISY_DIGITS: RangeInclusive<usize> = 15..=17;
+/// Such an error reaches into this many last digits, and at least as many zeros or nines precede them.
+const NOISE: usize = 3;
+
+/// What happens to the digits beyond the scale of a decimal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ExtraDigits {
+    Rounded,
+    /// Only the noise of a float is rounded away.
+    Refused,
+}
 
 /// A number as JSON or SQL writes it: `-12.50`, `+.5`, `1e3`.
 #[derive(Clone, Copy, Debug)]
@@ -56,11 +75,19 @@ impl<'a> Number<'a> {
         (self.text.starts_with(self.whole) && self.exponent == 0).then_some(self.whole.len())
     }
 
-    /// Returns the number in a spelling that is valid JSON.
+    /// Refuses a code such as `01234`, whose zeros no number keeps.
+    pub(super) fn unless_padded(self) -> Result<Self, ConversionError> {
+        if self.whole.len() > 1 && self.whole.starts_with('0') {
+            Err(ConversionError::Padded)
+        } else {
+            Ok(self)
+        }
+    }
+
+    /// Returns the number, which is not padded, in a spelling that is valid JSON.
     pub(super) fn json(&self) -> Cow<'a, str> {
-        let has_padding = self.whole.len() > 1 && self.whole.starts_with('0');
         let has_bare_point = self.fraction.is_empty() && self.text.contains('.');
-        if !(self.text.starts_with('+') || self.whole.is_empty() || has_padding || has_bare_point) {
+        if !(self.text.starts_with('+') || self.whole.is_empty() || has_bare_point) {
             return self.text.into();
         }
         let mut text = String::from(if self.is_negative { "-" } else { "" });
@@ -115,8 +142,12 @@ impl<'a> Number<'a> {
     pub(super) fn decimal(
         &self,
         Digits { precision, scale }: Digits,
+        extra_digits: ExtraDigits,
     ) -> Result<String, ConversionError> {
-        let Rounded { integer, .. } = self.shifted(scale.into())?;
+        let Rounded { integer, is_exact } = self.shifted(scale.into())?;
+        if !is_exact && extra_digits == ExtraDigits::Refused && !self.is_noise_beyond(scale) {
+            return Err(ConversionError::LostDecimals);
+        }
         let digits = integer.trim_start_matches('-');
         if digits.len() > precision.into() {
             return Err(ConversionError::OutOfRange);
@@ -124,33 +155,30 @@ impl<'a> Number<'a> {
         Ok(with_point(&integer, scale.into()))
     }
 
-    /// Returns the number, if a float of 64 bits takes it without turning it into infinity or zero.
+    /// Returns the number for a float of 64 bits. See [`Self::for_float`].
     pub(super) fn float64(&self) -> Result<Cow<'a, str>, ConversionError> {
-        self.unless_out_of_range(self.text.parse().unwrap_or(f64::INFINITY))
+        self.for_float(self.text.parse().unwrap_or(f64::INFINITY), FLOAT64_DIGITS)
     }
 
-    /// Returns the number, if a float of 32 bits takes it without turning it into infinity or zero.
+    /// Returns the number for a float of 32 bits. See [`Self::for_float`].
     pub(super) fn float32(&self) -> Result<Cow<'a, str>, ConversionError> {
-        self.unless_out_of_range(self.text.parse().unwrap_or(f32::INFINITY).into())
+        self.for_float(self.text.parse().unwrap_or(f32::INFINITY), FLOAT32_DIGITS)
     }
 
-    /// Returns the number as an integer of 64 bits, or else as a double. A whole number must keep
-    /// all its digits, since two different identifiers could otherwise become equal.
+    /// Returns the number as an integer of 64 bits, or else as a double.
     pub(super) fn integer_or_float(&self) -> Result<Cow<'a, str>, ConversionError> {
-        match self.integer(IntegerRange::I64) {
-            Err(ConversionError::Fraction) => self.float64(),
-            Err(ConversionError::OutOfRange) => {
-                let float = self.float64()?;
-                let stored = format!("{:e}", self.text.parse().unwrap_or(f64::NAN));
-                let stored = Number::parse(&stored).ok_or(ConversionError::OutOfRange)?;
-                if stored.shifted(0)?.integer == self.shifted(0)?.integer {
-                    Ok(float)
-                } else {
-                    Err(ConversionError::OutOfRange)
-                }
-            }
-            integer => integer,
-        }
+        self.integer(IntegerRange::I64).or_else(|_| self.float64())
+    }
+
+    /// Returns whether all digits can be read back from a float of 64 bits.
+    pub(super) fn survives_float64(&self) -> bool {
+        (self.exponent == 0 && self.whole.len() + self.fraction.len() <= FLOAT64_DIGITS)
+            || self.is_print_of(self.text.parse().unwrap_or(f64::INFINITY))
+    }
+
+    /// Returns whether any print of the nearest float has all digits of the number, apart from noise.
+    pub(super) fn is_short(&self) -> bool {
+        self.significant().0.len() <= FLOAT64_DIGITS || self.is_noise_beyond(u8::MAX)
     }
 
     /// Returns the number times `10^places`, rounded half away from zero as PostgreSQL does.
@@ -188,14 +216,67 @@ impl<'a> Number<'a> {
     }
 
     /// Returns the number as JSON, unless `float`, its parsed value, has overflowed or underflowed.
-    fn unless_out_of_range(&self, float: f64) -> Result<Cow<'a, str>, ConversionError> {
+    /// An integer must also keep all its digits, since two identifiers could otherwise become equal.
+    fn for_float(
+        &self,
+        float: impl Into<f64> + LowerExp + Copy,
+        safe_digits: usize,
+    ) -> Result<Cow<'a, str>, ConversionError> {
+        let value: f64 = float.into();
         let mut digits = self.whole.bytes().chain(self.fraction.bytes());
-        let underflows = float == 0.0 && digits.any(|digit| digit != b'0');
-        if float.is_finite() && !underflows {
-            Ok(self.json())
-        } else {
-            Err(ConversionError::OutOfRange)
+        let underflows = value == 0.0 && digits.any(|digit| digit != b'0');
+        if !value.is_finite() || underflows {
+            return Err(ConversionError::OutOfRange);
         }
+        let is_long_integer = self.whole.len() > safe_digits
+            && self.exponent == 0
+            && self.fraction.bytes().all(|digit| digit == b'0');
+        if is_long_integer
+            && !self.equals(&format!("{float:e}"))
+            && !self.equals(&format!("{value:.0}"))
+        {
+            return Err(ConversionError::LostDigits);
+        }
+        Ok(self.json())
+    }
+
+    /// Returns whether the number is how programs print this float: as short as possible, with 17
+    /// digits, or as an exact integer.
+    fn is_print_of(&self, float: f64) -> bool {
+        self.equals(&format!("{float:e}"))
+            || self.equals(&format!("{float:.16e}"))
+            || self.equals(&format!("{float:.0}"))
+    }
+
+    /// Compares the magnitudes.
+    fn equals(&self, other: &str) -> bool {
+        Number::parse(other).is_some_and(|other| other.significant() == self.significant())
+    }
+
+    /// Returns the digits without zeros at either end, and the power of ten of the last one.
+    fn significant(&self) -> (String, i64) {
+        let all = [self.whole, self.fraction].concat();
+        let trimmed = all.trim_end_matches('0');
+        let digits = trimmed.trim_start_matches('0');
+        if digits.is_empty() {
+            return (String::new(), 0);
+        }
+        let zeros = signed_length(all.len() - trimmed.len());
+        let power = self.exponent + zeros - signed_length(self.fraction.len());
+        (digits.to_owned(), power)
+    }
+
+    /// Returns whether this is a number of the scale with an error of floating-point arithmetic, as
+    /// `0.30000000000000004` and `0.09999999999999432` are.
+    fn is_noise_beyond(&self, scale: u8) -> bool {
+        let (digits, power) = self.significant();
+        if !NOISY_DIGITS.contains(&digits.len()) {
+            return false;
+        }
+        let (head, _) = digits.split_at(digits.len() - NOISE);
+        let filler = if head.ends_with('9') { '9' } else { '0' };
+        let dropped = digits.len() - head.trim_end_matches(filler).len();
+        dropped >= 2 * NOISE && power + signed_length(dropped) >= -i64::from(scale)
     }
 }
 
@@ -263,7 +344,7 @@ mod tests {
             ("5.0", Ok("5")),
             ("1e3", Ok("1000")),
             ("1200e-2", Ok("12")),
-            (" +007 ", Ok("7")),
+            (" +7 ", Ok("7")),
             ("-0.0", Ok("0")),
             ("0e99999999999", Ok("0")),
             ("-32768", Ok("-32768")),
@@ -296,10 +377,45 @@ mod tests {
             ("99.995", Err(ConversionError::OutOfRange)),
         ] {
             assert_eq!(
-                number(text).decimal(digits),
+                number(text).decimal(digits, ExtraDigits::Rounded),
                 expected.map(String::from),
                 "{text}"
             );
+        }
+    }
+
+    #[test]
+    fn a_scale_that_nobody_chose_drops_only_the_noise_of_a_float() {
+        for (text, scale, expected) in [
+            ("1.2300", 2, Some("1.23")),
+            ("0.30000000000000004", 2, Some("0.30")),
+            ("-0.09999999999999432", 2, Some("-0.10")),
+            ("1234567.1000000001", 9, Some("1234567.100000000")),
+            ("1.2345", 2, None),
+            ("0.000000000123", 9, None),
+            ("0.3333333333333333", 9, None),
+            ("0.30500000000000005", 2, None),
+            ("1234567890123.456", 2, None),
+            ("1.0000000000000002e-12", 9, None),
+            ("1.000000000000000000001", 9, None),
+        ] {
+            let digits = Digits {
+                precision: 38,
+                scale,
+            };
+            let expected = expected.ok_or(ConversionError::LostDecimals);
+            let converted = number(text).decimal(digits, ExtraDigits::Refused);
+            assert_eq!(converted, expected.map(String::from), "{text}");
+        }
+    }
+
+    #[test]
+    fn only_zeros_before_another_digit_are_padding() {
+        for text in ["01234", "-007", "00.5", "00"] {
+            assert!(number(text).unless_padded().is_err(), "{text}");
+        }
+        for text in ["0", "-0.50", ".05", "100", "1e05"] {
+            assert!(number(text).unless_padded().is_ok(), "{text}");
         }
     }
 
@@ -308,8 +424,31 @@ mod tests {
         assert_eq!(number("1e39").float32(), Err(ConversionError::OutOfRange));
         assert_eq!(number("1e-50").float32(), Err(ConversionError::OutOfRange));
         assert_eq!(number("+.5e1").float32().unwrap(), "0.5e1");
-        assert_eq!(number("1e30").integer_or_float().unwrap(), "1e30");
-        let large = number("18446744073709551615");
-        assert_eq!(large.integer_or_float(), Err(ConversionError::OutOfRange));
+        let lost = Err(ConversionError::LostDigits);
+        assert_eq!(number("16777217").float32(), lost);
+        assert_eq!(number("-9007199254740993.0").float64(), lost);
+        assert_eq!(number("18446744073709551615").integer_or_float(), lost);
+        for text in [
+            "1e30",
+            "9223372036854775808",
+            "123456789012345680000",
+            "0.12345678901234567890123",
+        ] {
+            assert_eq!(number(text).float64().unwrap(), text);
+        }
+    }
+
+    #[test]
+    fn a_decimal_survives_a_float_if_it_can_be_read_back() {
+        for (text, survives) in [
+            ("19.99", true),
+            ("19.990000000000000000", true),
+            ("0.30000000000000004", true),
+            ("0.10000000000000001", true),
+            ("1234567890123456.78", false),
+            ("9007199254740993", false),
+        ] {
+            assert_eq!(number(text).survives_float64(), survives, "{text}");
+        }
     }
 }

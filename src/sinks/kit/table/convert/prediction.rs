@@ -2,7 +2,6 @@
 
 use super::number::Number;
 use super::{ColumnValue, ConversionError, RowConverter};
-use crate::base::text::is_uuid;
 use crate::disposition::Refusal;
 use crate::sinks::kit::table::column_type::ColumnType;
 
@@ -56,7 +55,7 @@ fn certain_mismatch(target: &ColumnType, text: &str) -> Option<ConversionError> 
             )
         }
         ColumnType::Timestamp(_) | ColumnType::Date(_) => {
-            let has_digits = text.bytes().any(|sign| sign.is_ascii_digit()) && !is_uuid(&text);
+            let has_digits = text.bytes().any(|sign| sign.is_ascii_digit());
             (
                 has_digits || TIME_WORDS.iter().any(|word| text.contains(word)),
                 ConversionError::NotTime,
@@ -66,6 +65,7 @@ fn certain_mismatch(target: &ColumnType, text: &str) -> Option<ConversionError> 
         ColumnType::Duration(_)
         | ColumnType::Json
         | ColumnType::Map(_)
+        | ColumnType::Tuple(_)
         | ColumnType::Text
         | ColumnType::Bytes
         | ColumnType::Flexible(_)
@@ -108,8 +108,8 @@ mod tests {
             ),
             (
                 ColumnType::Timestamp(TimeLimits::AS_TEXT),
-                ["12/26/2026", "Infinity"],
-                [uuid, "soon"],
+                ["0044-03-15 BC", "Infinity"],
+                ["never", "soon"],
             ),
         ] {
             for text in fitting {

@@ -1,16 +1,15 @@
 //! Parses times and dates, and formats them so that the database cannot misread them. A spelling
-//! that jetsink does not know is passed on as `ColumnValue::Unchecked` if the database can be
-//! trusted to parse it, and is refused otherwise.
+//! that jetsink does not know is passed on as `ColumnValue::Unchecked` if it leaves the
+//! database nothing to guess, and is refused otherwise.
 //!
 //! Key columns (`is_key`) have exceptions. Earlier releases let the database interpret some
 //! spellings, and a key must stay equal to the keys already stored, so that interpretation stays.
-
-use std::borrow::Cow;
 
 use jiff::civil::{DateTime, datetime};
 use jiff::tz::Offset;
 
 use super::cast::CastContext;
+use super::notation::{has_two_offsets, needs_guess};
 use super::number::Number;
 use super::{ColumnValue, ConversionError};
 use crate::base::time::{EPOCH, Unit, WrittenTime};
@@ -257,7 +256,8 @@ fn with_separate_zone(text: &str) -> Option<WrittenTime> {
     offset.starts_with(['Z', '+', '-']).then_some(time)
 }
 
-/// Leaves a spelling such as `infinity` or `12/26/2026` to a database that can be trusted with it.
+/// Leaves a spelling such as `infinity` or `2026-12-26 10:00 Europe/Berlin` to a database that can
+/// be trusted with it.
 fn unknown_spelling<'a>(
     text: &'a str,
     limits: &TimeLimits,
@@ -267,65 +267,25 @@ fn unknown_spelling<'a>(
     if options.time_format().is_some() {
         return Err(ConversionError::NotInFormat);
     }
-    let text = match (limits.reader, NumericDate::of(text)) {
-        (TimeReader::Strict | TimeReader::StrictWithoutOffset, Some(date)) => {
-            date.for_month_first_reader()?
-        }
-        (_, _) => Cow::Borrowed(text),
+    // Only a key of ClickHouse comes here in a notation that jetsink reads.
+    let is_guess = if WrittenTime::printed(text).is_some() {
+        has_two_offsets(text)
+    } else {
+        needs_guess(text)
     };
+    if is_guess {
+        return Err(ConversionError::GuessedTime);
+    }
     let is_safe = match limits.reader {
         TimeReader::None => false,
         // PostgreSQL would read the digits of `1798240615 UTC` as year, month and day.
-        TimeReader::Strict | TimeReader::StrictWithoutOffset => digit_groups(&text).count() != 1,
-        TimeReader::Guessing { .. } => has_year_within(&text, limits) && !is_impossible_date(&text),
+        TimeReader::Strict | TimeReader::StrictWithoutOffset => digit_groups(text).count() != 1,
+        TimeReader::Guessing { .. } => has_year_within(text, limits) && !is_impossible_date(text),
     };
     if is_safe {
-        Ok(ColumnValue::Unchecked(text))
+        Ok(ColumnValue::Unchecked(text.into()))
     } else {
         Err(ConversionError::NotTime)
-    }
-}
-
-/// A text that begins with three numbers, of which the first two can be day and month.
-struct NumericDate<'a> {
-    text: &'a str,
-    separator: char,
-    numbers: [u8; 2],
-    year: &'a str,
-    /// The time of day and the zone.
-    remainder: &'a str,
-}
-
-impl<'a> NumericDate<'a> {
-    fn of(text: &'a str) -> Option<Self> {
-        let separator = text.chars().find(|character| ".-/".contains(*character))?;
-        let mut parts = text.splitn(3, separator).map(str::trim_start);
-        let mut number = || parts.next().filter(|part| part.len() <= 2)?.parse().ok();
-        let numbers = [number()?, number()?];
-        let last = parts.next()?;
-        let (year, remainder) = last.split_at(
-            last.find(|character: char| !character.is_ascii_digit())
-                .unwrap_or(last.len()),
-        );
-        (!year.is_empty()).then_some(Self {
-            text,
-            separator,
-            numbers,
-            year,
-            remainder,
-        })
-    }
-
-    /// Rewrites `26.12.2026` as `2026-12-26`, since PostgreSQL by default reads the month first.
-    fn for_month_first_reader(&self) -> Result<Cow<'a, str>, ConversionError> {
-        let [day, month] = self.numbers;
-        if self.separator != '.' || month > 12 {
-            Ok(self.text.into())
-        } else if self.year.len() == 4 {
-            Ok(format!("{}-{month:02}-{day:02}{}", self.year, self.remainder).into())
-        } else {
-            Err(ConversionError::NotTime)
-        }
     }
 }
 
@@ -422,19 +382,6 @@ mod tests {
             ),
         ] {
             assert_eq!(has_misread_zone(text, reader), is_misread, "{text}");
-        }
-    }
-
-    #[test]
-    fn a_dotted_date_reaches_postgresql_with_its_year_first() {
-        for (text, expected) in [
-            ("03.12.2026 10:30 CET", Some("2026-12-03 10:30 CET")),
-            ("12.25.2026", Some("12.25.2026")),
-            ("03.12.26", None),
-            ("12/03/2026", Some("12/03/2026")),
-        ] {
-            let sent = NumericDate::of(text).unwrap().for_month_first_reader();
-            assert_eq!(sent.ok().as_deref(), expected, "{text}");
         }
     }
 }

@@ -1,7 +1,6 @@
-//! Warns of times that a database may store differently than jetsink reads them.
-//!
-//! Key columns are affected most. They keep the less exact conversion of earlier releases, because
-//! a key that converts differently would no longer match its stored row.
+//! Warns of key columns whose times the database stores differently than jetsink reads them. They
+//! keep the less exact conversion of earlier releases, because a key that converts differently would
+//! no longer match its stored row.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,8 +17,6 @@ use crate::sinks::kit::table::rows::{BatchRows, MessageValue};
 /// Why a stored time may be wrong.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum TimeRisk {
-    /// jetsink cannot parse the text, so the database guesses its meaning.
-    Guessed,
     /// The format says UTC, but the database reads the key in its own time zone.
     LocalKey,
     /// The database rounds the key up to the next second.
@@ -40,11 +37,6 @@ impl WarnedColumns {
 impl TimeRisk {
     pub(super) fn finding(self, column: &str) -> Finding {
         let (description, remedy) = match self {
-            Self::Guessed => (
-                "gets times that jetsink leaves to the database, which guesses the order of day \
-                 and month, and the meaning of a zone name such as CST",
-                "set format for the column, or publish RFC 3339",
-            ),
             Self::LocalKey => (
                 "identifies rows, so the database reads its times in its own time zone, although \
                  the format says UTC",
@@ -87,28 +79,27 @@ impl RowConverter {
 }
 
 impl ColumnConverter {
-    /// Returns the reason why `value`, the conversion of `field`, may be stored wrongly. For a key,
-    /// it compares the value with the conversion for an ordinary column.
+    /// Returns the reason why `value`, the conversion of `field`, may be stored wrongly. It
+    /// compares the value with the conversion for an ordinary column.
     pub(super) fn time_risk(
         &self,
         field: MessageValue<'_>,
         value: &ColumnValue<'_>,
         rules: TextRules,
     ) -> Option<TimeRisk> {
+        if !self.is_key {
+            return None;
+        }
         let (ColumnType::Timestamp(limits) | ColumnType::Date(limits)) = self.target.innermost()
         else {
             return None;
         };
-        if is_guessed(value) {
-            return Some(TimeRisk::Guessed);
-        }
-        if !self.is_key || limits.reader == TimeReader::None {
+        if limits.reader == TimeReader::None {
             return None;
         }
         let cast = CastContext {
-            options: &self.options,
-            rules,
             is_key: false,
+            ..self.cast(rules)
         };
         let (ColumnValue::Text(key), Ok(ColumnValue::Text(exact))) =
             (value, cast.convert_to(&self.target, field))
@@ -122,13 +113,4 @@ impl ColumnConverter {
             limits.reader == TimeReader::StrictWithoutOffset || self.type_name.contains("'UTC'");
         (*key != exact && !is_in_utc).then_some(TimeRisk::LocalKey)
     }
-}
-
-/// Returns whether the database must interpret digits. A word such as `infinity` leaves nothing to
-/// guess.
-fn is_guessed(value: &ColumnValue<'_>) -> bool {
-    if let ColumnValue::Array(items) = value {
-        return items.iter().any(is_guessed);
-    }
-    matches!(value, ColumnValue::Unchecked(text) if text.bytes().any(|character| character.is_ascii_digit()))
 }

@@ -1,13 +1,13 @@
-//! Warns of the application's integer columns that are configured for fractions or texts, and says
-//! how to widen them.
+//! Says how to widen the application's integer columns that are configured for fractions or texts.
 
 use std::collections::BTreeMap;
 
 use super::session::{LedgerContext, LedgerSession};
 use crate::disposition::Fault;
+use crate::sinks::kit::table::layout::LayoutColumn;
 use crate::sinks::kit::table::widening::NarrowColumn;
 use crate::sinks::kit::table::{TableLayout, TableSchema, first_texts};
-use crate::sinks::sql_text::{Grammar, WrittenStatement};
+use crate::sinks::sql_text::Grammar;
 
 impl LedgerSession {
     pub(super) async fn add_type_findings(&mut self, context: &LedgerContext) -> Result<(), Fault> {
@@ -17,16 +17,42 @@ impl LedgerSession {
                 .review_table(context, &table.name, &table.schema, layout)
                 .await;
         }
-        for (name, layout) in stored_parameters(context) {
-            self.connection.begin().await?;
-            let description = self.connection.describe(&name, &layout).await;
-            self.connection.roll_back().await?;
-            // The statements have been verified, so a table that cannot be described is no obstacle.
-            if let Some(table) = description.ok().and_then(|description| description.table) {
+        for (name, layout) in self.stored_layouts(context)? {
+            if let Some(table) = self.written_tables.schema(&name).cloned() {
                 self.review_table(context, &name, &table, &layout).await?;
             }
         }
         Ok(())
+    }
+
+    /// Returns the tables of the user's statements, each with the columns that store a parameter,
+    /// and the options of that parameter.
+    fn stored_layouts(
+        &self,
+        context: &LedgerContext,
+    ) -> Result<BTreeMap<String, TableLayout>, Fault> {
+        let (grammar, all) = (context.dialect.grammar, &context.parameters);
+        let statements = context.user_statements()?;
+        let mut tables = BTreeMap::new();
+        for stored in self.written_tables.stored_parameters(&statements, grammar) {
+            let layout = tables.entry(stored.table.to_owned());
+            let layout = layout.or_insert_with(|| TableLayout {
+                columns: Vec::new(),
+                ..all.clone()
+            });
+            let name = &stored.column.name;
+            if !layout.names().any(|known| known == name)
+                && let Some(statement) = statements.get(stored.statement)
+                && let Some(position) = statement.columns.get(stored.placeholder)
+                && let Some(parameter) = all.columns.get(*position)
+            {
+                layout.columns.push(LayoutColumn {
+                    name: name.clone(),
+                    ..parameter.clone()
+                });
+            }
+        }
+        Ok(tables)
     }
 
     async fn review_table(
@@ -54,29 +80,9 @@ impl LedgerSession {
     }
 }
 
-/// The tables of the user's statements, each with the parameters that a statement stores unchanged.
-/// Such a parameter is taken for the value of the column that has its name.
-fn stored_parameters(context: &LedgerContext) -> BTreeMap<String, TableLayout> {
-    let (grammar, all) = (context.dialect.grammar, &context.parameters);
-    let mut tables = BTreeMap::new();
-    for setting in &context.settings.table().mapping.ledger.sql {
-        let statement = WrittenStatement::new(setting.text(), grammar);
-        if let Some(name) = statement.table(grammar) {
-            let layout: &mut TableLayout = tables.entry(name).or_insert_with(|| all.clone());
-            layout
-                .columns
-                .retain(|column| !statement.computes_with(&column.name));
-        }
-    }
-    tables
-}
-
 fn add_risks_of_ledger(narrow: &mut NarrowColumn, context: &LedgerContext) {
     let (settings, grammar) = (context.settings.table(), context.dialect.grammar);
     let (column, seen) = (&narrow.column, &mut narrow.finding.seen);
-    if settings.has_sql() && grammar != Grammar::Sqlite {
-        seen.push_str("; in the statements of sql, the database can round a fraction instead");
-    }
     if settings.has_sql() && grammar == Grammar::Postgres && column.default.is_some() {
         seen.push_str(". If a statement repeats the default in a CAST, change the type there too");
     }

@@ -7,7 +7,8 @@
 //! | `settings`, `setup` | check the configuration and the database, and create the ledger |
 //! | `statements`, `parse` | generate the statements for a table, or parse the user's |
 //! | `target` | describes the application's table, and compares it with the configured columns |
-//! | `integer_columns` | warns of integer columns that are configured for fractions or texts |
+//! | `stored_columns` | finds the columns in which the user's statements store their parameters |
+//! | `integer_columns` | says how to widen integer columns that are configured for fractions or texts |
 //! | `plan` | chooses the statements for the messages of one transaction |
 //! | `replica` | the columns, values and warnings of a table that copies another |
 //! | `layout`, `parameters` | list and convert the values for the statements |
@@ -39,6 +40,7 @@ mod session;
 mod settings;
 mod setup;
 mod statements;
+mod stored_columns;
 mod tables;
 mod target;
 mod transaction;

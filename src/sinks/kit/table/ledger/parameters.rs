@@ -5,22 +5,28 @@
 //!
 //! PostgreSQL can infer different types for two placeholders of the same column. A [`RowConverter`]
 //! has one type for each column, so the row is then converted by several converters. Their results
-//! are concatenated into one list, and each placeholder has an index into that list.
+//! are concatenated into one list, and each placeholder has an index into that list. The list ends
+//! with a value for each placeholder that the user's statements store in a column of another type.
 
 use sha2::{Digest as _, Sha256};
 
 use super::connection::Execution;
+use super::replica::Misfit;
 use super::statements::{Statement, StatementRole};
+use super::stored_columns::StoredParameter;
+use super::target::TargetTable;
 use crate::base::value::DataType;
 use crate::diagnostics::Finding;
 use crate::disposition::Refusal;
+use crate::sinks::kit::table::convert::{StoredColumn, UnfitValue};
 use crate::sinks::kit::table::layout::{ColumnSource, LayoutColumn};
 use crate::sinks::kit::table::row_key::comparable;
 use crate::sinks::kit::table::rows::DebeziumRow;
 use crate::sinks::kit::table::{
     BatchRows, ColumnType, ColumnValue, Dialect, MessageValue, RowConverter, TableColumn,
-    TableLayout, TableSchema, TimePrecision, WarnedColumns,
+    TableLayout, TableSchema, TextRules, TimePrecision, WarnedColumns,
 };
+use crate::sinks::sql_text::Grammar;
 
 static NULL: ColumnValue<'static> = ColumnValue::Null;
 
@@ -44,6 +50,9 @@ pub(super) struct StatementProgram {
     /// For each statement, the index in `parameters` of each placeholder.
     bindings: Vec<Vec<usize>>,
     converters: Vec<RowConverter>,
+    /// The columns that check the last values of the list, each with the index of the value that it gets.
+    stored_columns: Vec<(usize, StoredColumn)>,
+    is_replica: bool,
 }
 
 /// How the statements of one message run. See [`Execution`].
@@ -56,7 +65,7 @@ pub(super) struct RunMode {
 
 /// Where the types of the parameters come from.
 pub(super) enum ParameterTypes<'a> {
-    Target(&'a TableSchema),
+    Target(&'a TargetTable),
     /// For each statement, the type names that the database has inferred, if it does so.
     Inferred(&'a [Vec<String>]),
 }
@@ -75,17 +84,25 @@ impl StatementProgram {
             .iter()
             .map(|statement| statement.columns.clone())
             .collect();
-        let tables = match types {
-            ParameterTypes::Target(table) => vec![TableSchema::clone(table)],
-            ParameterTypes::Inferred(inferred) => {
-                inferred_tables(inferred, layout, dialect, &mut bindings)
-            }
+        let (tables, replica) = match types {
+            ParameterTypes::Target(table) => (
+                vec![table.schema.clone()],
+                table.is_replica.then_some(table),
+            ),
+            ParameterTypes::Inferred(inferred) => (
+                inferred_tables(inferred, layout, dialect, &mut bindings),
+                None,
+            ),
         };
         let mut parameters = Vec::new();
         let mut converters = Vec::new();
         for table in &tables {
-            let converter =
+            let mut converter =
                 RowConverter::new(layout, table, dialect.text).with_warned(warned.clone());
+            if let Some(replica) = replica {
+                // SQLite ignores the length in a type.
+                converter = converter.for_replica(replica.grammar != Grammar::Sqlite);
+            }
             for (column, value_type) in layout.columns.iter().zip(converter.value_types()) {
                 let existing = table.column(&column.name).cloned();
                 parameters.push(Parameter {
@@ -102,6 +119,37 @@ impl StatementProgram {
             parameters,
             bindings,
             converters,
+            stored_columns: Vec::new(),
+            is_replica: replica.is_some(),
+        }
+    }
+
+    /// Gives a placeholder a value of its own, which is checked against the column that stores it.
+    /// Other uses of the parameter, such as the hash of a key, are not affected.
+    pub(super) fn check_against_column(
+        &mut self,
+        stored: &StoredParameter<'_>,
+        layout: &TableLayout,
+        grammar: Grammar,
+        rules: TextRules,
+    ) {
+        if let Some(statement) = self.statements.get(stored.statement)
+            && let Some(position) = statement.columns.get(stored.placeholder)
+            && let Some(configured) = layout.columns.get(*position)
+            && let Some(binding) = self.bindings.get_mut(stored.statement)
+            && let Some(index) = binding.get_mut(stored.placeholder)
+            && let Some(original) = self.parameters.get(*index)
+            && let Some(column) =
+                StoredColumn::new(stored.column, &configured.options, grammar, rules)
+        {
+            let parameter = Parameter {
+                column: original.column.clone(),
+                value_type: original.value_type.clone(),
+                is_key: false,
+            };
+            self.stored_columns.push((*index, column));
+            *index = self.parameters.len();
+            self.parameters.push(parameter);
         }
     }
 
@@ -110,11 +158,19 @@ impl StatementProgram {
         &self,
         rows: &'a BatchRows,
         row: usize,
-    ) -> Result<Vec<ColumnValue<'a>>, Refusal> {
+    ) -> Result<Vec<ColumnValue<'a>>, Misfit> {
+        self.values(rows, row).map_err(|unfit| self.misfit(unfit))
+    }
+
+    fn values<'a>(
+        &self,
+        rows: &'a BatchRows,
+        row: usize,
+    ) -> Result<Vec<ColumnValue<'a>>, UnfitValue> {
         let mut values = Vec::new();
         let mut converted = Vec::new();
         for converter in &self.converters {
-            converter.convert(rows, row, &mut converted)?;
+            converter.convert_row(rows, row, &mut converted)?;
             values.append(&mut converted);
         }
         for ((value, field), parameter) in
@@ -126,7 +182,21 @@ impl StatementProgram {
                 *value = with_json_type(json);
             }
         }
+        for (index, column) in &self.stored_columns {
+            let checked = column.check(values.get(*index).unwrap_or(&NULL))?;
+            values.push(checked);
+        }
         Ok(values)
+    }
+
+    /// A value that the source has stored shows that the replica has missed a migration.
+    fn misfit(&self, unfit: UnfitValue) -> Misfit {
+        match unfit.narrow_column.filter(|_| self.is_replica) {
+            Some(column) => {
+                Misfit::AwaitsMigration(format!("column {column} needs a wider type for its value"))
+            }
+            None => Misfit::Refused(unfit.refusal),
+        }
     }
 
     /// Converts a field of a message, as its JSON is written, for the parameter at this position.
@@ -135,16 +205,17 @@ impl StatementProgram {
         position: usize,
         json: &'a str,
         origin: Option<DebeziumRow>,
-    ) -> Result<ColumnValue<'a>, Refusal> {
+    ) -> Result<ColumnValue<'a>, Misfit> {
         let converter = self.converters.first();
-        converter.map_or(Ok(ColumnValue::Null), |converter| {
+        let value = converter.map_or(Ok(ColumnValue::Null), |converter| {
             converter.convert_field(position, json, origin)
-        })
+        });
+        value.map_err(|unfit| self.misfit(unfit))
     }
 
     /// Converts a sample, and returns the warnings about its values.
     pub(super) fn try_row(&self, rows: &BatchRows) -> Result<Vec<Finding>, Refusal> {
-        let values = self.convert(rows, 0)?;
+        let values = self.values(rows, 0).map_err(|unfit| unfit.refusal)?;
         let Some(converter) = self.converters.first() else {
             return Ok(Vec::new());
         };

@@ -13,6 +13,7 @@ use super::plan::TransactionPlan;
 use super::replica::{ReplicaWarnings, SourceEvents};
 use super::setup::LedgerSetup;
 use super::statements::Statement;
+use super::stored_columns::WrittenTables;
 use super::tables::LedgerTables;
 use super::target::{self, TargetTable};
 use crate::base::clock::Timestamp;
@@ -46,6 +47,8 @@ pub(super) struct LedgerSession {
     /// A fingerprint of the target's definition, and the target. `None` with `sql`, and before the
     /// first read.
     target: Option<(String, Arc<TargetTable>)>,
+    /// With `sql`: the tables in which the statements store parameters.
+    pub(super) written_tables: WrittenTables,
     /// The warnings about the target table.
     pub(super) findings: Vec<Finding>,
     /// The number of messages that run under the next savepoint. It adapts to failures and speed.
@@ -82,7 +85,7 @@ impl LedgerContext {
         SourceEvents::read(messages.map(|(position, record)| (record, is_delete(position))))
     }
 
-    fn user_statements(&self) -> Result<Vec<Statement>, Fault> {
+    pub(super) fn user_statements(&self) -> Result<Vec<Statement>, Fault> {
         let settings = self.settings.table().mapping.ledger.sql.iter().enumerate();
         let statement = |(index, setting)| {
             let parsed = Statement::of_user(index, setting, &self.parameters, self.dialect.grammar);
@@ -93,10 +96,11 @@ impl LedgerContext {
 }
 
 impl LedgerSession {
-    pub(super) const fn new(connection: Box<dyn LedgerConnection>) -> Self {
+    pub(super) fn new(connection: Box<dyn LedgerConnection>) -> Self {
         Self {
             connection,
             target: None,
+            written_tables: WrittenTables::default(),
             findings: Vec::new(),
             savepoint_batch_size: 1,
         }
@@ -167,9 +171,15 @@ impl LedgerSession {
         if context.settings.table().has_sql() {
             let statements = context.user_statements()?;
             let inferred = self.connection.prepare(&statements).await?;
+            let (tables, grammar) = (&mut self.written_tables, context.dialect.grammar);
+            Box::pin(tables.refresh(&mut *self.connection, &statements, grammar)).await?;
+            let stored = tables.stored_parameters(&statements, grammar);
             let types = ParameterTypes::Inferred(inferred.as_slice());
-            let program =
+            let mut program =
                 StatementProgram::new(statements, layout, &types, &dialect, &context.warned);
+            for parameter in &stored {
+                program.check_against_column(parameter, layout, grammar, dialect.text);
+            }
             return Ok(TransactionPlan::of_program(program));
         }
         let table = self.refresh_target(context).await?;

@@ -25,6 +25,7 @@ use super::{PostgresLedger, lasting_cause};
 use crate::base::value::DataType;
 use crate::diagnostics::{Code, Finding};
 use crate::sinks::kit::table::ledger::Statement;
+use crate::sinks::sql_text::Grammar;
 
 /// A type without operators. The server's reaction to a parameter of this type shows what the
 /// statement does with the parameter.
@@ -148,6 +149,10 @@ impl PostgresLedger {
                 .accepted_overrides(statement, types.overrides, group)
                 .await?;
         }
+        // A value that is only stored is checked against its column.
+        let stores = Grammar::Postgres.stores(&statement.text);
+        let is_stored = |index| stores.iter().any(|store| store.placeholder == index);
+        operands.retain(|operand| !is_stored(operand.index));
         let findings = operands.iter().filter_map(|operand| {
             let is_overridden = types.overrides.get(operand.index) != Some(&Type::UNKNOWN);
             operand.finding(&statement.name, is_overridden)

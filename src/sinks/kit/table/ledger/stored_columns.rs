@@ -1,0 +1,107 @@
+//! Finds the columns in which the user's statements store their parameters, so that each value can be
+//! checked against its column.
+
+use std::collections::BTreeMap;
+
+use super::connection::LedgerConnection;
+use super::statements::Statement;
+use crate::disposition::Fault;
+use crate::sinks::kit::table::{TableColumn, TableLayout, TableSchema};
+use crate::sinks::sql_failure::SqlFailureCause;
+use crate::sinks::sql_text::{Grammar, StoreTarget};
+
+/// A placeholder, and the column that gets its value.
+pub(super) struct StoredParameter<'a> {
+    /// The index of the statement.
+    pub(super) statement: usize,
+    pub(super) placeholder: usize,
+    pub(super) table: &'a str,
+    pub(super) column: &'a TableColumn,
+}
+
+/// The tables into which the statements write, as one connection has read them.
+#[derive(Default)]
+pub(super) struct WrittenTables(BTreeMap<String, WrittenTable>);
+
+struct WrittenTable {
+    /// A fingerprint of the definition, unless the database has refused to give one.
+    version: Option<String>,
+    /// `None` if the user may write to the table, but not read its definition.
+    schema: Option<TableSchema>,
+}
+
+impl WrittenTables {
+    /// Reads each table whose definition has changed. The statements must be prepared, because that
+    /// waits for a running migration.
+    pub(super) async fn refresh(
+        &mut self,
+        connection: &mut dyn LedgerConnection,
+        statements: &[Statement],
+        grammar: Grammar,
+    ) -> Result<(), Fault> {
+        let mut names = Vec::new();
+        for statement in statements {
+            let stores = grammar.stores(&statement.text);
+            names.extend(stores.into_iter().map(|store| store.table));
+        }
+        names.sort_unstable();
+        names.dedup();
+        for name in names {
+            // `describe` tells a hidden table from an outage.
+            let version = connection.table_version(&name).await.ok();
+            let known = self.0.get(&name);
+            if version.is_some() && known.is_some_and(|known| known.version == version) {
+                continue;
+            }
+            let schema = match connection.describe(&name, &TableLayout::default()).await {
+                Ok(description) => description.table,
+                // What jetsink demands of a table for its own statements does not bind the user's.
+                Err(failure) if matches!(failure.cause, SqlFailureCause::TableShape(_)) => None,
+                Err(failure) => return Err(failure.fault),
+            };
+            self.0.insert(name, WrittenTable { version, schema });
+        }
+        Ok(())
+    }
+
+    pub(super) fn schema(&self, table: &str) -> Option<&TableSchema> {
+        self.0.get(table)?.schema.as_ref()
+    }
+
+    /// Returns the placeholders that the statements store in known columns.
+    pub(super) fn stored_parameters(
+        &self,
+        statements: &[Statement],
+        grammar: Grammar,
+    ) -> Vec<StoredParameter<'_>> {
+        let mut stored = Vec::new();
+        for (index, statement) in statements.iter().enumerate() {
+            let stores = grammar.stores(&statement.text).into_iter();
+            stored.extend(stores.filter_map(|store| {
+                let (name, table) = self.0.get_key_value(&store.table)?;
+                Some(StoredParameter {
+                    statement: index,
+                    placeholder: store.placeholder,
+                    table: name,
+                    column: column_of(table.schema.as_ref()?, &store.target, grammar)?,
+                })
+            }));
+        }
+        stored
+    }
+}
+
+fn column_of<'a>(
+    table: &'a TableSchema,
+    target: &StoreTarget,
+    grammar: Grammar,
+) -> Option<&'a TableColumn> {
+    match target {
+        StoreTarget::Name(name) => table.column(name),
+        // PostgreSQL lets an insert omit the last columns. MySQL skips its invisible columns.
+        StoreTarget::Position { index, count } => {
+            let is_certain = grammar == Grammar::Postgres || *count == table.columns.len();
+            table.columns.get(*index).filter(|_| is_certain)
+        }
+    }
+}
