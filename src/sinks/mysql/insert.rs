@@ -24,7 +24,6 @@ const NEW_ROW: &str = "jetsink_new";
 
 /// Writes statements for one table.
 pub(super) struct Insert {
-    table: String,
     /// The statement's text before the rows.
     head: String,
     /// The statement's text after the rows.
@@ -155,7 +154,6 @@ impl Insert {
         let inexact = columns.iter().filter(|column| column.is_inexact);
         let inexact: Vec<_> = inexact.map(|column| column.name.as_str()).collect();
         Self {
-            table: table.to_owned(),
             head: format!("INSERT INTO {table} ({names}) VALUES "),
             tail: on_duplicate_key(table, layout, &inexact, flavor),
             counter: counter.map(Arc::new),

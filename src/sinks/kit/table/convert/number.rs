@@ -170,10 +170,11 @@ impl<'a> Number<'a> {
         self.integer(IntegerRange::I64).or_else(|_| self.float64())
     }
 
-    /// Returns whether all digits can be read back from a float of 64 bits.
+    /// Returns whether all digits, apart from noise, can be read back from a float of 64 bits.
     pub(super) fn survives_float64(&self) -> bool {
         (self.exponent == 0 && self.whole.len() + self.fraction.len() <= FLOAT64_DIGITS)
             || self.is_print_of(self.text.parse().unwrap_or(f64::INFINITY))
+            || self.is_noise_beyond(u8::MAX)
     }
 
     /// Returns whether any print of the nearest float has all digits of the number, apart from noise.
@@ -231,21 +232,15 @@ impl<'a> Number<'a> {
         let is_long_integer = self.whole.len() > safe_digits
             && self.exponent == 0
             && self.fraction.bytes().all(|digit| digit == b'0');
-        if is_long_integer
-            && !self.equals(&format!("{float:e}"))
-            && !self.equals(&format!("{value:.0}"))
-        {
+        if is_long_integer && !self.is_print_of(float) {
             return Err(ConversionError::LostDigits);
         }
         Ok(self.json())
     }
 
-    /// Returns whether the number is how programs print this float: as short as possible, with 17
-    /// digits, or as an exact integer.
-    fn is_print_of(&self, float: f64) -> bool {
-        self.equals(&format!("{float:e}"))
-            || self.equals(&format!("{float:.16e}"))
-            || self.equals(&format!("{float:.0}"))
+    /// Returns whether the number is the shortest print of this float, or its exact integer.
+    fn is_print_of(&self, float: impl Into<f64> + LowerExp) -> bool {
+        self.equals(&format!("{float:e}")) || self.equals(&format!("{:.0}", float.into()))
     }
 
     /// Compares the magnitudes.
