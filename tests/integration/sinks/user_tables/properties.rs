@@ -68,8 +68,11 @@ impl Holds {
                 &(-9_999_999..=9_999_999),
                 (thousandths + 5 * thousandths.signum()) / 10,
             ),
-            (Self::Float, Meaning::Number { .. }) => {
-                Some(json!(sent.text().parse::<f64>().unwrap()))
+            (Self::Float, Meaning::Number { thousandths }) => {
+                let float: f64 = sent.text().parse().unwrap();
+                let is_integer = thousandths % 1000 == 0 && !sent.json.contains('e');
+                let is_exact = format!("{float:.0}") == (thousandths / 1000).to_string();
+                (is_exact || !is_integer).then(|| json!(float))
             }
             (Self::Boolean, Meaning::Boolean(value)) => within(&I16, (*value).into()),
             (Self::Boolean, _) => ["0", "1"]

@@ -240,7 +240,9 @@ impl<'a> Number<'a> {
 
     /// Returns whether the number is the shortest print of this float, or its exact integer.
     fn is_print_of(&self, float: impl Into<f64> + LowerExp) -> bool {
-        self.equals(&format!("{float:e}")) || self.equals(&format!("{:.0}", float.into()))
+        let shortest = format!("{float:e}");
+        let value: f64 = float.into();
+        self.equals(&shortest) || self.equals(&format!("{value:.0}"))
     }
 
     /// Compares the magnitudes.
