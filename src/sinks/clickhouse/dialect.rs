@@ -51,7 +51,7 @@ pub(super) const DIALECT: Dialect<'_> = Dialect {
         },
         is_number: |text, is_whole| format!("match({text}, {})", number_pattern(is_whole)),
         as_number: str::to_owned,
-        // ClickHouse would cut further decimal places, whereas jetsink rounds.
+        // ClickHouse would cut further decimal places, whereas jetsink rounds or refuses them.
         is_exact: Some(|text, places| {
             format!("length({text}) <= 16 AND match({text}, '^-?[0-9]+[.]?[0-9]{{0,{places}}}$')")
         }),

@@ -21,6 +21,7 @@ use crate::sinks::kit::table::{
 };
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
+use crate::sinks::outline::DecimalStorage;
 use crate::sinks::sql_failure::SqlFailure;
 use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError};
 
@@ -89,7 +90,7 @@ impl SqlSettings for MysqlSettings {
                 row_width: 6800,
                 width_of: super::types::bytes_in_row,
                 pads_decimals: true,
-                rounds_decimals: false,
+                decimals: DecimalStorage::Sized,
                 has_arrays: false,
             },
             // Each batch costs several round trips and one wait for the server's disk.

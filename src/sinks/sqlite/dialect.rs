@@ -76,7 +76,9 @@ pub(super) const DIALECT: Dialect<'_> = Dialect {
         // The comparison converts the text only if all of it is a number.
         is_number: |text, is_whole| {
             let type_name = if is_whole { "INTEGER" } else { "NUMERIC" };
-            format!("CAST({text} AS {type_name}) = {text}")
+            format!(
+                "CAST({text} AS {type_name}) = {text} AND ltrim({text}, '-') NOT GLOB '0[0-9]*'"
+            )
         },
         as_number: str::to_owned,
         is_exact: None,

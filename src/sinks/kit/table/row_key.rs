@@ -51,7 +51,7 @@ impl KeyMaker {
         let layout = TableLayout::new(&settings).for_table(Some(&table));
         let layout = layout.with_any_fields();
         Self {
-            converter: RowConverter::new(&layout, &table, text),
+            converter: RowConverter::new(&layout, &table, text).for_stored_keys(),
             settings,
             layout,
             table,
@@ -142,7 +142,8 @@ fn fold(value: &[u8], column_type: &ColumnType) -> Vec<u8> {
         | ColumnType::Duration(_)
         | ColumnType::Json
         | ColumnType::Array(_)
-        | ColumnType::Map(_) => Vec::new(),
+        | ColumnType::Map(_)
+        | ColumnType::Tuple(_) => Vec::new(),
         ColumnType::Integer(_)
         | ColumnType::Decimal(_)
         | ColumnType::Float32
@@ -294,7 +295,7 @@ mod tests {
             assert_ne!(first.0, second.0);
             assert_eq!(first.1, second.1);
         }
-        let unknown = key(&ColumnType::Date(STRICT), "date", r#""03/01/2026""#);
+        let unknown = key(&ColumnType::Date(STRICT), "date", r#""0044-03-15 BC""#);
         assert_eq!(unknown, RowKey::Unknown);
     }
 }

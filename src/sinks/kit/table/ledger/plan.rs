@@ -69,7 +69,7 @@ impl<'a> TransactionPlan<'a> {
     ) -> Self {
         let mut prepared = 0;
         let mut program = |statements: Vec<Statement>, layout: &TableLayout| {
-            let types = ParameterTypes::Target(&table.schema);
+            let types = ParameterTypes::Target(table);
             let mut program = StatementProgram::new(statements, layout, &types, dialect, warned);
             program.first_number = prepared;
             prepared += program.statements.len();
@@ -207,7 +207,7 @@ impl ShapeProgram {
         record: &Record,
         (rows, row): (&BatchRows, usize),
         values: &mut Vec<ColumnValue<'a>>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Misfit> {
         let origin = rows.debezium_row(row);
         let parameters = self
             .program

@@ -422,9 +422,7 @@ impl<'a> ConvertedMessage<'a> {
             position,
             record,
             identity,
-            bound: values
-                .map_err(Misfit::from)
-                .and_then(|values| plan.bind(index, record, (rows, row), values)),
+            bound: values.and_then(|values| plan.bind(index, record, (rows, row), values)),
             change: None,
             is_delete: context.layout.is_delete(rows, row),
             lacks: Lacks::of(&context.parameters, rows, row),
