@@ -29,6 +29,10 @@ impl<'a> WrittenStatement<'a> {
         self.after(&["UPDATE"]).is_some() || (is_insert && position(&self.0, "UPDATE").is_none())
     }
 
+    pub(crate) fn mentions(&self, name: &str) -> bool {
+        self.0.iter().any(|word| is_name(word, name))
+    }
+
     /// Whether the name occurs after the first `WHERE`.
     pub(crate) fn has_in_condition(&self, name: &str) -> bool {
         let (_, condition) = self.split_at_condition();

@@ -122,6 +122,11 @@ impl UnwrittenColumns {
         }
     }
 
+    pub(super) const fn of_statements(mut self) -> Self {
+        self.has_statements = true;
+        self
+    }
+
     /// # Errors
     /// A new field of the row has the name of one of the columns.
     pub(super) fn check(&self, rows: &BatchRows, row: usize) -> Result<(), Refusal> {

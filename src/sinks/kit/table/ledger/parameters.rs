@@ -21,6 +21,7 @@ use crate::diagnostics::Finding;
 use crate::disposition::Refusal;
 use crate::sinks::kit::table::convert::{StoredColumn, UnfitValue};
 use crate::sinks::kit::table::layout::{ColumnSource, LayoutColumn};
+use crate::sinks::kit::table::new_fields::UnwrittenColumns;
 use crate::sinks::kit::table::row_key::comparable;
 use crate::sinks::kit::table::rows::DebeziumRow;
 use crate::sinks::kit::table::{
@@ -56,6 +57,8 @@ pub(super) struct StatementProgram {
     /// The columns that check the last values of the list, each with the index of the value that it gets.
     stored_columns: Vec<(usize, StoredColumn)>,
     is_replica: bool,
+    /// For each table of the user's statements, the columns that a new field must not match.
+    pub(super) unwritten: Vec<UnwrittenColumns>,
 }
 
 /// How the statements of one message run. See [`Execution`].
@@ -123,6 +126,7 @@ impl StatementProgram {
             bindings,
             converters,
             stored_columns: Vec::new(),
+            unwritten: Vec::new(),
             is_replica: replica.is_some(),
         }
     }
@@ -172,6 +176,9 @@ impl StatementProgram {
     ) -> Result<Vec<ColumnValue<'a>>, UnfitValue> {
         let mut values = Vec::new();
         let mut converted = Vec::new();
+        for columns in &self.unwritten {
+            columns.check(rows, row)?;
+        }
         for converter in &self.converters {
             converter.convert_row(rows, row, &mut converted)?;
             values.append(&mut converted);

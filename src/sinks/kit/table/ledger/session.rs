@@ -180,6 +180,9 @@ impl LedgerSession {
             for parameter in &stored {
                 program.check_against_column(parameter, layout, grammar, dialect.text);
             }
+            if layout.known_fields.is_some() {
+                program.unwritten = tables.unwritten_columns(&program.statements, grammar);
+            }
             return Ok(TransactionPlan::of_program(program));
         }
         let table = self.refresh_target(context).await?;

@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 use super::connection::LedgerConnection;
 use super::statements::Statement;
 use crate::disposition::Fault;
+use crate::sinks::kit::table::new_fields::UnwrittenColumns;
 use crate::sinks::kit::table::{TableColumn, TableLayout, TableSchema};
 use crate::sinks::sql_failure::SqlFailureCause;
-use crate::sinks::sql_text::{Grammar, StoreTarget};
+use crate::sinks::sql_text::{Grammar, StoreTarget, WrittenStatement};
 
 /// A placeholder, and the column that gets its value.
 pub(super) struct StoredParameter<'a> {
@@ -66,6 +67,25 @@ impl WrittenTables {
 
     pub(super) fn schema(&self, table: &str) -> Option<&TableSchema> {
         self.0.get(table)?.schema.as_ref()
+    }
+
+    /// Returns the columns of each table that the statements neither name nor fill by position.
+    pub(super) fn unwritten_columns(
+        &self,
+        statements: &[Statement],
+        grammar: Grammar,
+    ) -> Vec<UnwrittenColumns> {
+        let stored = self.stored_parameters(statements, grammar);
+        let texts = statements.iter();
+        let texts = Vec::from_iter(texts.map(|sql| WrittenStatement::new(&sql.text, grammar)));
+        let is_written = |column: &str| {
+            texts.iter().any(|text| text.mentions(column))
+                || stored.iter().any(|stored| stored.column.name == column)
+        };
+        let schemas = self.0.values().filter_map(|table| table.schema.as_ref());
+        schemas
+            .map(|schema| UnwrittenColumns::of(schema, is_written).of_statements())
+            .collect()
     }
 
     /// Returns the placeholders that the statements store in known columns.
