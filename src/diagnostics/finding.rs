@@ -41,6 +41,15 @@ impl Finding {
         }
     }
 
+    /// SQL that only some users of a table want.
+    #[cfg(feature = "_table")]
+    pub(crate) fn optional_sql(seen: String, remedy: String) -> Self {
+        Self {
+            remedy,
+            ..Self::info(Code::OptionalSql, seen)
+        }
+    }
+
     /// The daemon works, but it can lose or repeat messages, or stop.
     pub fn warning(code: Code, seen: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self {

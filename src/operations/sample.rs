@@ -1,4 +1,4 @@
-//! Reads recent messages of a pipeline from its stream, without consuming them.
+//! Reads some messages of a pipeline from its stream, without consuming them.
 
 use crate::base::subject::{partition_of, without_partition};
 use crate::nats::{ApiError, Connection, NatsError, StreamMessage, StreamPages, StreamReader};
@@ -17,6 +17,55 @@ pub(crate) struct SampleRequest<'a> {
     pub(crate) messages: u64,
 }
 
+impl SampleRequest<'_> {
+    /// The filters for the stored subjects, and the number of messages for each.
+    fn shares(&self) -> (Vec<String>, u64) {
+        let mut filters = self.filters.clone();
+        if filters.is_empty() {
+            filters.push(">".into());
+        }
+        if self.is_partitioned {
+            filters
+                .iter_mut()
+                .for_each(|filter| filter.insert_str(0, "*."));
+        }
+        let count = filters.len().try_into().unwrap_or(u64::MAX);
+        (filters, self.messages.div_ceil(count))
+    }
+
+    fn as_published(&self, mut message: StreamMessage) -> StreamMessage {
+        if self.is_partitioned {
+            let partition = partition_of(&message.subject);
+            message.subject = without_partition(message.subject, partition);
+        }
+        message
+    }
+}
+
+/// Like [`read`], but takes the first messages from the sequence `start` on.
+pub(crate) async fn read_oldest(
+    connection: &Connection,
+    selection: SampleRequest<'_>,
+    start: u64,
+    mut on_message: impl FnMut(StreamMessage) + Send,
+) -> Result<(), NatsError> {
+    let reader = StreamReader::new(connection, selection.stream);
+    let (filters, share) = selection.shares();
+    for filter in filters {
+        let mut next = start;
+        for _ in 0..share {
+            let message = match reader.next(next, &filter).await {
+                Ok(message) => message,
+                Err(ApiError::MessageNotFound) => break,
+                Err(error) => return Err(error.into()),
+            };
+            next = message.sequence + 1;
+            on_message(selection.as_published(message));
+        }
+    }
+    Ok(())
+}
+
 /// Calls `on_message` for each sampled message, with the partition token removed from its subject.
 ///
 /// A stream can only be searched forwards, so this steps back from its end in growing ranges. The
@@ -26,23 +75,9 @@ pub(crate) async fn read(
     selection: SampleRequest<'_>,
     mut on_message: impl FnMut(StreamMessage) + Send,
 ) -> Result<(), NatsError> {
-    let SampleRequest {
-        stream,
-        mut filters,
-        is_partitioned,
-        messages,
-    } = selection;
-    let (_, state) = StreamPages::open(connection, stream).await?;
-    let reader = StreamReader::new(connection, stream);
-    if filters.is_empty() {
-        filters.push(">".into());
-    }
-    if is_partitioned {
-        filters
-            .iter_mut()
-            .for_each(|filter| filter.insert_str(0, "*."));
-    }
-    let share = messages.div_ceil(filters.len().try_into().unwrap_or(u64::MAX));
+    let (_, state) = StreamPages::open(connection, selection.stream).await?;
+    let reader = StreamReader::new(connection, selection.stream);
+    let (filters, share) = selection.shares();
     for filter in filters {
         let mut wanted = share;
         let mut length = share;
@@ -51,17 +86,13 @@ pub(crate) async fn read(
             let start = end.saturating_sub(length).max(state.first);
             let mut next = start;
             while wanted > 0 {
-                let mut message = match reader.next(next, &filter).await {
+                let message = match reader.next(next, &filter).await {
                     Ok(message) if message.sequence < end => message,
                     Ok(_) | Err(ApiError::MessageNotFound) => break,
                     Err(error) => return Err(error.into()),
                 };
                 next = message.sequence + 1;
-                if is_partitioned {
-                    let partition = partition_of(&message.subject);
-                    message.subject = without_partition(message.subject, partition);
-                }
-                on_message(message);
+                on_message(selection.as_published(message));
                 wanted -= 1;
             }
             end = start;

@@ -372,8 +372,13 @@ fn log(finding: &Finding) {
     let code = finding.code.as_str();
     let text = finding.text();
     match finding.level {
-        // Every start has these two, and `jetsink check --connect` shows them.
-        Level::Info if matches!(finding.code, Code::StreamState | Code::DurableState) => {
+        // Every start would repeat these, and `jetsink check --connect` shows them.
+        Level::Info
+            if matches!(
+                finding.code,
+                Code::StreamState | Code::DurableState | Code::OptionalSql
+            ) =>
+        {
             debug!(code, "{text}");
         }
         // As findings they are only for information, so that `check --connect` keeps its exit code.

@@ -231,20 +231,20 @@ impl RuleWatch {
     }
 
     /// Returns the mismatches at the end of a backfill. For a durable's first run, a few messages are
-    /// all the evidence. In a later run, they need not have an optional field or a rare subject.
+    /// all the evidence. In a later run, they need not have a rare subject. An empty column can always
+    /// be that of an optional field, unless another field has no column.
     fn final_mismatches(&self, backfill: &Backfill) -> Vec<RuleMismatch> {
+        let certain = self.gate.mismatches(Horizon::Open);
+        let has_unknown_field = !self.gate.unknown_fields().lines.is_empty();
         let mut mismatches = self.gate.mismatches(Horizon::Final);
-        if backfill.is_continued() {
-            let certain = self.gate.mismatches(Horizon::Open);
-            let has_unknown_field = !self.gate.unknown_fields().lines.is_empty();
-            mismatches.retain(|mismatch| match mismatch.stake {
+        mismatches.retain(|mismatch| {
+            let is_likely = match mismatch.stake {
                 MismatchStake::Exposure => true,
-                MismatchStake::EmptyColumn if has_unknown_field => true,
-                MismatchStake::EmptyColumn | MismatchStake::Other => {
-                    certain.iter().any(|other| other.id == mismatch.id)
-                }
-            });
-        }
+                MismatchStake::EmptyColumn => has_unknown_field,
+                MismatchStake::Other => !backfill.is_continued(),
+            };
+            is_likely || certain.iter().any(|other| other.id == mismatch.id)
+        });
         mismatches
     }
 

@@ -41,7 +41,7 @@ impl SinkTable {
     }
 
     /// The settings in use without which the sink would take the same messages, but store other
-    /// fields, use other keys or keep deleted records. A key comes with its value.
+    /// fields, use other keys or times, or keep deleted records. A key comes with its value.
     pub(crate) fn decisive_settings(&self) -> Vec<String> {
         let named = |name: &str, is_set: bool| is_set.then(|| name.to_owned());
         let outline = self.chosen().table_outline().unwrap_or_default();
@@ -62,6 +62,10 @@ impl SinkTable {
             settings.push(self.kafka.key.as_ref().map(|key| format!("key = {key}")));
             settings.push(named("tombstones", self.kafka.tombstones));
             settings.push(named("transactional", self.kafka.transactional));
+        }
+        #[cfg(feature = "mysql")]
+        if self.is(SinkType::mysql) {
+            settings.push(named("time_zone", self.mysql.has_local_zone()));
         }
         #[cfg(feature = "mqtt")]
         settings.push(named("retain", self.is(SinkType::mqtt) && self.mqtt.retain));

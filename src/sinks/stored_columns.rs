@@ -10,8 +10,6 @@ pub(crate) struct ColumnDifferences {
     pub(crate) dropped: Vec<String>,
     /// The configured columns that no stored file has.
     pub(crate) added: Vec<String>,
-    /// A sentence for each column whose type differs.
-    pub(crate) type_changes: Vec<String>,
     /// The format of new files, unless it is Parquet.
     pub(crate) other_format: Option<&'static str>,
 }

@@ -25,7 +25,7 @@ pub(super) async fn compare(settings: &Settings, is_from_flags: bool) -> Result<
 }
 
 fn warnings(differences: ColumnDifferences) -> Vec<String> {
-    let mut warnings = differences.type_changes;
+    let mut warnings = Vec::new();
     if let Some(format) = differences.other_format {
         warnings.push(format!(
             "the destination has Parquet files, but the repair writes {format}"

@@ -193,7 +193,7 @@ pub(super) fn try_proposal(
     trial.map_err(unavailable)
 }
 
-/// This command only prints lines, which the user can correct. So it warns where others refuse.
+/// This command only prints lines, which the user can correct. So it only warns of refused values.
 fn warn_of_trial(
     proposal: &Proposal,
     settings: &Settings,
@@ -202,8 +202,15 @@ fn warn_of_trial(
 ) -> Result<(), ExitCode> {
     let trial = try_proposal(proposal, settings, proposed, messages)?;
     warn(trial.describe_refusals());
-    warn(trial.describe_overwrites());
-    Ok(())
+    refuse_overwrites(&trial)
+}
+
+/// Stops a proposal that would overwrite rows through a generated key.
+pub(super) fn refuse_overwrites(trial: &ProposalTrial) -> Result<(), ExitCode> {
+    match &trial.overwritten {
+        Some(rows) => Err(fail(EXIT_CONFIG, &on_one_line(&rows.to_string()))),
+        None => Ok(()),
+    }
 }
 
 /// Whether the shell has redirected standard output to this file.

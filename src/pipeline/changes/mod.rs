@@ -13,6 +13,7 @@
 //! | `letters` | what dead letters would show of the hidden values |
 //! | `review` | reads the state of server and destination |
 //! | `new_durable`, `stored_again`, `restored` | what a new durable would repeat |
+//! | `hazards` | what the destination's triggers, time zone or stored types would spoil |
 //! | `gone` | what has gone from outside, and makes a pipeline hold |
 //! | `start`, `keeper`, `update` | decide on a pipeline's start and reloads, and keep its record |
 
@@ -20,6 +21,7 @@ mod destination;
 mod gaps;
 mod gone;
 mod harm;
+mod hazards;
 mod keeper;
 mod letters;
 mod losses;
@@ -90,7 +92,9 @@ pub(crate) async fn check_settings(
         // The command can create a durable that the daemon may only bind.
         pipeline.consumer.mode = BindMode::CreateIfMissing;
         if let Some(mut review) = look(connection, &pipeline, PipelineRecord::of).await {
-            let harms = Box::pin(review.changes()).await;
+            let mut harms = Box::pin(review.changes()).await;
+            // A proposal has yet to add the columns, and with them the zone.
+            harms.retain(|harm| harm.kind != HarmKind::ZoneUndecided);
             Refusal::unless_accepted(harms, &pipeline)?;
         }
     }
@@ -100,8 +104,8 @@ pub(crate) async fn check_settings(
 /// Reviews a command that writes to the destination itself, as a repair does.
 ///
 /// # Errors
-/// The command would lose something of a record, leave a subject unprotected, or write below the
-/// mount point of a missing disk.
+/// The command would lose something of a record, leave a subject unprotected, write below the
+/// mount point of a missing disk, or meet a hazard of the destination.
 pub(crate) async fn check_writer(
     connection: &Connection,
     settings: &Settings,
@@ -111,6 +115,7 @@ pub(crate) async fn check_writer(
             let mut harms = Box::pin(review.losses()).await;
             harms.extend(review.open_gaps());
             harms.extend(review.missing_disk());
+            harms.extend(Box::pin(review.hazards()).await);
             Refusal::unless_accepted(harms, &pipeline)
                 .map_err(|refusal| refusal.with_notes(["Nothing was written.".to_owned()]))?;
         }

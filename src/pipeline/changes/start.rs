@@ -99,6 +99,7 @@ impl Review<'_> {
         let mut harms = self.losses().await;
         harms.extend(letters::harms(self.settings));
         harms.extend(self.unmarked_expiry());
+        harms.extend(Box::pin(self.hazards()).await);
         harms.extend(Box::pin(self.of_new_durable()).await);
         if self.is_new() {
             harms.extend(self.open_gaps());

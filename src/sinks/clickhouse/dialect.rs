@@ -2,7 +2,7 @@
 
 use super::types::{TimeSupport, column_type, inner_type, sql_type};
 use super::views::string_literal;
-use crate::sinks::kit::table::Dependence::{Certain, Named, NamedTwice};
+use crate::sinks::kit::table::Dependence::{Certain, Named, NamedTwice, Reader};
 use crate::sinks::kit::table::{
     Dialect, PayloadSyntax, Repertoire, Replacement, RetypedColumn, Syntax, TextRules,
     TimePrecision, literal, number_pattern,
@@ -60,20 +60,25 @@ pub(super) const DIALECT: Dialect<'_> = Dialect {
     },
 };
 
-/// Each view keeps the types with which it was created, and cuts the values to them. A materialized
-/// view that the user may not see is still listed with its table.
+/// Views, dictionaries and tables that only forward keep the types with which they were created, and
+/// cut the values to them. `Merge` and `merge()` find their tables by a pattern. A materialized view
+/// that the user may not see is still listed with its table.
 fn select_dependents(column: RetypedColumn<'_>) -> String {
     let (database, table) = match column.table.split_once('.') {
         Some((database, table)) => (string_literal(database), string_literal(table)),
         None => ("currentDatabase()".to_owned(), string_literal(column.table)),
     };
-    let own = format!("FROM system.tables WHERE database = {database} AND name = {table}");
+    let is_own = format!("database = {database} AND name = {table}");
+    let other = "concat(multiIf(engine LIKE '%View', 'view ', engine = 'Dictionary', 'dictionary ', 'table '), database, '.', name), \
+        create_table_query, name FROM system.tables WHERE lower(database) NOT IN ('system', 'information_schema')";
     format!(
         "SELECT * FROM (SELECT '{NamedTwice}' AS tag, concat('an index, a projection, a constraint or a computed column of table ', name) AS object, \
-           create_table_query AS definition {own} \
-         UNION ALL SELECT '{Named}', concat('view ', database, '.', name), create_table_query FROM system.tables \
-           WHERE engine LIKE '%View' AND position(replaceAll(as_select, '`', ''), concat({database}, '.', {table})) > 0 \
-         UNION ALL SELECT '{Certain}', concat('view ', hidden), '' FROM (SELECT arrayJoin(dependencies_table) AS hidden {own}) \
+           create_table_query AS definition, '' AS source FROM system.tables WHERE {is_own} \
+         UNION ALL SELECT '{Reader}', {other} AND NOT ({is_own}) \
+           AND (engine LIKE '%View' OR engine IN ('Alias', 'Buffer', 'Dictionary', 'Distributed')) \
+         UNION ALL SELECT '{Named}', {other} AND (engine = 'Merge' OR match(as_select, '(^|[^[:word:]])merge[(]')) \
+         UNION ALL SELECT '{Certain}', concat('view ', hidden), '', '' \
+           FROM (SELECT arrayJoin(dependencies_table) AS hidden FROM system.tables WHERE {is_own}) \
            WHERE hidden NOT IN (SELECT name FROM system.tables))"
     )
 }

@@ -78,7 +78,7 @@ impl TableInspector for Inspection<'_> {
         Ok(self.run(sql).await?.trim() != "0")
     }
 
-    async fn select_dependents(&mut self, sql: &str) -> Option<Vec<[String; 3]>> {
+    async fn select_dependents(&mut self, sql: &str) -> Option<Vec<[String; 4]>> {
         json_rows(self.server, sql).await.ok()
     }
 

@@ -58,7 +58,18 @@ pub(super) fn select_features(name: &str) -> String {
     )
 }
 
-/// A view follows the new type by itself. The catalog shows only the triggers that the user may drop.
+/// Selects the name of each trigger, and the statement that drops it.
+pub(super) fn select_triggers(name: &str) -> String {
+    let (schema, table) = schema_and_table(name);
+    format!(
+        "SELECT trigger_name, CONCAT('DROP TRIGGER ', {}, '.', {}, ';') FROM information_schema.triggers \
+         WHERE event_object_schema = {schema} AND event_object_table = {table} ORDER BY 1",
+        quoted("trigger_schema"),
+        quoted("trigger_name"),
+    )
+}
+
+/// A view follows the new type by itself. MySQL shows only the triggers that the user may drop.
 pub(super) fn select_dependents(column: RetypedColumn<'_>) -> String {
     let (schema, table) = schema_and_table(column.table);
     let (name, becomes_text) = (
@@ -76,7 +87,7 @@ pub(super) fn select_dependents(column: RetypedColumn<'_>) -> String {
          SELECT '{Indexed}', index_name, '' FROM information_schema.statistics WHERE {of_table} AND column_name = {name}; \
          SELECT '{Named}', CONCAT('generated column ', column_name), generation_expression \
            FROM information_schema.columns WHERE {of_table} AND generation_expression <> ''; \
-         SELECT '{Named}', CONCAT('trigger ', trigger_name), action_statement FROM information_schema.triggers \
+         SELECT '{Certain}', CONCAT('trigger ', trigger_name) FROM information_schema.triggers \
            WHERE event_object_schema = {schema} AND event_object_table = {table}; \
          SELECT '{Named}', CONCAT('constraint ', c.constraint_name), c.check_clause \
            FROM information_schema.check_constraints c JOIN information_schema.table_constraints t \

@@ -3,6 +3,7 @@
 
 use super::catalog::{quoted, schema_and_table};
 use super::connect::{Connection, cell};
+use super::dialect::Flavor;
 use crate::sinks::sql_text::{Grammar, quoted_name};
 
 /// Returns the `GRANT` that the user lacks for this table. `None` also if the server does not tell.
@@ -10,6 +11,10 @@ pub(super) async fn missing_trigger_grant(
     connection: &mut Connection,
     name: &str,
 ) -> Option<String> {
+    // MariaDB shows a table's triggers to each user who may write to the table.
+    if connection.flavor == Flavor::Mariadb {
+        return None;
+    }
     let (schema, table) = schema_and_table(name);
     let host = "SUBSTRING_INDEX(CURRENT_USER(), '@', -1)";
     let user =
@@ -23,35 +28,66 @@ pub(super) async fn missing_trigger_grant(
     let mut result_sets = connection.query_each(&sql).await.ok()?.into_iter();
     let (names, grants) = (result_sets.next()?.pop()?, result_sets.next()?);
     let [schema, table, remedy] = [0, 1, 2].map(|column| cell(&names, column));
-    let mut grants = grants.iter().map(|row| cell(row, 0));
-    (!grants.any(|grant| gives_trigger(grant, schema, table))).then(|| remedy.to_owned())
+    let lines = Vec::from_iter(grants.iter().map(|row| cell(row, 0)));
+    (!sees_triggers(&lines, schema, table)).then(|| remedy.to_owned())
 }
 
-/// Whether a line of `SHOW GRANTS` gives `TRIGGER` on this table.
-fn gives_trigger(grant: &str, schema: &str, table: &str) -> bool {
-    let words = Grammar::Mysql.words(grant);
+/// How a line of `SHOW GRANTS` covers a table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Scope {
+    Server,
+    /// A `REVOKE` that exempts the database from a grant for the server.
+    Exemption,
+    Database,
+    /// A pattern that the name of the database matches.
+    Pattern,
+    Table,
+}
+
+/// Of the grants for databases, MySQL uses only one: that for the exact name, or else any whose
+/// pattern matches.
+fn sees_triggers(lines: &[&str], schema: &str, table: &str) -> bool {
+    // Whether names differ by their case depends on the server.
+    let (schema, table) = (schema.to_lowercase(), table.to_lowercase());
+    let covering = lines
+        .iter()
+        .filter_map(|line| coverage(line, &schema, &table));
+    let covering = Vec::from_iter(covering);
+    let gives = |scope| covering.contains(&(scope, true));
+    let omits = |scope| covering.contains(&(scope, false));
+    gives(Scope::Table)
+        || gives(Scope::Database)
+        || (gives(Scope::Server) && !gives(Scope::Exemption))
+        || (gives(Scope::Pattern) && !omits(Scope::Pattern) && !omits(Scope::Database))
+}
+
+/// Returns how the line covers this table, and whether it has the privilege `TRIGGER`.
+fn coverage(line: &str, schema: &str, table: &str) -> Option<(Scope, bool)> {
+    let words = Grammar::Mysql.words(line);
     let mut parts = words.split(|word| *word == "ON");
-    let (Some(["GRANT", privileges @ ..]), Some([granted_schema, ".", granted_table, ..])) =
+    let (Some([verb, privileges @ ..]), Some([granted_schema, ".", granted_table, ..])) =
         (parts.next(), parts.next())
     else {
-        return false;
+        return None;
     };
-    // Whether names differ by their case depends on the server.
     let name = |token: &str| {
         quoted_name(token)
             .unwrap_or_else(|| token.to_owned())
             .to_lowercase()
     };
-    let (schema, table) = (schema.to_lowercase(), table.to_lowercase());
-    let covers_table = match (*granted_schema, *granted_table) {
-        ("*", "*") => true,
-        (pattern, "*") => is_like(
-            &Vec::from_iter(schema.chars()),
-            &Vec::from_iter(name(pattern).chars()),
-        ),
-        _ => name(granted_schema) == schema && name(granted_table) == table,
+    let database = name(granted_schema);
+    let is_exact = database.replace('\\', "") == schema;
+    let characters = |text: &str| Vec::from_iter(text.chars());
+    let scope = match (*verb, *granted_schema, *granted_table) {
+        ("REVOKE", _, "*") if is_exact => Scope::Exemption,
+        ("GRANT", "*", "*") => Scope::Server,
+        ("GRANT", _, "*") if is_exact => Scope::Database,
+        ("GRANT", _, "*") if is_like(&characters(schema), &characters(&database)) => Scope::Pattern,
+        ("GRANT", _, _) if database == schema && name(granted_table) == table => Scope::Table,
+        _ => return None,
     };
-    covers_table && (privileges.contains(&"TRIGGER") || privileges.contains(&"ALL"))
+    let has_trigger = privileges.contains(&"TRIGGER") || privileges.contains(&"ALL");
+    Some((scope, has_trigger))
 }
 
 /// A grant for a database can have the wildcards of `LIKE`.
@@ -91,9 +127,33 @@ mod tests {
             ("GRANT `TRIGGER`@`%` TO `u`@`%`", false),
         ] {
             assert_eq!(
-                gives_trigger(grant, "my_shop", "users"),
+                sees_triggers(&[grant], "my_shop", "users"),
                 expected,
                 "{grant}"
+            );
+        }
+    }
+
+    #[test]
+    fn another_line_can_take_the_privilege_away() {
+        let (server, pattern) = ("GRANT ALL ON *.*", "GRANT TRIGGER ON `sh%`.*");
+        for (lines, expected) in [
+            ([pattern, "GRANT SELECT ON `shop`.*"], false),
+            ([pattern, "GRANT SELECT ON `s%`.*"], false),
+            ([pattern, "GRANT SELECT ON `other`.*"], true),
+            (
+                ["GRANT SELECT ON `sh%`.*", "GRANT TRIGGER ON `shop`.*"],
+                true,
+            ),
+            ([server, "GRANT SELECT ON `shop`.*"], true),
+            ([server, "REVOKE TRIGGER ON `shop`.*"], false),
+            ([server, "REVOKE INSERT ON `shop`.*"], true),
+            ([server, "REVOKE TRIGGER ON `other`.*"], true),
+        ] {
+            assert_eq!(
+                sees_triggers(&lines, "shop", "users"),
+                expected,
+                "{lines:?}"
             );
         }
     }

@@ -12,6 +12,7 @@ mod counter;
 mod dialect;
 mod error;
 mod grants;
+pub(super) mod hazards;
 mod insert;
 mod ledger;
 mod literal;

@@ -7,14 +7,15 @@ use super::MysqlSettings;
 use super::connect::{Connection, cell};
 use super::dialect::with_backticks;
 use super::error::{cannot_use, cause_of, is_denied};
+use super::grants::missing_trigger_grant;
 use super::schema::{Column, Schema};
 use super::time_zone;
 use super::types::TypeName;
 use crate::diagnostics::{Finding, Level};
 use crate::sinks::kit::table::lifecycle::{TableInspector, in_time};
 use crate::sinks::kit::table::{
-    ColumnType, Dialect, RowConverter, SqlSettings, TableLayout, TableProblem, TableSchema,
-    first_texts, literal, nullable_warning, qualified, quoted,
+    ColumnType, Dependence, Dialect, RowConverter, SqlSettings, TableLayout, TableProblem,
+    TableSchema, first_texts, literal, nullable_warning, qualified, quoted,
 };
 use crate::sinks::kit::url::UrlSettings as _;
 use crate::sinks::sql_failure::{SqlFailure, SqlFailureCause};
@@ -312,9 +313,11 @@ impl TableInspector for Inspection<'_> {
         checked.map(drop).map_err(|error| self.failure(&error))
     }
 
-    async fn select_dependents(&mut self, sql: &str) -> Option<Vec<[String; 3]>> {
+    async fn select_dependents(&mut self, sql: &str) -> Option<Vec<[String; 4]>> {
         let rows = self.connection.query(sql).await.ok()?;
-        Some(rows.into_iter().map(first_texts).collect())
+        let grant = missing_trigger_grant(&mut self.connection, &self.settings.table.table).await;
+        let hidden = grant.map(Dependence::hidden_without);
+        Some(rows.into_iter().map(first_texts).chain(hidden).collect())
     }
 
     fn missing(&self) -> Option<Finding> {
@@ -356,15 +359,7 @@ impl TableInspector for Inspection<'_> {
                 ..change.finding("run")
             }));
         }
-
-        let mut warnings: Vec<_> = warnings.into_iter().map(for_operator).collect();
-        if let Some(schema) = &self.schema
-            && self.settings.time_zone.is_none()
-        {
-            let connection = &mut self.connection;
-            warnings.extend(time_zone::warning(connection, &self.name, schema, &self.layout).await);
-        }
-        Ok(warnings)
+        Ok(warnings.into_iter().map(for_operator).collect())
     }
 }
 

@@ -5,18 +5,9 @@ use mysql_async::Error;
 
 use super::connect::{Connection, TextRow, cell};
 use super::error::{NO_SUCH_TABLE, code_of};
+use super::time_zone::reads_clock;
 use super::types::{TypeName, column_type};
 use crate::sinks::kit::table::{ColumnType, NormalForm, TableColumn, TableSchema, quoted};
-
-/// The beginnings of the functions that give the current time in the zone of the session.
-const CLOCK_FUNCTIONS: [&str; 6] = [
-    "current_",
-    "curdate(",
-    "curtime(",
-    "localtime",
-    "now(",
-    "sysdate(",
-];
 
 /// An existing table.
 #[derive(Debug)]
@@ -166,9 +157,7 @@ impl Schema {
             is_generated,
             is_nullable: nullable == "YES",
             is_auto_increment,
-            reads_clock: CLOCK_FUNCTIONS
-                .iter()
-                .any(|name| filled_with.contains(name)),
+            reads_clock: reads_clock(&filled_with),
             attributes,
         });
     }

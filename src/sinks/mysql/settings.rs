@@ -42,7 +42,8 @@ pub struct MysqlSettings {
     #[serde(flatten)]
     pub(super) tls: TlsFiles,
     /// The time zone in which the server fills defaults such as `CURRENT_TIMESTAMP`, and runs
-    /// triggers. The times that jetsink writes stay in UTC. Not set: UTC. See
+    /// triggers. The times that jetsink writes stay in UTC. Not set: UTC, but a new pipeline must
+    /// choose if a column would get times of two zones. See
     /// docs/guides/databases.md#time-zones.
     /// Example: `"+09:00"`.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -1,12 +1,27 @@
 //! The time zone of jetsink's session. It decides what `NOW()` gives in defaults and triggers, and
 //! how the server reads a value for a `timestamp` column.
 
+use mysql_async::Error;
+
+use super::MysqlSettings;
 use super::connect::{Connection, cell};
 use super::schema::{Column, Schema};
 use super::types::TypeName;
 use crate::base::value::Checks;
-use crate::diagnostics::{Code, Finding};
+use crate::sinks::hazard::Hazard;
 use crate::sinks::kit::table::{TableLayout, TableProblem};
+use crate::sinks::sql_text::Grammar;
+
+/// The beginnings of the functions that give the current time in the zone of the session.
+const CLOCK_FUNCTIONS: [&str; 7] = [
+    "current_date",
+    "current_time",
+    "curdate(",
+    "curtime(",
+    "localtime",
+    "now(",
+    "sysdate(",
+];
 
 const UTC: [&str; 2] = ["+00:00", "UTC"];
 
@@ -14,6 +29,22 @@ const UTC: [&str; 2] = ["+00:00", "UTC"];
 const SERVER_ZONE: &str = "SELECT @@global.time_zone FROM DUAL \
     WHERE CONVERT_TZ('2026-01-01', '+00:00', @@global.time_zone) <> TIMESTAMP '2026-01-01 00:00:00' \
     OR CONVERT_TZ('2026-07-01', '+00:00', @@global.time_zone) <> TIMESTAMP '2026-07-01 00:00:00'";
+
+impl MysqlSettings {
+    /// Whether `time_zone` names another zone than UTC.
+    pub(in crate::sinks) fn has_local_zone(&self) -> bool {
+        self.time_zone.as_deref().is_some_and(is_local)
+    }
+}
+
+fn is_local(zone: &str) -> bool {
+    !UTC.contains(&zone)
+}
+
+/// Whether this SQL, in lower case, asks for the current time.
+pub(super) fn reads_clock(sql: &str) -> bool {
+    CLOCK_FUNCTIONS.iter().any(|name| sql.contains(name))
+}
 
 pub(super) fn check(zone: Option<&str>, checks: &mut Checks<'_>) {
     let is_allowed =
@@ -34,8 +65,9 @@ pub(super) fn conflict(
     schema: &Schema,
     layout: &TableLayout,
 ) -> Option<TableProblem> {
-    zone.filter(|zone| !UTC.contains(zone))?;
-    let column = &written_timestamp(schema, layout)?.name;
+    zone.filter(|zone| is_local(zone))?;
+    let mut columns = timestamps(schema);
+    let column = &columns.find(|column| layout.can_write(&column.name))?.name;
     Some(TableProblem {
         description: format!(
             "column {column} of table {name} has the type timestamp, which jetsink can write only \
@@ -45,47 +77,72 @@ pub(super) fn conflict(
     })
 }
 
-/// Warns if the server would fill a column with a time in UTC for jetsink, and with a local time
-/// for other clients.
-pub(super) async fn warning(
-    connection: &mut Connection,
-    name: &str,
-    schema: &Schema,
-    layout: &TableLayout,
-) -> Option<Finding> {
-    let is_local_time = |column: &&Column| {
-        let uses_default = layout.names().any(|written| {
-            written.eq_ignore_ascii_case(&column.name) && layout.uses_default(written)
-        });
-        let is_written = layout.can_write(&column.name) && !uses_default;
-        let family = TypeName::parse(&column.type_name).family;
-        column.reads_clock && !is_written && ["datetime", "date", "time"].contains(&family)
-    };
-    let columns = schema.columns.iter().filter(is_local_time);
-    let columns: Vec<_> = columns.map(|column| column.name.as_str()).collect();
-    if columns.is_empty() {
-        return None;
-    }
-    let row = connection.query(SERVER_ZONE).await.ok()?.pop()?;
-    let zone = cell(&row, 0);
-    let description = format!(
-        "the server fills column {} of table {name} with the current time, which is in UTC for \
-         jetsink and in the time zone {zone} for other clients",
-        columns.join(", ")
-    );
-    let change = if written_timestamp(schema, layout).is_some() {
-        "give the column the type timestamp".to_owned()
-    } else {
-        format!("set sink.mysql.time_zone = \"{zone}\"")
-    };
-    let remedy = format!("{change}; if your other clients use UTC, set time_zone = \"+00:00\"");
-    Some(Finding::warning(Code::SinkTable, description, remedy))
+/// How jetsink writes into one table.
+pub(super) struct Writer<'a> {
+    pub(super) table: &'a str,
+    pub(super) schema: &'a Schema,
+    /// The columns, or the parameters of `sql`.
+    pub(super) layout: &'a TableLayout,
+    /// The user's statements for this table.
+    pub(super) sql: Option<&'a str>,
 }
 
-fn written_timestamp<'a>(schema: &'a Schema, layout: &TableLayout) -> Option<&'a Column> {
-    let mut written = schema
-        .columns
-        .iter()
-        .filter(|column| layout.can_write(&column.name));
-    written.find(|column| TypeName::parse(&column.type_name).family == "timestamp")
+impl Writer<'_> {
+    /// The hazard of a session in a local zone. Without statements, that is a [`conflict`].
+    pub(super) fn shifted_times(&self) -> Option<Hazard> {
+        self.sql?;
+        let is_parameter = |column: &&Column| self.layout.can_write(&column.name);
+        let mut written = timestamps(self.schema).filter(|column| self.writes(column));
+        Some(Hazard::ShiftedTimes {
+            table: self.table.to_owned(),
+            column: written.find(is_parameter)?.name.clone(),
+        })
+    }
+
+    fn writes(&self, column: &Column) -> bool {
+        match self.sql {
+            Some(sql) => Grammar::Mysql.count_name(sql, &column.name) != Some(0),
+            None => self.layout.can_write(&column.name),
+        }
+    }
+
+    /// Whether the column can get the time of the session's clock, and stores it without a zone.
+    fn gets_local_time(&self, column: &Column) -> bool {
+        let may_get_default = match self.sql {
+            // A proposed statement repeats the default.
+            Some(sql) => reads_clock(&sql.to_lowercase()),
+            None => self.layout.names().any(|written| {
+                written.eq_ignore_ascii_case(&column.name) && self.layout.uses_default(written)
+            }),
+        };
+        let family = TypeName::parse(&column.type_name).family;
+        column.reads_clock
+            && (may_get_default || !self.writes(column))
+            && ["datetime", "date", "time"].contains(&family)
+    }
+}
+
+/// The hazard of a session in UTC.
+pub(super) async fn two_zones(
+    connection: &mut Connection,
+    writer: &Writer<'_>,
+) -> Result<Option<Hazard>, Error> {
+    let columns = writer.schema.columns.iter();
+    let columns = columns.filter(|column| writer.gets_local_time(column));
+    let columns = Vec::from_iter(columns.map(|column| column.name.clone()));
+    if columns.is_empty() {
+        return Ok(None);
+    }
+    let row = connection.query(SERVER_ZONE).await?.pop();
+    Ok(row.map(|row| Hazard::TwoZones {
+        table: writer.table.to_owned(),
+        columns,
+        zone: cell(&row, 0).to_owned(),
+        needs_utc: timestamps(writer.schema).any(|column| writer.writes(column)),
+    }))
+}
+
+fn timestamps(schema: &Schema) -> impl Iterator<Item = &Column> {
+    let columns = schema.columns.iter();
+    columns.filter(|column| TypeName::parse(&column.type_name).family == "timestamp")
 }

@@ -1,7 +1,7 @@
 //! Settings of the object_store sink.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +15,6 @@ use super::parquet::ObjectEncoder;
 use super::provider::Provider;
 use super::read_back::BucketReader;
 use super::store::Store;
-use super::stored_types::changed_types;
 use super::trial::{Access, is_new};
 use super::value_column::Column;
 use crate::base::reason::ReasonCode;
@@ -203,15 +202,6 @@ impl ObjectStoreSettings {
                 checks.refuse("directory", what, "remove one of them");
             }
         }
-    }
-
-    /// Inspects a local directory, and creates nothing.
-    async fn check_directory(&self, path: &Path, source: &SourceNames) -> DestinationCheck {
-        let mut check = check_directory_for(path, &self.owner(source));
-        if let Ok(store) = Store::open_to_read(self) {
-            check.findings.extend(changed_types(&store).await);
-        }
-        check
     }
 
     fn check_record(&self, checks: &mut Checks<'_>) {
@@ -504,7 +494,7 @@ impl SinkSettings for ObjectStoreSettings {
     ) -> BoxFuture<'a, DestinationCheck> {
         Box::pin(async move {
             if let Some(path) = &self.directory {
-                return self.check_directory(path, source).await;
+                return check_directory_for(path, &self.owner(source));
             }
             let store = match Store::open_bucket(self) {
                 Ok(store) => store,
@@ -524,13 +514,9 @@ impl SinkSettings for ObjectStoreSettings {
                 Ok(found) => found,
                 Err(fault) => return DestinationCheck::down(fault.detail()),
             };
-            let mut findings = vec![access.finding(&store.settings.url)];
-            if access == Access::ReadAndWrite {
-                findings.extend(changed_types(&store).await);
-            }
             DestinationCheck {
                 past,
-                findings,
+                findings: vec![access.finding(&store.settings.url)],
                 ..DestinationCheck::default()
             }
         })

@@ -1,6 +1,7 @@
 //! Compares the configured columns with those of the stored objects. A query engine takes the
 //! columns of one object for all, so it rounds or misses the values of the others, or fails.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -14,7 +15,7 @@ use super::parquet::ObjectEncoder;
 use super::store::Store;
 use super::{Format, ObjectStoreSettings, RECENT_NANOS};
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::diagnostics::{Code, Finding};
+use crate::sinks::hazard::Hazard;
 use crate::sinks::kit::parquet::{BUILTIN_COLUMNS, ParquetField, stored_type};
 use crate::sinks::stored_columns::ColumnDifferences;
 
@@ -30,14 +31,21 @@ const MAX_FOOTER_BYTES: u64 = 16 << 20;
 /// A stored Parquet object, and its footer.
 type SampledObject = (Path, ParquetMetaData);
 
-/// One warning for each column whose type has changed.
-pub(super) async fn changed_types(store: &Store) -> Vec<Finding> {
-    let encoder = ObjectEncoder::new(&store.settings);
-    let fields = encoder.configured_fields();
-    if fields.is_empty() {
-        return Vec::new();
+/// The columns whose types differ from those in the newest object that has them. `None` if no object
+/// has been read.
+pub(in crate::sinks) async fn changed_types(settings: &ObjectStoreSettings) -> Option<Vec<Hazard>> {
+    if ObjectEncoder::new(settings).configured_fields().is_empty() {
+        return Some(Vec::new());
     }
-    type_changes(fields, &read_sample(store).await)
+    changed_types_in(&Store::open_to_read(settings).ok()?).await
+}
+
+pub(super) async fn changed_types_in(store: &Store) -> Option<Vec<Hazard>> {
+    let sample = read_sample(store).await;
+    let encoder = ObjectEncoder::new(&store.settings);
+    let fields = encoder.configured_fields().iter();
+    let changes = fields.filter_map(|field| type_change(field, &sample));
+    (!sample.is_empty()).then(|| changes.collect())
 }
 
 /// How new objects would differ from the stored Parquet objects, as far as those can be read.
@@ -55,12 +63,10 @@ pub(in crate::sinks) async fn column_differences(
     let fields = encoder.configured_fields();
     let configured: Vec<_> = fields.iter().map(|field| field.name.as_str()).collect();
     let stored = typed_columns(&sample);
-    let type_changes = type_changes(fields, &sample);
     ColumnDifferences {
         has_configured_columns: !configured.is_empty(),
         dropped: only_in(&stored, &configured),
         added: only_in(&configured, &stored),
-        type_changes: type_changes.iter().map(Finding::text).collect(),
         other_format: (settings.format != Format::Parquet).then(|| settings.format.extension()),
     }
 }
@@ -88,15 +94,8 @@ fn only_in(names: &[&str], others: &[&str]) -> Vec<String> {
         .collect()
 }
 
-fn type_changes(fields: &[ParquetField], sample: &[SampledObject]) -> Vec<Finding> {
-    let first_change = |field: &ParquetField| {
-        let mut objects = sample.iter();
-        objects.find_map(|(object, footer)| type_change(field, footer, object))
-    };
-    fields.iter().filter_map(first_change).collect()
-}
-
-/// Reads the footers of a few objects. Objects that cannot be read in time are left out.
+/// Reads the footers of a few objects, the newest first. Objects that cannot be read in time are
+/// left out.
 async fn read_sample(store: &Store) -> Vec<SampledObject> {
     let mut objects = Vec::new();
     let read = async {
@@ -129,11 +128,18 @@ async fn sample(store: &Store) -> Vec<ObjectMeta> {
                 objects.push(object);
             }
         }
-        objects.sort_by_key(|object| object.last_modified);
+        objects.sort_by_key(age_order);
         sample.extend(objects.pop());
         sample.extend(objects.into_iter().next());
     }
+    sample.sort_by_key(|object| Reverse(age_order(object)));
     sample
+}
+
+/// A store's times can have whole seconds. Then the name decides, which follows the sequence.
+fn age_order(object: &ObjectMeta) -> (i64, Path) {
+    let written = object.last_modified.timestamp_micros();
+    (written, object.location.clone())
 }
 
 async fn read_footer(store: &Store, object: &ObjectMeta) -> Option<ParquetMetaData> {
@@ -148,18 +154,17 @@ async fn read_footer(store: &Store, object: &ObjectMeta) -> Option<ParquetMetaDa
     ParquetMetaDataReader::decode_metadata(&footer).ok()
 }
 
-/// The warning if this object stores the column with another type.
-fn type_change(field: &ParquetField, footer: &ParquetMetaData, object: &Path) -> Option<Finding> {
-    let mut columns = footer.file_metadata().schema().get_fields().iter();
-    let column = columns.find(|column| column.name().eq_ignore_ascii_case(&field.name))?;
+fn type_change(field: &ParquetField, sample: &[SampledObject]) -> Option<Hazard> {
+    let (object, column) = sample.iter().find_map(|(object, footer)| {
+        let mut columns = footer.file_metadata().schema().get_fields().iter();
+        let column = columns.find(|column| column.name().eq_ignore_ascii_case(&field.name))?;
+        Some((object, column))
+    })?;
     let stored = stored_type(column).filter(|stored| *stored != field.kind)?;
-    Some(Finding::warning(
-        Code::SinkTable,
-        format!(
-            "column {} has the type {}, but {stored} in the stored object {object}; a query over \
-             old and new objects can round its values or fail",
-            field.name, field.kind
-        ),
-        "give the column a new name, or write to a new directory",
-    ))
+    Some(Hazard::OtherType {
+        column: field.name.clone(),
+        configured: field.kind.to_string(),
+        stored: stored.to_string(),
+        object: object.to_string(),
+    })
 }

@@ -6,13 +6,14 @@ use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt as _};
 
 use super::parquet::{ObjectEncoder, UnreadablePayload};
-use super::stored_types::changed_types;
+use super::stored_types::changed_types_in;
 use super::*;
 use crate::base::reason::ReasonCode;
 use crate::base::value::Checks;
 use crate::message::envelope::Envelope;
 use crate::message::record::Record;
 use crate::sinks::SinkSettings as _;
+use crate::sinks::hazard::Hazard;
 use crate::sinks::kit::format::FileFormat;
 use crate::testing::conformance::{self, EPOCH, Rig, large_message, message, messages, write_now};
 
@@ -552,20 +553,23 @@ fn a_column_with_value_stores_a_body_that_it_cannot_read_and_notices_it() {
 }
 
 #[tokio::test]
-async fn a_column_with_another_type_than_in_the_stored_objects_is_named() {
+async fn a_column_with_another_type_than_in_the_newest_object_is_named() {
     let store = Arc::new(InMemory::new());
     let sink = |columns: &str| bucket(&store, &format!("format = 'parquet'\n[columns]\n{columns}"));
     let first = sink("price = { value = 'stream_sequence', type = 'integer' }");
     assert_eq!(write_now(&first, messages([1])).await, []);
     let same = sink("price = { from = 'payload.price', type = 'integer' }\nnew = 'subject'");
-    assert!(changed_types(&same.store).await.is_empty());
+    assert_eq!(changed_types_in(&same.store).await, Some(Vec::new()));
     let changed = sink("Price = { from = 'payload.price', type = 'decimal(12,2)' }");
-    let findings = changed_types(&changed.store).await;
-    let expected = "column Price has the type decimal(12,2), but integer in the stored object";
+    let found = changed_types_in(&changed.store).await.unwrap();
     assert!(
-        matches!(&findings[..], [only] if only.seen.starts_with(expected)),
-        "{findings:?}"
+        matches!(&found[..], [Hazard::OtherType { column, stored, .. }] if column == "Price" && stored == "integer"),
+        "{found:?}"
     );
+
+    let accepted = sink("price = { from = 'stream_sequence', type = 'decimal(12,2)' }");
+    assert_eq!(write_now(&accepted, messages([2])).await, []);
+    assert_eq!(changed_types_in(&changed.store).await, Some(Vec::new()));
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use super::copy_text::text_literal;
 use super::ledger::replica::select_features;
 use super::payload;
 use super::types::{column_type, sql_type};
-use crate::sinks::kit::table::Dependence::{Certain, Named};
+use crate::sinks::kit::table::Dependence::{Certain, Reader};
 use crate::sinks::kit::table::{
     Dialect, KeySyntax, LedgerDialect, PADDED_NUMBER, PayloadSyntax, Repertoire, Replacement,
     RetypedColumn, Syntax, TextRules, TimePrecision, number_pattern, qualified,
@@ -82,25 +82,33 @@ fn select_cascade_removals(name: &str) -> String {
     )
 }
 
-/// The server rebuilds indexes and most constraints, and refuses the change for the other objects
-/// that it tracks. It does not track what the function of a trigger reads.
+/// The change reaches the table's children too. The server rebuilds indexes and most constraints, and
+/// refuses the change for the other objects that it tracks. It does not track what a function reads.
 fn select_dependents(column: RetypedColumn<'_>) -> String {
     let table = format!("to_regclass({})", text_literal(&qualified(column.table)));
     let (name, becomes_text) = (text_literal(column.name), column.becomes_text);
+    let view_rule = "pg_rewrite r ON d.classid = 'pg_rewrite'::regclass AND r.oid = d.objid AND r.rulename = '_RETURN'";
     format!(
-        "SELECT '{Certain}', coalesce('view ' || r.ev_class::regclass, (SELECT 'generated ' || pg_describe_object(d.refclassid, adrelid, adnum) \
-           FROM pg_attrdef WHERE d.classid = 'pg_attrdef'::regclass AND oid = d.objid), pg_describe_object(d.classid, d.objid, d.objsubid)), '' \
-         FROM pg_attribute a \
-           JOIN pg_depend d ON d.refclassid = 'pg_class'::regclass AND d.refobjid = a.attrelid AND d.refobjsubid = a.attnum \
-           LEFT JOIN pg_rewrite r ON d.classid = 'pg_rewrite'::regclass AND r.oid = d.objid AND r.rulename = '_RETURN' \
-         WHERE a.attrelid = {table} AND a.attname = {name} AND CASE d.classid \
+        "WITH RECURSIVE family (id) AS (SELECT {table}::oid UNION SELECT inhrelid FROM pg_inherits JOIN family ON inhparent = id), \
+         tracked AS (SELECT d.*, a.attnum, r.ev_class FROM family JOIN pg_attribute a ON a.attrelid = id AND a.attname = {name} \
+           JOIN pg_depend d ON d.refclassid = 'pg_class'::regclass AND d.refobjid = id AND d.refobjsubid = a.attnum LEFT JOIN {view_rule}), \
+         views (id) AS (SELECT ev_class FROM tracked UNION SELECT r.ev_class FROM views \
+           JOIN pg_depend d ON d.refclassid = 'pg_class'::regclass AND d.refobjid = id JOIN {view_rule}) \
+         SELECT '{Certain}', 'view ' || id::regclass, '', relname::text FROM views JOIN pg_class ON oid = id \
+         UNION ALL SELECT '{Certain}', coalesce((SELECT 'generated ' || pg_describe_object(d.refclassid, adrelid, adnum) \
+           FROM pg_attrdef WHERE d.classid = 'pg_attrdef'::regclass AND oid = d.objid), pg_describe_object(d.classid, d.objid, d.objsubid)), '', '' \
+         FROM tracked d WHERE ev_class IS NULL AND CASE d.classid \
            WHEN 'pg_constraint'::regclass THEN EXISTS (SELECT FROM pg_constraint \
              WHERE oid = d.objid AND (contype = 'f' OR ({becomes_text} AND contype IN ('c', 'x')))) \
-           WHEN 'pg_attrdef'::regclass THEN EXISTS (SELECT FROM pg_attrdef WHERE oid = d.objid AND adnum <> a.attnum) \
+           WHEN 'pg_attrdef'::regclass THEN EXISTS (SELECT FROM pg_attrdef WHERE oid = d.objid AND adnum <> d.attnum) \
            WHEN 'pg_class'::regclass THEN d.objsubid > 0 OR EXISTS (SELECT FROM pg_index \
              WHERE indexrelid = d.objid AND {becomes_text} AND (indexprs IS NOT NULL OR indpred IS NOT NULL)) \
            ELSE d.classid <> 'pg_statistic_ext'::regclass END \
-         UNION ALL SELECT '{Named}', pg_describe_object('pg_trigger'::regclass, t.oid, 0), prosrc \
-         FROM pg_trigger t JOIN pg_proc p ON p.oid = tgfoid WHERE tgrelid = {table} AND NOT tgisinternal"
+         UNION ALL SELECT '{Certain}', 'trigger ' || tgname, '', '' FROM pg_trigger JOIN family ON tgrelid = id WHERE NOT tgisinternal \
+         UNION ALL SELECT '{Certain}', pg_describe_object('pg_class'::regclass, attrelid, attnum), '', '' \
+           FROM family JOIN pg_class c ON c.oid = id JOIN pg_attribute ON atttypid = c.reltype \
+         UNION ALL SELECT '{Reader}', 'function ' || p.oid::regprocedure, prosrc, proname::text FROM pg_proc p \
+           WHERE pronamespace::regnamespace::text NOT IN ('pg_catalog', 'information_schema') AND NOT EXISTS \
+             (SELECT FROM pg_depend WHERE classid = 'pg_proc'::regclass AND objid = p.oid AND deptype = 'e')"
     )
 }

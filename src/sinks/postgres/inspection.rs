@@ -101,7 +101,7 @@ impl TableInspector for Inspection<'_> {
         Ok(result != [["0"]] && result != [["f"]])
     }
 
-    async fn select_dependents(&mut self, sql: &str) -> Option<Vec<[String; 3]>> {
+    async fn select_dependents(&mut self, sql: &str) -> Option<Vec<[String; 4]>> {
         rows(self.client, &format!("{}; {sql}", set_lock_timeout(true)))
             .await
             .ok()

@@ -43,10 +43,18 @@ impl Grammar {
         kept.map(|(_, text)| text).collect()
     }
 
-    /// Returns how often the SQL has this name, in any case, with or without quotes.
-    pub(in crate::sinks) fn count_name(self, sql: &str, name: &str) -> usize {
-        let words = self.words(sql).into_iter();
-        words.filter(|word| is_name(word, name)).count()
+    /// Returns how often the SQL has this name, in any case, with or without quotes. `None` if the
+    /// SQL is empty, or has a token without an end.
+    pub(in crate::sinks) fn count_name(self, sql: &str, name: &str) -> Option<usize> {
+        let tokens: Vec<_> = self.tokens(sql).collect::<Result<_, _>>().ok()?;
+        let names = tokens.iter().filter(|(_, text)| is_name(text, name));
+        (!tokens.is_empty()).then(|| names.count())
+    }
+
+    /// Returns the last part of a qualified name, without its quotes.
+    pub(in crate::sinks) fn last_name(self, qualified: &str) -> Option<String> {
+        let last = self.words(qualified).pop()?;
+        Some(quoted_name(last).unwrap_or_else(|| last.to_owned()))
     }
 
     /// Returns the placeholder with this number, from 1.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::types::{sql_type, strict_type};
-use crate::sinks::kit::table::Dependence::{Certain, Named, NamedTwice};
+use crate::sinks::kit::table::Dependence::{Certain, Named, NamedTwice, Reader};
 use crate::sinks::kit::table::{
     Dialect, KeySyntax, LedgerDialect, PayloadSyntax, Repertoire, Replacement, RetypedColumn,
     Syntax, TextRules, TimePrecision, json_path, literal, quoted,
@@ -107,16 +107,15 @@ fn select_features(name: &str) -> String {
     )
 }
 
-/// The old column is renamed, and whatever names it follows it. The `UPDATE` that fills the new column
-/// would also fire the table's triggers.
+/// The old column is renamed, and whatever names it follows it. Each row gets a further column, and
+/// the `UPDATE` that fills it would fire the table's triggers.
 fn select_dependents(column: RetypedColumn<'_>) -> String {
-    let table = literal(column.table);
-    let is_own = format!("tbl_name = {table} COLLATE NOCASE");
+    let is_own = format!("tbl_name = {} COLLATE NOCASE", literal(column.table));
+    let schema = "FROM sqlite_schema WHERE sql IS NOT NULL";
     format!(
-        "SELECT '{NamedTwice}', 'a constraint or a generated column of table ' || name, sql \
-           FROM sqlite_schema WHERE type = 'table' AND {is_own} \
-         UNION ALL SELECT iif(type = 'trigger' AND {is_own} AND sql LIKE '%UPDATE ON %', '{Certain}', '{Named}'), type || ' ' || name, sql \
-           FROM sqlite_schema WHERE sql IS NOT NULL AND type <> 'table' \
-           AND ({is_own} OR (type <> 'index' AND instr(lower(sql), lower({table}))))"
+        "SELECT '{NamedTwice}', 'a constraint or a generated column of table ' || name, sql, '' {schema} AND type = 'table' AND {is_own} \
+         UNION ALL SELECT '{Named}', 'index ' || name, sql, '' {schema} AND type = 'index' AND {is_own} \
+         UNION ALL SELECT iif({is_own}, '{Certain}', '{Reader}'), 'trigger ' || name, sql, '' {schema} AND type = 'trigger' \
+         UNION ALL SELECT '{Reader}', 'view ' || name, sql, name {schema} AND type = 'view'"
     )
 }

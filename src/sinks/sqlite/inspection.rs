@@ -123,9 +123,11 @@ impl TableInspector for Inspection<'_> {
         result.map_err(|error| cannot_use(self.settings, &error).into())
     }
 
-    async fn select_dependents(&mut self, sql: &str) -> Option<Vec<[String; 3]>> {
+    async fn select_dependents(&mut self, sql: &str) -> Option<Vec<[String; 4]>> {
         let mut query = self.connection.prepare(sql).ok()?;
-        let rows = query.query_map([], |row| Ok([row.get(0)?, row.get(1)?, row.get(2)?]));
+        let rows = query.query_map([], |row| {
+            Ok([row.get(0)?, row.get(1)?, row.get(2)?, row.get(3)?])
+        });
         rows.ok()?.collect::<Result<_, _>>().ok()
     }
 

@@ -221,13 +221,13 @@ impl Dialect<'_> {
             oldest_kept = format!("SELECT * FROM ({oldest_kept}) AS oldest_kept");
         }
         [
-            advice(
+            Finding::optional_sql(
                 format!("a deleted key stays in table {name} as a row with {DELETED} set"),
                 format!(
                     "for a view without these rows, run: CREATE VIEW {view} AS SELECT * FROM {name}{modifier} WHERE {is_alive};"
                 ),
             ),
-            advice(
+            Finding::optional_sql(
                 format!("jetsink never removes the deleted rows of table {name}"),
                 format!(
                     "to remove those that are {KEPT_SEQUENCES} messages older than the last delete, run: \

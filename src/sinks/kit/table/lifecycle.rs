@@ -58,7 +58,7 @@ pub(in crate::sinks) trait TableInspector: Send {
     fn select_dependents(
         &mut self,
         sql: &str,
-    ) -> impl Future<Output = Option<Vec<[String; 3]>>> + Send;
+    ) -> impl Future<Output = Option<Vec<[String; 4]>>> + Send;
 
     /// Returns the problem that keeps jetsink from writing, if there is one.
     fn missing(&self) -> Option<Finding>;

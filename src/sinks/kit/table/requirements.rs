@@ -40,10 +40,13 @@ impl TableProblem {
 /// Returns the warning about a nullable column in the unique index.
 pub(in crate::sinks) fn nullable_warning(table: &str, column: &str, remedy: String) -> Finding {
     let description = format!(
-        "column {column} of table {table} is in the unique index and can be NULL: a message without this value gets a second row when it is \
+        "column {column} of table {table} is in the unique index and can be NULL: a message without this value can get a second row when it is \
          delivered again"
     );
-    Finding::warning(Code::SinkTable, description, remedy)
+    Finding {
+        remedy,
+        ..Finding::info(Code::SinkTable, description)
+    }
 }
 
 impl Dialect<'_> {

@@ -54,7 +54,7 @@ impl Dialect<'_> {
         table: &TableSchema,
         layout: &TableLayout,
         narrow: NarrowColumn,
-        rows: Option<&[[String; 3]]>,
+        rows: Option<&[[String; 4]]>,
     ) -> Finding {
         let is_integer = narrow.is_integer();
         let NarrowColumn {
@@ -64,7 +64,7 @@ impl Dialect<'_> {
         } = narrow;
         // ClickHouse quotes names and strings as MySQL does.
         let grammar = self.ledger.map_or(Grammar::Mysql, |ledger| ledger.grammar);
-        let dependents = rows.map(|rows| Dependents::from_rows(rows, &column, grammar));
+        let dependents = rows.map(|rows| Dependents::from_rows(rows, name, &column, grammar));
         if dependents
             .as_ref()
             .is_some_and(|dependents| dependents.is_indexed)
@@ -86,24 +86,29 @@ impl Dialect<'_> {
         let by_hand = format!(
             "correct the type in columns, or change the column to {wanted} if that holds its present values{method}"
         );
-        let remedy = match (
-            sql,
-            dependents.map(|dependents| dependents.harmed.join(", ")),
-        ) {
-            (_, None) => format!(
+        let Some(dependents) = dependents else {
+            let remedy = format!(
                 "{by_hand}; jetsink cannot ask the database what depends on the column, so check its views, indexes, \
                  triggers and constraints first"
+            );
+            return Finding { remedy, ..finding };
+        };
+        let harmed = dependents.harmed.join(", ");
+        let remedy = match (sql, dependents.missing_grant) {
+            (_, Some(grant)) => format!(
+                "MySQL hides the table's triggers from this user, and one of them could round the new values. Repeat \
+                 jetsink check --connect for the SQL, after an administrator has run: {grant}"
             ),
-            (Some(sql), Some(harmed)) if harmed.is_empty() && is_integer => {
+            (Some(sql), None) if harmed.is_empty() && is_integer => {
                 format!("run the following SQL{cost}, {REDRIVE}: {sql}")
             }
-            (Some(sql), Some(harmed)) if harmed.is_empty() => {
+            (Some(sql), None) if harmed.is_empty() => {
                 format!("correct the type in columns, or run: {sql}")
             }
-            (None, Some(harmed)) if harmed.is_empty() => by_hand,
-            (None, Some(harmed)) => format!("{by_hand}, together with {harmed}"),
-            (Some(_), Some(harmed)) => format!(
-                "with the type {wanted}, these would break or become wrong: {harmed}. Stop jetsink, drop them, and repeat \
+            (None, None) if harmed.is_empty() => by_hand,
+            (None, None) => format!("{by_hand}, together with {harmed}"),
+            (Some(_), None) => format!(
+                "with the type {wanted}, these can break or become wrong: {harmed}. Stop jetsink, drop them, and repeat \
                  jetsink check --connect for the SQL. Then create them again, widen the columns that they fill or refer to, \
                  {REDRIVE}"
             ),

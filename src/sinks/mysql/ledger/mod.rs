@@ -229,21 +229,12 @@ impl LedgerConnection for MysqlLedger {
         {
             return Err(unfit_table(name, Some(&schema.table), conflict.description));
         }
-        if self.time_zone.is_none() {
-            description
-                .warnings
-                .extend(time_zone::warning(&mut self.connection, name, &schema, layout).await);
-        }
         description.table = Some(schema.table);
         Ok(description)
     }
 
     async fn missing_trigger_grant(&mut self, name: &str) -> Option<String> {
-        match self.connection.flavor {
-            Flavor::Mysql => grants::missing_trigger_grant(&mut self.connection, name).await,
-            // MariaDB shows a table's triggers to each user who may write to the table.
-            Flavor::Mariadb => None,
-        }
+        grants::missing_trigger_grant(&mut self.connection, name).await
     }
 
     async fn table_version(&mut self, name: &str) -> Result<String, SqlFailure> {

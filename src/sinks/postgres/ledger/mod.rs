@@ -24,7 +24,7 @@ use super::query::{query, rows};
 use super::schema::{Schema, version_query};
 use super::session::{SET_UP, set_lock_timeout};
 use super::{MAX_NAME_COLLISIONS, PostgresSettings};
-use crate::diagnostics::{Code, Finding};
+use crate::diagnostics::Finding;
 use crate::disposition::{Fault, Refusal};
 use crate::sinks::kit::table::ledger::{
     Execution, FailureCause, LEDGER_LOCK_TIMEOUT, LedgerConnection, SavepointFailure, Statement,
@@ -121,7 +121,7 @@ impl PostgresLedger {
         Ok(grants)
     }
 
-    /// Warns of written columns whose sequence would later give the application the same numbers.
+    /// Notes the written columns whose sequence would later give the application the same numbers.
     async fn bypassed_sequences(
         &self,
         name: &str,
@@ -133,9 +133,8 @@ impl PostgresLedger {
         );
         let mut sequences = rows::<2>(&self.client, &sql).await?;
         sequences.retain(|[column, _]| layout.names().any(|written| written == column));
-        let warning = |[column, sequence]: [String; 2]| {
-            Finding::warning(
-                Code::SinkTable,
+        let note = |[column, sequence]: [String; 2]| {
+            Finding::optional_sql(
                 format!(
                     "the messages supply column {column} of table {name}, which does not advance its sequence: \
                      the application's own inserts can get numbers that are taken"
@@ -146,7 +145,7 @@ impl PostgresLedger {
                 ),
             )
         };
-        Ok(sequences.into_iter().map(warning).collect())
+        Ok(sequences.into_iter().map(note).collect())
     }
 
     /// Sends all executions before it reads the first response.

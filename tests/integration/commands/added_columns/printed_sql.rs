@@ -64,6 +64,7 @@ impl Dependents<'_> {
 pub(super) async fn respects_a_view_an_index_and_a_key(database: &Database) {
     Box::pin(changes_the_type(database, "decimal", json!(12.5), "12.5")).await;
     Box::pin(changes_the_type(database, "text", json!("five"), "five")).await;
+    Box::pin(names_each_indirect_dependent(database)).await;
     Box::pin(adds_and_fills_a_column(database)).await;
     if !matches!(database, Database::Clickhouse(_)) {
         Box::pin(adds_the_columns_of_jetsink(database)).await;
@@ -109,6 +110,62 @@ async fn changes_the_type(database: &Database, wanted: &str, amount: Value, stor
         dependents.create_index().await;
     }
     dependents.assert_amounts(&["5", stored]).await;
+}
+
+/// None of these objects has the column's name together with that of its table.
+async fn names_each_indirect_dependent(database: &Database) {
+    let table = TypedTable::new(database, "takings", "limits", "").await;
+    table.store(&[]).await;
+    let (statements, names): (&[&str], &[&str]) = match database {
+        Database::Postgres(_) => (
+            &[
+                "CREATE TABLE old_takings () INHERITS (takings)",
+                "CREATE VIEW inner_view AS SELECT amount AS n FROM old_takings",
+                "CREATE VIEW outer_view AS SELECT n FROM inner_view",
+                "CREATE FUNCTION revenue() RETURNS bigint LANGUAGE sql AS 'SELECT sum(n) FROM outer_view'",
+                "CREATE FUNCTION unrelated() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END'",
+                "CREATE TRIGGER copier AFTER INSERT ON takings FOR EACH ROW EXECUTE FUNCTION unrelated()",
+            ],
+            &["inner_view", "outer_view", "function revenue", "copier"],
+        ),
+        Database::Mysql(_) => (
+            &["CREATE TRIGGER copier AFTER INSERT ON takings FOR EACH ROW SET @seen = 1"],
+            &["copier"],
+        ),
+        Database::Sqlite(_) => (
+            &[
+                "CREATE VIEW inner_view AS SELECT * FROM takings",
+                "CREATE VIEW outer_view AS SELECT * FROM inner_view",
+                "CREATE VIEW unrelated AS SELECT 1 AS amount",
+                "CREATE TRIGGER copier AFTER UPDATE\nON takings BEGIN SELECT 1; END",
+            ],
+            &["inner_view", "outer_view", "copier"],
+        ),
+        Database::Clickhouse(_) => (
+            &[
+                "CREATE TABLE all_years (amount Nullable(Int64)) ENGINE = Merge(currentDatabase(), '^taki')",
+                "CREATE VIEW outer_view AS SELECT amount AS n FROM all_years",
+                "CREATE VIEW by_pattern AS SELECT amount FROM merge('^taki')",
+                "CREATE VIEW unrelated AS SELECT 1 AS amount",
+            ],
+            &["all_years", "outer_view", "by_pattern"],
+        ),
+    };
+    for statement in statements {
+        database.sql(statement).await;
+    }
+    let report = table.advice_for_amount("decimal").await;
+    for name in names {
+        assert!(report.contains(name), "{name}: {report}");
+    }
+    for absent in ["ALTER TABLE", "unrelated"] {
+        assert!(!report.contains(absent), "{report}");
+    }
+    // They would count for each column of this name.
+    if matches!(database, Database::Clickhouse(_)) {
+        database.sql("DROP TABLE all_years").await;
+        database.sql("DROP VIEW by_pattern").await;
+    }
 }
 
 async fn adds_and_fills_a_column(database: &Database) {

@@ -100,6 +100,19 @@ async fn only_a_first_run_and_a_mask_warn_after_a_few_messages() {
 }
 
 #[tokio::test]
+async fn a_first_run_warns_of_an_empty_column_only_beside_a_field_without_one() {
+    let shell = shell_with(&[json!({ "total": 1 })]).await;
+    for (table, column, warns) in [("optional", "total", false), ("misspelt", "totl", true)] {
+        let command = format!(
+            "jetsink run --stream ORDERS --until-end --to sqlite:shop.db --table {table} \
+             --column total:integer=payload.{column} --column coupon:text=payload.coupon"
+        );
+        let warnings = warnings_after(&shell, &[], &command).await.concat();
+        assert_eq!(warnings.contains("finds no value"), warns, "{warnings}");
+    }
+}
+
+#[tokio::test]
 async fn a_long_later_run_still_warns_of_an_empty_column() {
     let shell = shell_with(&[]).await;
     let command = format!("{PROPOSE} --to sqlite:shop.db");

@@ -78,23 +78,24 @@ async fn takes_no_generated_key_silently(database: &Database, serial: &str) {
     database
         .sql("INSERT INTO people (name) VALUES ('old')")
         .await;
-    let mut terminal = proposing
-        .shell
-        .on_terminal(&format!("exec {}", proposing.command));
-    terminal.shows("[y/e/N]").await;
-    let shown = terminal.text();
-    assert!(shown.contains("would overwrite 1 existing row"), "{shown}");
-    terminal.types("n");
-    assert_eq!(terminal.ends().await, Some(1));
+    for command in ["run", "columns"] {
+        let mut line = proposing.command.replacen("run", command, 1);
+        if command == "columns" {
+            line = line.replace("--until-end --propose-columns", "");
+        }
+        let refused = proposing.run(&line).await;
+        assert_ended(&refused, 78, "would overwrite 1 existing row");
+    }
+    assert!(!proposing.shell.path("jetsink.toml").exists());
 
     let chosen = proposing
         .command
         .replace("run", "init")
         .replace("--until-end", "");
-    let chosen = proposing
-        .run(&format!("{chosen} --key id -o chosen.toml"))
-        .await;
-    assert!(!chosen.assert_success().err.contains("overwrite"));
+    for (flags, file) in [("--key id", "a.toml"), ("--existing-row replace", "b.toml")] {
+        let line = format!("{chosen} {flags} -o {file}");
+        proposing.run(&line).await.assert_success();
+    }
 
     let ran = proposing.propose("--column remote_id=payload.id").await;
     assert_ended(&ran, 0, "the database generates id");
@@ -124,6 +125,21 @@ async fn in_mysql() {
 #[tokio::test]
 async fn in_sqlite() {
     tries_each_proposal(&Database::sqlite(), "integer PRIMARY KEY").await;
+}
+
+#[tokio::test]
+async fn a_generated_key_is_refused_only_for_rows_that_a_message_would_overwrite() {
+    let database = Database::sqlite();
+    let events = Vec::from_iter((1..=1100).map(|id| json!({ "id": id, "name": "new" })));
+    let definition = "people (id integer PRIMARY KEY, name text)";
+    let proposing = Proposing::new(&database, definition, &events).await;
+    database.sql("INSERT INTO people VALUES (1, 'old')").await;
+    let words = "would overwrite 1 existing row";
+    assert_ended(&proposing.propose("").await, 78, words);
+
+    database.sql("UPDATE people SET id = 5000").await;
+    proposing.propose("").await.assert_success();
+    assert_eq!(database.sql("SELECT count(*) FROM people").await, ["1101"]);
 }
 
 #[tokio::test]

@@ -36,9 +36,8 @@ pub(super) async fn a_view_is_refused_and_a_trigger_is_off_or_named(database: &D
     let sink = database.open(&recipe, "ORDERS").await;
     database.sql("INSERT INTO copies VALUES (1)").await;
     if matches!(database, Database::Mysql(_)) {
-        database
-            .apply(&database.finding(&recipe, "ORDERS", "log_copy").await)
-            .await;
+        // The review of a start refuses such a table.
+        database.sql("DROP TRIGGER log_copy").await;
     }
     write(&*sink, messages(1, &["2"]), &[]).await;
     assert_eq!(

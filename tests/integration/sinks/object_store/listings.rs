@@ -7,12 +7,7 @@ use jetsink::testing::conformance::{EPOCH, message, messages, write_now};
 
 use crate::servers::Bucket;
 
-fn settings(
-    bucket: &Bucket,
-    prefix: &str,
-    partition: &str,
-    column_type: &str,
-) -> ObjectStoreSettings {
+fn settings(bucket: &Bucket, prefix: &str, partition: &str) -> ObjectStoreSettings {
     let endpoint = bucket.endpoint();
     let key = bucket.key();
     let text = format!(
@@ -22,7 +17,7 @@ fn settings(
          secret_access_key_file = {key:?}
          format = 'parquet'
          partition = '{partition}'
-         columns.number = {{ from = 'stream_sequence', type = '{column_type}' }}"
+         columns.number = {{ from = 'stream_sequence', type = 'integer' }}"
     );
     toml::from_str(&text).unwrap()
 }
@@ -40,7 +35,7 @@ async fn a_search_finds_the_objects_of_its_own_prefix_and_no_others() {
         ("all/b", "{timestamp:%Y/%m/%d}", 3),
         ("all/a", "{tokens[1]}/{timestamp:%Y}", 2),
     ] {
-        let sink = settings(&bucket, prefix, partition, "integer")
+        let sink = settings(&bucket, prefix, partition)
             .open(&source)
             .await
             .unwrap();
@@ -48,11 +43,5 @@ async fn a_search_finds_the_objects_of_its_own_prefix_and_no_others() {
         assert_eq!(write_now(&*sink, messages(1..=count)).await, []);
         let found = sink.count_remembered(1..=9, times.clone()).await;
         assert_eq!(found, Some(count), "{prefix}");
-
-        let changed = settings(&bucket, prefix, partition, "text");
-        let findings = changed.check_destination(&source).await.findings;
-        let warning = format!("integer in the stored object {prefix}/");
-        let has_warning = findings.iter().any(|found| found.text().contains(&warning));
-        assert!(has_warning, "{prefix}: {findings:?}");
     }
 }

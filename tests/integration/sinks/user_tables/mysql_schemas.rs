@@ -152,13 +152,8 @@ async fn defaults_can_have_the_zone_of_the_server(server: &Mysql) {
             "CREATE TABLE local (at datetime, created datetime DEFAULT CURRENT_TIMESTAMP, {IDENTITY}, {UNIQUE})"
         ))
         .await;
-    let lines = "table = 'local'\ncolumns.at = 'payload.at'";
-    let remedy = finding(&settings(server, lines), "column created")
-        .await
-        .remedy;
-    let setting = remedy.strip_prefix("set sink.mysql.").unwrap();
-    let (setting, _) = setting.split_once(';').unwrap();
-    let local = settings(server, &format!("{lines}\n{setting}"));
+    let lines = "table = 'local'\ncolumns.at = 'payload.at'\ntime_zone = '+09:00'";
+    let local = settings(server, lines);
     assert_eq!(findings(&local).await, []);
     let refused = write(
         &*open(&local).await,

@@ -4,6 +4,7 @@ mod commands;
 mod destinations;
 mod gaps;
 mod harmless;
+mod hazards;
 mod hidden_values;
 mod holds;
 mod plugins;

@@ -1,0 +1,31 @@
+//! Chooses the setting `time_zone` of a proposal for a table in MySQL.
+
+use super::ColumnProposer;
+use crate::config::Settings;
+use crate::jetstream::preflight::DestinationHistory;
+use crate::pipeline::check_sink;
+use crate::sinks::hazard::Hazard;
+
+impl ColumnProposer {
+    /// Returns the value of `time_zone` in TOML, if the `proposed` settings need the server's zone and
+    /// that is surely right. Otherwise the first start makes the user choose, as where jetsink's earlier
+    /// rows can be in UTC.
+    pub(crate) async fn time_zone(proposed: &Settings) -> Option<String> {
+        let stream = &proposed.consumer.stream;
+        let hazards = Box::pin(proposed.sink.hazards(stream, true)).await?;
+        let [
+            Hazard::TwoZones {
+                zone,
+                needs_utc: false,
+                ..
+            },
+        ] = &hazards[..]
+        else {
+            return None;
+        };
+        let past = Box::pin(check_sink(proposed)).await.destination.past;
+        let value = toml::Value::from(zone.as_str());
+        (past == DestinationHistory::New)
+            .then(|| format!("{value}  # the server's zone, for the columns that it fills with the current time"))
+    }
+}

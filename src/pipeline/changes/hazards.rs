@@ -1,0 +1,96 @@
+//! Words the harms that a sink finds in its destination.
+
+use super::harm::{Harm, HarmKind};
+use super::review::Review;
+use crate::base::text::on_one_line;
+use crate::sinks::hazard::Hazard;
+
+impl Review<'_> {
+    /// The harms that the destination proves. If it is down, the review notes that outage.
+    pub(super) async fn hazards(&mut self) -> Vec<Harm> {
+        if matches!(self.destination, Some(None)) {
+            return Vec::new();
+        }
+        let (settings, is_new) = (self.settings, self.is_new());
+        let search = || Box::pin(settings.sink.hazards(&settings.consumer.stream, is_new));
+        let mut found = search().await;
+        // The destination can have come back in between.
+        if found.is_none() && self.destination().await.is_some() {
+            found = search().await;
+        }
+        let hazards = found.into_iter().flatten();
+        Vec::from_iter(hazards.map(|hazard| harm_of(hazard, settings.sink.name())))
+    }
+}
+
+fn harm_of(hazard: Hazard, sink: &str) -> Harm {
+    let (kind, mark, seen, remedy) = match hazard {
+        Hazard::Triggers {
+            table,
+            names,
+            removal,
+        } => (
+            HarmKind::TriggersFire,
+            format!("{table}\n{}", names.join("\n")),
+            format!(
+                "MySQL cannot turn off the triggers of table {table} ({}), so they would fire a second time, and the \
+                 copy would differ from its source",
+                names.join(", ")
+            ),
+            format!("in the copy, run:\n  {}", on_one_line(&removal)),
+        ),
+        Hazard::TwoZones {
+            table,
+            columns,
+            zone,
+            needs_utc,
+        } => (
+            HarmKind::ZoneUndecided,
+            String::new(),
+            format!(
+                "the server fills column {} of table {table} with the current time, which would be in UTC for jetsink \
+                 and in the time zone {zone} for other clients",
+                columns.join(", ")
+            ),
+            choice_of_zone(sink, &zone, needs_utc),
+        ),
+        Hazard::ShiftedTimes { table, column } => (
+            HarmKind::TimesShifted,
+            format!("{table}\n{column}"),
+            format!(
+                "column {column} of table {table} has the type timestamp, so the server would take jetsink's times, which \
+                 are in UTC, for local times"
+            ),
+            format!("set sink.{sink}.time_zone = \"+00:00\""),
+        ),
+        Hazard::OtherType {
+            column,
+            configured,
+            stored,
+            object,
+        } => (
+            HarmKind::TypeChanged,
+            format!("{column}\n{stored}\n{configured}"),
+            format!(
+                "column {column} has the type {configured}, but {stored} in the stored object {object}, so a query over \
+                 old and new objects would round its values or fail"
+            ),
+            "give the column a new name, or write to a new directory".to_owned(),
+        ),
+    };
+    Harm {
+        kind,
+        mark,
+        seen: on_one_line(&seen),
+        remedy,
+    }
+}
+
+fn choice_of_zone(sink: &str, zone: &str, needs_utc: bool) -> String {
+    let local = if needs_utc {
+        "give the column the type timestamp, because jetsink writes another such column and must stay in UTC".to_owned()
+    } else {
+        format!("set sink.{sink}.time_zone = \"{zone}\"")
+    };
+    format!("{local}. If the column's times are in UTC, set sink.{sink}.time_zone = \"+00:00\"")
+}

@@ -1,0 +1,56 @@
+//! What a destination's own catalog or files prove about the harm that a write would do.
+
+use super::SinkTable;
+
+/// A reason not to write, which the review of a start turns into a refusal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(
+    not(all(feature = "mysql", feature = "object_store")),
+    expect(dead_code, reason = "only these sinks find hazards")
+)]
+pub(crate) enum Hazard {
+    /// MySQL cannot turn off the triggers of a replica's table.
+    Triggers {
+        table: String,
+        names: Vec<String>,
+        /// The SQL that drops them.
+        removal: String,
+    },
+    /// MySQL would fill these columns in UTC for jetsink, and in `zone` for other clients.
+    TwoZones {
+        table: String,
+        columns: Vec<String>,
+        zone: String,
+        /// jetsink also writes a column of the type `timestamp`, so its session must stay in UTC.
+        needs_utc: bool,
+    },
+    /// A statement stores a time in UTC in a `timestamp` column, and the session has another zone.
+    ShiftedTimes { table: String, column: String },
+    /// A Parquet column would get another type than it has in the newest object.
+    OtherType {
+        column: String,
+        configured: String,
+        stored: String,
+        object: String,
+    },
+}
+
+impl SinkTable {
+    /// Looks at the destination only if these settings can have a hazard. `is_new`: the pipeline has
+    /// stored nothing yet. `None` if the destination has told nothing, as when it is down.
+    #[cfg_attr(
+        not(feature = "mysql"),
+        expect(unused_variables, reason = "only that sink needs them")
+    )]
+    pub(crate) async fn hazards(&self, stream: &str, is_new: bool) -> Option<Vec<Hazard>> {
+        #[cfg(feature = "mysql")]
+        if self.is(super::SinkType::mysql) {
+            return super::mysql::hazards::find(&self.mysql, stream, is_new).await;
+        }
+        #[cfg(feature = "object_store")]
+        if self.is(super::SinkType::object_store) {
+            return super::object_store::stored_types::changed_types(&self.object_store).await;
+        }
+        Some(Vec::new())
+    }
+}
