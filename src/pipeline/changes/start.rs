@@ -100,6 +100,7 @@ impl Review<'_> {
         harms.extend(letters::harms(self.settings));
         harms.extend(super::wrong_rows::harms(self.settings));
         harms.extend(self.unmarked_expiry());
+        harms.extend(Box::pin(self.hazards()).await);
         harms.extend(Box::pin(self.of_new_durable()).await);
         if self.is_new() {
             harms.extend(self.open_gaps());
