@@ -249,13 +249,16 @@ codes! {
     /// merge rows, change values, or miss deletes. The finding has the SQL to run, if any. This
     /// code also covers columns that jetsink will add, a Parquet column whose type has changed, and
     /// an Elasticsearch alias without a write index.
-    SinkTable = "sink_table", "warning or info";
+    SinkTable = "sink_table", "refusal, warning or info";
+    /// SQL that only some users of a table want: to hide or remove its deleted rows, or to move a
+    /// sequence that the messages bypass. The daemon logs it only at the level `debug`.
+    OptionalSql = "optional_sql", "info";
     /// PostgreSQL can [round or truncate](docs/reference/ledger.md#numeric-types) a result of a
     /// statement in `sql`. The finding names the parameter, and the casts that settle the result.
     /// The daemon logs it as a warning.
     ParameterType = "parameter_type", "info";
     /// The user of a [database replica](docs/reference/replica.md#triggers-and-foreign-keys) in MySQL lacks the
-    /// privilege `TRIGGER`, so jetsink cannot warn of the copy's triggers. The finding has the `GRANT`.
+    /// privilege `TRIGGER`, so jetsink cannot see the copy's triggers. The finding has the `GRANT`.
     TriggersUnseen = "triggers_unseen", "info";
     /// The [index](docs/guides/elasticsearch-sink.md#indices) is missing or unreadable, does not
     /// sync its writes, or has an unsuitable mapping.

@@ -23,6 +23,7 @@ pub mod file;
 mod file_destination;
 pub mod files;
 mod fill;
+pub(crate) mod hazard;
 #[cfg(feature = "http")]
 pub mod http;
 #[cfg(feature = "iceberg")]

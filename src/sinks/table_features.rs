@@ -19,7 +19,6 @@ closed_set! {
         Inheritable = "inheritable",
         View = "view",
         Router = "router",
-        Unavoidable = "unavoidable",
         Filling = "filling",
         Required = "required",
         Vector = "vector",
@@ -46,8 +45,6 @@ pub(crate) struct TableFeatures {
     is_view: bool,
     /// The rules and triggers that can store a row elsewhere, with the SQL that turns them off.
     routers: TableObjects,
-    /// The triggers that a session cannot turn off, with the SQL that drops them.
-    unavoidable_triggers: TableObjects,
     /// The `BEFORE INSERT` triggers, with the SQL that lets them fire for a replica too.
     filling_triggers: TableObjects,
     /// The `NOT NULL` columns that neither a default nor a trigger fills for a replica.
@@ -105,7 +102,6 @@ impl TableFeatures {
                 TableFeature::Inheritable => features.is_inheritable = true,
                 TableFeature::View => features.is_view = true,
                 TableFeature::Router => features.routers.add(name, sql),
-                TableFeature::Unavoidable => features.unavoidable_triggers.add(name, sql),
                 TableFeature::Filling => features.filling_triggers.add(name, sql),
                 TableFeature::Required => features.required_columns.push(name),
                 TableFeature::Vector => features.vector_columns.push(name),
@@ -156,23 +152,7 @@ impl TableFeatures {
         })
     }
 
-    /// Warns of the triggers that fire despite `replica`.
-    pub(crate) fn unavoidable_trigger_warning(&self, table: &str) -> Option<Finding> {
-        let TableObjects { names, statements } = &self.unavoidable_triggers;
-        (!names.is_empty()).then(|| {
-            Finding::warning(
-                Code::SinkTable,
-                format!(
-                    "MySQL cannot turn off the triggers of table {table} ({}), so the copy can differ \
-                     from its source",
-                    names.join(", ")
-                ),
-                format!("in the copy, run: {}", statements.join(" ")),
-            )
-        })
-    }
-
-    /// Says that jetsink cannot see such triggers. The text is the same for all tables of a database.
+    /// Says that jetsink cannot see triggers. The text is the same for all tables of a database.
     pub(crate) fn unseen_triggers_finding(&self) -> Option<Finding> {
         let grant = self.missing_trigger_grant.as_ref()?;
         let text = "the user lacks the privilege TRIGGER, so jetsink cannot see whether the copy has triggers, \

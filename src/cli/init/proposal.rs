@@ -111,21 +111,20 @@ impl ProposalRequest<'_> {
         let proposed = with_proposal(draft.for_run()).load()?.settings;
         let trial = columns::try_proposal(&proposal, &settings, &proposed, DEFAULT_SAMPLE_SIZE)?;
         refuse_unfit_values(&trial)?;
+        if self.existing_row.choice.is_none() {
+            columns::refuse_overwrites(&trial)?;
+        }
         match &statements {
             Some(statements) => describe_statements(statements, &proposal),
             None => self.describe_mirror(&proposal),
         }
         note_added_columns(&proposal, &settings, self.will_ask);
         columns::warn(trial.describe_refusals());
-        // The other choices say what they do to an existing row.
-        if matches!(
-            self.existing_row.choice,
-            None | Some(ExistingRow::Replace | ExistingRow::Partial(PartialWrite::Merge))
-        ) {
-            columns::warn(trial.describe_overwrites());
-        }
         self.report_findings(&trial.findings, &proposal, &proposed);
-        let text = with_proposal(draft.for_file());
+        let mut text = with_proposal(draft.for_file());
+        if let Some(zone) = &trial.time_zone {
+            text.set_default(&format!("sink.{sink}"), "time_zone", zone);
+        }
         Ok((text, proposal))
     }
 

@@ -75,7 +75,6 @@ impl<'a> TableFit<'a> {
             .collect();
         let is_mirror = self.uses_ledger() && !(key.is_empty() && self.outline.key.is_empty());
         let mut proposal = Proposal {
-            has_chosen_key: key.iter().any(|name| self.is_configured(name)),
             key,
             ledger: self.needs_ledger().then_some(ledger),
             misfit: nested_row.or_else(|| self.misfit(&supplied_columns, &values)),

@@ -5,7 +5,8 @@
 //! The module `proposal` collects the fields of the messages, and `lines` turns them into the
 //! columns of a new table. `existing` and `supply` match them with an existing table instead.
 //! `misfit` says why such a table would take no row, and `nested_row` finds rows within events.
-//! `trial` tries the finished proposal for such a table on the sample.
+//! `trial` tries the finished proposal for such a table on the sample. `generated_key` finds the
+//! rows that it would overwrite, and `time_zone` the zone that MySQL needs.
 //! `payload_column` keeps the whole payload or item in a new table.
 //! `erasures` finds the values that a mirror would erase. `existing_row` has the alternatives to a
 //! mirror, `statements` their SQL, and `presence` the expressions that tell a null from an absent field.
@@ -24,6 +25,7 @@ mod existing_row;
 #[cfg(test)]
 mod existing_tests;
 mod export;
+mod generated_key;
 mod insert_toml_lines;
 mod lines;
 mod misfit;
@@ -43,6 +45,7 @@ mod supply;
 #[cfg(test)]
 mod tests;
 mod text;
+mod time_zone;
 mod trial;
 mod types;
 

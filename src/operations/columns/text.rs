@@ -24,8 +24,6 @@ const KNOWN_FIELDS_WIDTH: usize = 100;
 pub(crate) struct Proposal {
     /// The columns of the setting `key`. Empty if none is proposed.
     pub(crate) key: Vec<String>,
-    /// Whether the user has named the field of a column of that key.
-    pub(super) has_chosen_key: bool,
     /// The proposed name of a ledger, the table that lists the applied messages.
     pub(crate) ledger: Option<String>,
     /// Whether the table needs `follow_source`, because `columns` has only the key.

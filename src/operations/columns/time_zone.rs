@@ -25,7 +25,10 @@ impl ColumnProposer {
         };
         let past = Box::pin(check_sink(proposed)).await.destination.past;
         let value = toml::Value::from(zone.as_str());
-        (past == DestinationHistory::New)
-            .then(|| format!("{value}  # the server's zone, for the columns that it fills with the current time"))
+        (past == DestinationHistory::New).then(|| {
+            format!(
+                "{value}  # the server's zone, for the columns that it fills with the current time"
+            )
+        })
     }
 }

@@ -29,6 +29,10 @@ pub(crate) enum HarmKind {
     SubjectsUnmasked,
     SubjectsUnencrypted,
     ExpiryUnmarked,
+    TriggersFire,
+    ZoneUndecided,
+    TimesShifted,
+    TypeChanged,
     OldRowsKept,
     SourceTablesMixed,
     GatewayLoop,
@@ -66,6 +70,10 @@ impl HarmKind {
             Self::ExpiryUnmarked => ("expiry_unmarked", Code::SinkTable),
             Self::OldRowsKept => ("old_rows_kept", Code::SinkTable),
             Self::SourceTablesMixed => ("source_tables_mixed", Code::SinkTable),
+            Self::TriggersFire => ("triggers_fire", Code::SinkTable),
+            Self::ZoneUndecided => ("zone_undecided", Code::SinkTable),
+            Self::TimesShifted => ("times_shifted", Code::SinkTable),
+            Self::TypeChanged => ("type_changed", Code::SinkTable),
             Self::GatewayLoop => ("loop", Code::GatewayLoop),
             Self::CopyLoop => ("loop", Code::SinkStream),
             Self::Replay => ("replay", Code::EffectsRepeated),
@@ -104,9 +112,12 @@ impl Harm {
         self.has_token() && consumer.accept.contains(&self.token(consumer))
     }
 
-    /// `include_payload = true` already is the way to accept letters with the payload.
+    /// `include_payload` and `time_zone` already are the ways to accept these two.
     fn has_token(&self) -> bool {
-        self.kind != HarmKind::PayloadUndecided
+        !matches!(
+            self.kind,
+            HarmKind::PayloadUndecided | HarmKind::ZoneUndecided
+        )
     }
 }
 

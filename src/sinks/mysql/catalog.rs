@@ -2,7 +2,7 @@
 
 use crate::sinks::kit::table::Dependence::{Certain, Indexed, Named};
 use crate::sinks::kit::table::{RetypedColumn, literal};
-use crate::sinks::table_features::TableFeature::{Name, Unavoidable, Vector, View};
+use crate::sinks::table_features::TableFeature::{Name, Vector, View};
 
 pub(super) fn select_cascades(parent: &str) -> String {
     format!(
@@ -43,11 +43,7 @@ pub(super) fn select_features(name: &str) -> String {
     format!(
         "SELECT '{Name}', CONCAT(table_schema, '.', table_name) {tables}; \
          SELECT '{View}' {tables} AND table_type = 'VIEW'; \
-         SELECT '{Vector}', {columns} AND data_type = 'vector' ORDER BY ordinal_position; \
-         SELECT '{Unavoidable}', trigger_name, CONCAT('DROP TRIGGER ', {}, '.', {}, ';') FROM information_schema.triggers \
-           WHERE event_object_schema = {schema} AND event_object_table = {table} ORDER BY 2",
-        quoted("trigger_schema"),
-        quoted("trigger_name"),
+         SELECT '{Vector}', {columns} AND data_type = 'vector' ORDER BY ordinal_position"
     )
 }
 

@@ -15,8 +15,6 @@ pub(super) async fn report_differences(
     let mut warnings = Vec::new();
     let mut cascades = Vec::new();
     for table in copies {
-        let triggers = table.features.unavoidable_trigger_warning(&table.name);
-        warnings.extend(triggers.map(|finding| finding.text()));
         if table.origin.is_mysql {
             let keys = catalog.cascades(&table.name).await?;
             cascades.extend(

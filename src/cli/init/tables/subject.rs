@@ -108,6 +108,17 @@ impl SubjectPipeline {
         if table.origin.is_flattened && !recognizes_flattened_deletes(&proposed) {
             return leave_out(FLATTENED_DELETES.to_owned());
         }
+        // A replica is meant to overwrite its rows, and they have the time zone of its source.
+        if !is_replica && table.existing.is_some() {
+            let overwritten =
+                proposer.overwritten_rows(&proposal, connection, &proposed, DEFAULT_SAMPLE_SIZE);
+            if let Some(rows) = Box::pin(overwritten).await.map_err(server_failure)? {
+                return leave_out(rows.to_string());
+            }
+            if let Some(zone) = Box::pin(ColumnProposer::time_zone(&proposed)).await {
+                text.set_default(&section, "time_zone", &zone);
+            }
+        }
         let is_mirror = has_key && proposal.ledger.is_some();
         if is_replica && is_mirror {
             if let Err(obstacle) = check_replica(table, &proposed, &proposal) {

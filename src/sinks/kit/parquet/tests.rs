@@ -200,6 +200,12 @@ fn a_column_without_a_type_takes_that_of_the_table() {
 }
 
 #[test]
+fn the_advice_for_a_fraction_is_a_new_name() {
+    let refusal = cell(&declared("type = 'integer'"), "12.5").unwrap_err();
+    assert!(refusal.detail.contains("a new name"), "{refusal:?}");
+}
+
+#[test]
 fn a_refusal_names_the_column_and_not_the_value() {
     let refusal = cell(&declared("type = 'date'"), "\"CANARY\"").unwrap_err();
     assert!(

@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::column_type::ColumnType;
-use super::convert::{ColumnValue, Repertoire, RowConverter, TextRules};
+use super::convert::{ColumnValue, Repertoire, RowConverter, TextRules, UnfitValue};
 use super::encoder::RowEncoder;
 use super::epochs::Epochs;
 use super::existing::{TableColumn, TableSchema};
@@ -240,7 +240,18 @@ impl ValueReader {
         let rows = buffer.0.get_or_insert_with(|| BatchRows::new(&self.layout));
         rows.reset(&self.layout);
         RowEncoder::new(&self.layout, self.payload_mode, Epochs::default()).write(record, rows)?;
-        self.converter.convert(rows, 0, &mut values)?;
+        let converted = self.converter.convert_row(rows, 0, &mut values);
+        converted.map_err(refusal_for_files)?;
         Ok(values)
     }
+}
+
+/// The advice to widen a column does not suit files, because the stored ones keep their types.
+fn refusal_for_files(unfit: UnfitValue) -> Refusal {
+    unfit.narrow_column.map_or(unfit.refusal, |column| {
+        Refusal::by_sink(format!(
+            "column {column}: the number is out of range, or would lose a fraction or other digits; stored files keep \
+             their types, so give the column a new name, with a type such as decimal or text"
+        ))
+    })
 }

@@ -155,17 +155,11 @@ async fn copy_equals_source(database: Database) {
     let recipe = replica.recipe().replace(" --until-end", "");
     let (init, run) = recipe.rsplit_once('\n').unwrap();
     let (variables, _) = init.rsplit_once('\n').unwrap();
-    let advice = replica.shell.run(init).await.assert_success().err;
-    let drop_trigger = advice
-        .lines()
-        .find_map(|line| line.split_once("in the copy, run: "));
-    assert_eq!(
-        drop_trigger.is_some(),
-        matches!(replica.database, Database::Mysql(_)),
-        "{advice}"
-    );
-    if let Some((_, statement)) = drop_trigger {
-        replica.sql(statement).await;
+    replica.shell.run(init).await.assert_success();
+    if matches!(replica.database, Database::Mysql(_)) {
+        let refusal = replica.command(&format!("{run} --until-end")).await;
+        assert_ended(&refusal, 78, "triggers_fire:");
+        replica.sql("DROP TRIGGER count_order").await;
     }
     let run = format!("{variables}\nexec {run}");
     replica

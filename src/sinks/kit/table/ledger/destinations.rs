@@ -1,13 +1,14 @@
 //! Lists the tables into which a sink writes, with or without the setting `sql`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::statements::Statement;
 use crate::sinks::kit::table::{TableLayout, TableSettings};
-use crate::sinks::sql_text::{Grammar, WrittenStatement};
+use crate::sinks::sql_text::Grammar;
 
 impl TableSettings {
     /// Returns the name and the columns of each table. With `sql`, the columns are the parameters,
-    /// and the third part has the statements that begin with an insert into the table, or its update.
+    /// and the third part has the statements that store one of them in the table.
     pub(in crate::sinks) fn written_tables(
         &self,
         stream: &str,
@@ -19,9 +20,12 @@ impl TableSettings {
             return Vec::from_iter(tables.map(|one| (one.table.clone(), layout_of(&one), None)));
         }
         let mut statements = BTreeMap::<_, Vec<_>>::new();
-        for setting in &self.mapping.ledger.sql {
-            if let Some(name) = WrittenStatement::new(setting.text(), grammar).table(grammar) {
-                statements.entry(name).or_default().push(setting.text());
+        let parameters = layout_of(self);
+        for (index, setting) in self.mapping.ledger.sql.iter().enumerate() {
+            let parsed = Statement::of_user(index, setting, &parameters, grammar);
+            let stores = parsed.iter().flat_map(|one| grammar.stores(&one.text));
+            for table in BTreeSet::from_iter(stores.map(|store| store.table)) {
+                statements.entry(table).or_default().push(setting.text());
             }
         }
         let tables = statements.into_iter();

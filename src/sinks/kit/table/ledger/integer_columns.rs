@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::session::{LedgerContext, LedgerSession};
 use crate::disposition::Fault;
+use crate::sinks::kit::table::dependents::Dependence;
 use crate::sinks::kit::table::layout::LayoutColumn;
 use crate::sinks::kit::table::widening::NarrowColumn;
 use crate::sinks::kit::table::{TableLayout, TableSchema, first_texts};
@@ -70,7 +71,10 @@ impl LedgerSession {
             if rows.is_err() {
                 self.connection.roll_back().await?;
             }
-            let rows = rows.map(|rows| Vec::from_iter(rows.into_iter().map(first_texts)));
+            let grant = self.connection.missing_trigger_grant(name).await;
+            let hidden = grant.map(Dependence::hidden_without);
+            let rows =
+                rows.map(|rows| Vec::from_iter(rows.into_iter().map(first_texts).chain(hidden)));
             add_risks_of_ledger(&mut narrow, context);
             let rows = rows.as_deref().ok();
             let finding = dialect.widening_finding(&name_in_sql, table, layout, narrow, rows);

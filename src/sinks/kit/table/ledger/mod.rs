@@ -20,12 +20,15 @@
 //! | `tables`, `merge_table` | have the SQL for the ledger itself |
 //! | `connection`, `session` | the trait that a database implements, and an open connection |
 //! | `waits` | decides whether a failed message waits or is refused |
+//! | `destinations` | lists the tables into which the sink writes |
 //! | `prune` | deletes old rows of the ledger |
 //! | `last_commit` | notices that the database has lost commits |
 
 mod absent_fields;
 mod connection;
 mod database;
+#[cfg(feature = "mysql")]
+mod destinations;
 mod divisions;
 mod entries;
 mod integer_columns;

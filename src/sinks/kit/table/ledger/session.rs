@@ -258,8 +258,6 @@ impl LedgerSession {
         let rows = self.connection.query(&sql).await?;
         let mut features = TableFeatures::from_rows(rows);
         features.missing_trigger_grant = self.connection.missing_trigger_grant(name).await;
-        self.findings
-            .extend(features.unavoidable_trigger_warning(name));
         self.findings.extend(features.unseen_triggers_finding());
         let checked = if context.layout.follows_source {
             features.check_stores_rows(name)
