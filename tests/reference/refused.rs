@@ -9,6 +9,7 @@ use crate::keys::{Key, Kind};
 pub(crate) const REFUSED: &[&str] = &[
     "clickhouse.apply_pruned",
     "clickhouse.columns.NAME.insert_only",
+    "clickhouse.existing_row",
     "clickhouse.follow_source",
     "clickhouse.ledger",
     "clickhouse.merge_key",

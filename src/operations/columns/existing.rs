@@ -95,7 +95,9 @@ impl<'a> TableFit<'a> {
             if proposal.follows_source && !is_key {
                 continue;
             }
-            let options = self.options(column, value);
+            let mut options = self.options(column, value);
+            // A field that all sampled messages have can be absent later.
+            options.use_default |= !is_key && self.has_plain_default(column, value);
             let column = ProposedColumn::new(&column.name, &value.path, options);
             proposal.columns.add(column);
         }
@@ -131,6 +133,16 @@ impl<'a> TableFit<'a> {
             ));
         }
         proposal
+    }
+
+    /// Whether an application's column has a default that stands for an absent field. Generated
+    /// numbers and the defaults of a source table's copy do not.
+    fn has_plain_default(&self, column: &ExistingColumn, value: &SuppliedValue<'_>) -> bool {
+        column.fallback == ColumnFallback::Default
+            && !(column.sql.is_auto_increment || column.sql.is_identity)
+            && value.field.is_some()
+            && self.uses_ledger()
+            && !self.sample.has_changes
     }
 
     /// Whether each message is known to have the whole state of its key.

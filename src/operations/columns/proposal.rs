@@ -307,10 +307,16 @@ impl SampledField {
             && self.shape.data_type() != DataType::Timestamp
     }
 
-    /// Returns the paths of the innermost fields. Keys that look like data are left out.
+    /// Returns the paths of the innermost fields. Keys that look like data are left out, and so is a
+    /// field that was always null, since it can be an object with fields for other columns.
     fn paths_within(&self, path: &str) -> Vec<String> {
         let mut paths = Vec::new();
-        for (name, child) in self.children.iter().filter(|(name, _)| is_field_name(name)) {
+        let is_seen = |field: &Self| {
+            field.values > 0 || field.declared.is_some() || !field.children.is_empty()
+        };
+        let children = self.children.iter();
+        for (name, child) in children.filter(|(name, child)| is_field_name(name) && is_seen(child))
+        {
             let path = child_path(path, name);
             match child.paths_within(&path) {
                 inner if inner.is_empty() => paths.push(path),

@@ -5,7 +5,7 @@ use jiff::civil::{DateTime, datetime};
 
 use crate::base::value::{DataType, Digits};
 use crate::sinks::kit::table::{
-    ColumnType, DurationKind, Elements, IntegerRange, TimeLimits, TimeReader, TupleElement,
+    ColumnType, DurationKind, Elements, Entries, IntegerRange, TimeLimits, TimeReader, TupleElement,
 };
 
 const EPOCH: DateTime = datetime(1970, 1, 1, 0, 0, 0, 0);
@@ -122,9 +122,16 @@ pub(super) fn column_type(name: &str, support: TimeSupport) -> ColumnType {
         "Array" => {
             within(name, "Array").map_or(ColumnType::Json, |name| ColumnType::Array(elements(name)))
         }
-        "Map" => within(name, "Map")
-            .and_then(last_argument)
-            .map_or(ColumnType::Json, |name| ColumnType::Map(elements(name))),
+        "Map" => {
+            let arguments = within(name, "Map").map(|list| Vec::from_iter(split_arguments(list)));
+            match arguments.as_deref() {
+                Some([keys, values]) => ColumnType::Map(Box::new(Entries {
+                    keys: integer_range(inner_type(keys)),
+                    values: *elements(values),
+                })),
+                Some(_) | None => ColumnType::Json,
+            }
+        }
         "Tuple" => within(name, "Tuple").map_or(ColumnType::Json, |list| {
             let element = |definition| tuple_element(definition, support);
             ColumnType::Tuple(split_arguments(list).map(element).collect())

@@ -18,7 +18,7 @@ pub(in crate::sinks) enum ColumnType {
     Uuid,
     Json,
     Array(Box<Elements>),
-    Map(Box<Elements>),
+    Map(Box<Entries>),
     Tuple(Vec<TupleElement>),
     Text,
     Bytes,
@@ -48,6 +48,14 @@ pub(in crate::sinks) struct Elements {
     pub(in crate::sinks) nullable: bool,
     /// The type leaves open how many dimensions an array has.
     pub(in crate::sinks) any_dimensions: bool,
+}
+
+/// The entries of a map of ClickHouse.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::sinks) struct Entries {
+    /// `None` unless the keys are integers.
+    pub(in crate::sinks) keys: Option<IntegerRange>,
+    pub(in crate::sinks) values: Elements,
 }
 
 /// An element of a tuple of ClickHouse.
@@ -115,8 +123,10 @@ impl ColumnType {
 
     /// Returns the type of the single values within arrays and maps.
     pub(super) fn innermost(&self) -> &Self {
-        if let Self::Array(elements) | Self::Map(elements) = self {
+        if let Self::Array(elements) = self {
             elements.column_type.innermost()
+        } else if let Self::Map(entries) = self {
+            entries.values.column_type.innermost()
         } else {
             self
         }

@@ -81,7 +81,7 @@ pub use settings::TableSettings;
 pub(in crate::sinks) use audit::{AuditConnection, RowVisitor};
 pub(in crate::sinks) use catalog::unfit_table;
 pub(in crate::sinks) use column_type::{
-    ColumnType, DurationKind, Elements, IntegerRange, TupleElement,
+    ColumnType, DurationKind, Elements, Entries, IntegerRange, TupleElement,
 };
 pub(in crate::sinks) use convert::time::{TimeLimits, TimeReader};
 pub(in crate::sinks) use convert::{

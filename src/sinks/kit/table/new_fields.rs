@@ -13,7 +13,7 @@ use crate::base::json::Members;
 use crate::disposition::Refusal;
 use crate::message::expression::{Operand, RowExpression};
 use crate::message::proposal::names::{is_field_name, letters_of, toml_key, toml_string};
-use crate::message::record::{FieldTree, child_path};
+use crate::message::record::{FieldPath, FieldTree, PathStep, child_path, follow};
 
 /// A proposal matches no deeper field with a column either.
 const MAX_DEPTH: usize = 3;
@@ -23,6 +23,8 @@ const MAX_DEPTH: usize = 3;
 pub(super) struct KnownFields {
     payload: FieldTree,
     item: FieldTree,
+    /// The columns' fields in the payload, each with the letters of its keys.
+    stored: Vec<(String, FieldPath)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,13 +54,24 @@ impl KnownFields {
         if mapping.known_fields.is_empty() || keeps_everything {
             return None;
         }
+        let stored = settings.columns.values().filter_map(|path| {
+            let keys = path.payload_steps()?.iter().map(|step| match step {
+                PathStep::Field(key) => Some(key.as_str()),
+                PathStep::Item(_) => None,
+            });
+            let keys: Vec<_> = keys.collect::<Option<_>>()?;
+            Some((letters_of(&keys.join("_")), path.clone()))
+        });
+        let mut known = Self {
+            stored: stored.collect(),
+            ..Self::default()
+        };
         let listed = mapping.known_fields.iter();
         let listed = listed.filter_map(|path| RowExpression::parse(path).ok());
         let others = [mapping.rows.clone(), mapping.delete_when.clone()];
         let expressions = listed
             .chain(values.into_values())
             .chain(others.into_iter().flatten());
-        let mut known = Self::default();
         for read in expressions.flat_map(|expression| expression.outline().reads) {
             let (tree, steps) = match &read.operand {
                 Operand::Message(path) => (&mut known.payload, path.payload_steps()),
@@ -71,8 +84,26 @@ impl KnownFields {
         Some(known)
     }
 
-    pub(super) fn new_in_payload(&self, payload: &str) -> Vec<NewField> {
-        new_fields(&self.payload, "payload", payload)
+    /// # Errors
+    /// A new field has taken the place of a column's field, as `Email` can take that of `email`.
+    pub(super) fn new_in_payload(&self, payload: &str) -> Result<Vec<NewField>, Refusal> {
+        let found = new_fields(&self.payload, "payload", payload);
+        for NewField { path, letters } in &found {
+            let is_replaced = |(other, old): &&(String, FieldPath)| {
+                other == letters
+                    && follow(payload, old.payload_steps().unwrap_or_default()).is_none()
+            };
+            if let Some((_, old)) = self.stored.iter().find(is_replaced) {
+                let value = toml_string(path);
+                return Err(Refusal::by_sink(format!(
+                    "the message has the new field {path} in place of {old}; to store it, add a transform rule with \
+                     when = {} and set = {{ {} = {value} }}; to ignore it, add {value} to known_fields",
+                    toml_string(&format!("coalesce({path}, null) != null")),
+                    toml_string(&old.to_string())
+                )));
+            }
+        }
+        Ok(found)
     }
 
     pub(super) fn new_in_item(&self, item: &str) -> Vec<NewField> {
@@ -177,7 +208,7 @@ mod tests {
         let lines = format!("{COLUMNS}\nknown_fields = ['payload.note', 'payload.buyer.name']");
         let payload = r#"{"id":1,"net":2,"note":{"a":1},"gone":null,"ann@example.org":1,
             "buyer":{"name":"n","isVip":true},"ship":{"City":"c","zip":null},"tags":[{"a":1}]}"#;
-        let found = known(&lines).unwrap().new_in_payload(payload);
+        let found = known(&lines).unwrap().new_in_payload(payload).unwrap();
         let found = found.iter().map(|field| (&*field.path, &*field.letters));
         assert_eq!(
             Vec::from_iter(found),
@@ -188,6 +219,16 @@ mod tests {
                 ("payload.tags", "tags"),
             ]
         );
+    }
+
+    #[test]
+    fn another_spelling_is_refused_only_in_place_of_a_stored_field() {
+        let known = known(&format!("{COLUMNS}\nknown_fields = ['payload.note']")).unwrap();
+        let refusal = known.new_in_payload(r#"{"ID":1}"#).unwrap_err();
+        assert!(refusal.detail.contains("payload.ID in place of payload.id"));
+        for harmless in [r#"{"id":1,"ID":2}"#, r#"{"Note":1}"#] {
+            assert!(known.new_in_payload(harmless).is_ok(), "{harmless}");
+        }
     }
 
     #[test]

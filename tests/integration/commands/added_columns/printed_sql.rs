@@ -202,7 +202,9 @@ async fn adds_the_columns_of_jetsink(database: &Database) {
     dependents.create_index().await;
     let table = TypedTable::new(database, "owned", "limits", "").await;
     let file = table.file();
-    let without_ledger = file.lines().filter(|line| !line.starts_with("ledger"));
+    let without_ledger = file
+        .lines()
+        .filter(|line| !line.starts_with("ledger") && !line.starts_with("existing_row"));
     table.write_file(&Vec::from_iter(without_ledger).join("\n"));
     table
         .run_statements_of(&table.advice_for_amount("integer").await)

@@ -113,8 +113,16 @@ async fn a_new_table_gets_proposed_types_and_all_commands_take_the_flags() {
     assert_ended(&untyped, 78, "cents:integer=payload.total * 100");
     assert_no_consumer(&shell, "ORDERS").await;
 
-    let typed = shell.run(untyped.err.lines().last().unwrap()).await;
-    assert_ended(&typed, 0, "can skip the newest message of a key");
+    let corrected = untyped.err.lines().last().unwrap();
+    let refused = shell.run(corrected).await;
+    assert_ended(&refused, 78, "can skip the newest message of a key");
+    let mut words = refused.err.split_whitespace();
+    let token = words
+        .find(|word| word.starts_with("consumer.accept="))
+        .unwrap();
+    let flags = format!("{flags} --set {token}");
+    let typed = shell.run(&format!("{corrected} --set {token}")).await;
+    assert_ended(&typed, 0, "2 stored");
     let query = "SELECT group_concat(typeof(id) || ' ' || cents) FROM orders";
     assert_eq!(select(&shell, "shop.db", query), "integer 50000");
 

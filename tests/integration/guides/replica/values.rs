@@ -114,14 +114,15 @@ async fn a_placeholder_keeps_the_value_only_in_an_update_of_an_existing_row() {
 async fn a_value_waits_for_its_wider_column(database: Database, widen: fn(&str, &str) -> String) {
     let replica = Replica::of_users(
         database,
-        "name varchar(3), price numeric(9,2), age smallint",
+        "name varchar(3), price numeric(9,2), age smallint, seen date",
     )
     .await;
     let daemon = replica.start("jetsink run -c pipelines");
-    let mut row = json!({ "id": 1, "name": "Ada", "price": 1, "age": 1 });
+    let mut row = json!({ "id": 1, "name": "Ada", "price": 1, "age": 1, "seen": "2026-12-03" });
     for (column, value, wider) in [
         ("price", json!(1.2345), "numeric(11,4)"),
         ("age", json!(40_000), "int"),
+        ("seen", json!("2026-12-03 10:30:00"), "timestamp"),
         ("name", json!("Ada L."), "varchar(9)"),
     ] {
         row[column] = value;
@@ -132,7 +133,10 @@ async fn a_value_waits_for_its_wider_column(database: Database, widen: fn(&str, 
     }
     eventually("the last event is applied", async || {
         let users = replica.users().await;
-        ensure(users == ["1|Ada L.|1.2345|40000"], daemon.log())
+        ensure(
+            users == ["1|Ada L.|1.2345|40000|2026-12-03 10:30:00"],
+            daemon.log(),
+        )
     })
     .await;
     replica.assert_letters(&[]).await;

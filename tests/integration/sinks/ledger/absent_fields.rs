@@ -150,10 +150,57 @@ async fn a_new_field_for_an_unwritten_column_is_refused(database: &Database) {
     }
 }
 
+async fn later_events_need_not_resemble_the_sample(database: &Database) {
+    let columns =
+        "id int PRIMARY KEY, state varchar(9) NOT NULL DEFAULT 'new', email text, ship_city text";
+    for (table, flags) in [("parcels", ""), ("packets", "--existing-row merge")] {
+        let shop = Shop::new(database, table, columns, flags).await;
+        let sample = json!({ "id": 1, "state": "open", "email": "a", "ship": null });
+        shop.run(&[sample], 0).await;
+        let events = [
+            json!({ "id": 2, "email": "b" }),
+            json!({ "id": 3, "Email": "c" }),
+            json!({ "id": 4, "ship": { "city": "Ulm" } }),
+        ];
+        shop.run(&events, 2).await;
+        let letters = shop.letters().await;
+        let rule = letters.split_once("a transform rule with ").unwrap().1;
+        let rule = rule.split_once(';').unwrap().0.replace(" and set", ", set");
+        let redrive = format!(
+            "{}; jetsink dlq redrive 1 --through-pipeline --yes --set 'transform.rules=[{{ {rule} }}]'",
+            database.export_password()
+        );
+        shop.shell.run(&redrive).await.assert_success();
+        let rows = database
+            .sql(&format!("SELECT * FROM {table} ORDER BY id"))
+            .await;
+        assert_eq!(rows, ["1|open|a|", "2|new|b|", "3|new|c|"]);
+    }
+}
+
+async fn a_merge_follows_the_types_of_its_columns_in_mysql(database: &Database) {
+    let columns = "id int PRIMARY KEY, price decimal(9,2), due date, grade enum('0','1','2')";
+    let shop = Shop::new(database, "prices", columns, "--existing-row merge").await;
+    let event = |id, grade| json!({ "id": id, "price": 1.2345, "due": "2026-12-03T10:30:00Z", "grade": grade });
+    shop.run(&[event(1, 1)], 0).await;
+    database
+        .sql("ALTER TABLE prices MODIFY price decimal(12,4), MODIFY due datetime")
+        .await;
+    shop.run(&[event(2, 2), event(3, 3)], 1).await;
+    assert_eq!(
+        database.sql("SELECT * FROM prices").await,
+        [
+            "1|1.2300|2026-12-03 00:00:00|1",
+            "2|1.2345|2026-12-03 10:30:00|2"
+        ]
+    );
+}
+
 async fn run_cases(database: &Database) {
     only_an_absent_field_that_changes_its_row_is_refused(database).await;
     Box::pin(a_null_gets_no_default_with_any_choice(database)).await;
     Box::pin(a_new_field_for_an_unwritten_column_is_refused(database)).await;
+    Box::pin(later_events_need_not_resemble_the_sample(database)).await;
 }
 
 #[tokio::test]
@@ -163,7 +210,9 @@ async fn on_postgres() {
 
 #[tokio::test]
 async fn on_mysql() {
-    Box::pin(run_cases(&Database::Mysql(Mysql::start().await))).await;
+    let database = Database::Mysql(Mysql::start().await);
+    Box::pin(run_cases(&database)).await;
+    Box::pin(a_merge_follows_the_types_of_its_columns_in_mysql(&database)).await;
 }
 
 #[tokio::test]

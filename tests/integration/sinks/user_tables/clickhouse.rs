@@ -96,18 +96,18 @@ async fn an_error_behind_status_200_is_no_success() {
 #[tokio::test]
 async fn values_that_clickhouse_would_change_are_refused_and_its_epoch_times_stay() {
     let server = Clickhouse::start().await;
-    let columns =
-        "id Int32, at DateTime('UTC'), small Float32, counts Map(String, UInt8), uuid UUID";
+    let columns = "id Int32, at DateTime('UTC'), small Float32, counts Map(String, UInt8), uuid UUID, \
+        names Map(UInt8, String)";
     server
         .sql(&format!(
             "CREATE TABLE t ({columns}, {COLUMNS}) ENGINE = Memory"
         ))
         .await;
-    let more = ["at", "small", "counts", "uuid"]
+    let more = ["at", "small", "counts", "uuid", "names"]
         .map(|name| format!("columns.{name} = 'payload.{name}'\n"));
     let sink = open(&settings(&server.url(), "t", &more.concat())).await;
     let bodies = [
-        r#"{"at":1798240615,"counts":{"a":255}}"#,
+        r#"{"at":1798240615,"counts":{"a":255},"names":{"255":"a"}}"#,
         r#"{"at":"1798240615123"}"#,
         r#"{"at":"Fri, 25 Dec 2026 23:16:55 GMT"}"#,
         r#"{"at":"12"}"#,
@@ -117,6 +117,7 @@ async fn values_that_clickhouse_would_change_are_refused_and_its_epoch_times_sta
         r#"{"small":1e39}"#,
         r#"{"counts":{"a":300}}"#,
         r#"{"uuid":"zzzzzzzz-0000-0000-0000-000000000000"}"#,
+        r#"{"names":{"300":"a"}}"#,
     ];
     assert_refused(
         &write(&*sink, 1, &bodies).await,
@@ -128,6 +129,7 @@ async fn values_that_clickhouse_would_change_are_refused_and_its_epoch_times_sta
             (8, "column small"),
             (9, "column counts"),
             (10, "column uuid"),
+            (11, "column names"),
         ],
     );
     assert_eq!(

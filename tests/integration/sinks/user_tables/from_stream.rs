@@ -162,7 +162,7 @@ async fn columns_are_proposed_for_rows_and_key_and_never_break_the_file() {
     let keys = keys.join("\n");
     let (output, _) = append(&format!("[sink]\ntype = 'sqlite'\n[sink.sqlite]\n{keys}")).await;
     assert!(
-        output.code == Some(0) && output.err.is_empty(),
+        output.code == Some(0) && output.err.starts_with("note: column item keeps"),
         "{output:?}"
     );
     let settings = Settings::parse(&std::fs::read_to_string(&config).unwrap());

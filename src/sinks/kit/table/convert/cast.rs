@@ -96,13 +96,17 @@ impl CastContext<'_> {
                 None if is_json => Err(ConversionError::NotArray),
                 None => self.unknown_spelling(text, ConversionError::NotArray),
             },
-            ColumnType::Map(values) => {
+            ColumnType::Map(map) => {
                 let entries = as_json()
                     .and_then(json::fields)
                     .ok_or(ConversionError::NotObject)?
                     .into_iter();
-                let entries = entries
-                    .map(|(key, value)| Ok((key.into_owned(), self.element(value, values)?)));
+                let entries = entries.map(|(key, value)| {
+                    if let Some(range) = map.keys {
+                        self.convert_to(&ColumnType::Integer(range), MessageValue::Text(&key))?;
+                    }
+                    Ok((key.into_owned(), self.element(value, &map.values)?))
+                });
                 entries.collect::<Result<_, _>>().map(ColumnValue::Map)
             }
             ColumnType::Tuple(elements) => {

@@ -41,6 +41,8 @@ pub(super) enum ConversionError {
         "the order of day and month, the century or the time zone would be a guess; set format for the column, or publish RFC 3339"
     )]
     GuessedTime,
+    #[error("the value has a time of day, and the column only a date")]
+    LostTimeOfDay,
     #[error("the value does not have the column's format")]
     NotInFormat,
     #[error(
@@ -110,6 +112,7 @@ impl ConversionError {
                 | Self::Padded
                 | Self::LostDecimals
                 | Self::LostDigits
+                | Self::LostTimeOfDay
                 | Self::TextThroughFloat
                 | Self::TooLong
         )

@@ -28,10 +28,11 @@ const MONTHS: usize = 12;
 const PLAIN_WORDS: [&str; 10] = ["t", "z", "ut", "utc", "gmt", "am", "pm", "ad", "bc", "at"];
 
 /// Returns whether a reader must guess the order of day and month, the century, or the meaning of a
-/// zone such as `IST`. A word such as `infinity` leaves nothing to guess.
+/// zone such as `IST`. `infinity` leaves nothing to guess, but `today` depends on the time of the write.
 pub(super) fn needs_guess(text: &str) -> bool {
     if !text.contains(|sign: char| sign.is_ascii_digit()) {
-        return false;
+        let word = text.trim().to_ascii_lowercase();
+        return ["now", "today", "tomorrow", "yesterday"].contains(&word.as_str());
     }
     let text = text.to_ascii_lowercase();
     let parts = || text.split_whitespace().filter(|part| !is_place(part));
@@ -91,6 +92,7 @@ mod tests {
             "12-25-2026 10:00",
             "12.25.2026",
             "26-12-03",
+            "Now",
             "03 Dec 26 10:00 +0100",
             "2026-12-03 10:00:00 IST",
             "Thu Dec 03 17:00:00 CST 2026",

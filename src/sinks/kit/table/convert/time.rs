@@ -10,6 +10,7 @@ use jiff::tz::Offset;
 
 use super::cast::CastContext;
 use super::notation::{has_two_offsets, needs_guess};
+use super::number::ExtraDigits;
 use super::number::Number;
 use super::{ColumnValue, ConversionError};
 use crate::base::time::{EPOCH, Unit, WrittenTime};
@@ -156,6 +157,11 @@ pub(super) fn date<'a>(
     match parse(text, is_json, false, limits, cast)? {
         Some(time) => {
             let day = limits.check(time.local.start_of_day())?;
+            let must_be_exact =
+                cast.extra_digits == ExtraDigits::Refused && cast.options.data_type.is_none();
+            if must_be_exact && time.local != time.local.start_of_day() {
+                return Err(ConversionError::LostTimeOfDay);
+            }
             Ok(ColumnValue::Text(day.date().to_string().into()))
         }
         None => unknown_spelling(text, limits, cast.options),

@@ -156,8 +156,7 @@ impl<'a> RowEncoder<'a> {
         let first_row = rows.len();
         if let Some(array) = &layout.rows {
             self.write_array(array, message, rows)?;
-            self.note_new_fields(message, first_row, rows);
-            return Ok(());
+            return self.note_new_fields(message, first_row, rows);
         }
         if message.record.is_truncate() {
             check_truncate(layout, message)?;
@@ -171,19 +170,25 @@ impl<'a> RowEncoder<'a> {
             self.write_cell(column, message, row, &mut None, rows)?;
         }
         if !is_delete {
-            self.note_new_fields(message, first_row, rows);
+            self.note_new_fields(message, first_row, rows)?;
         }
         Ok(())
     }
 
     /// Notes the new fields of the payload at the first row of its message, if it has a row.
-    fn note_new_fields(&self, message: &MessageContext<'_>, row: usize, rows: &mut BatchRows) {
+    fn note_new_fields(
+        &self,
+        message: &MessageContext<'_>,
+        row: usize,
+        rows: &mut BatchRows,
+    ) -> Result<(), Refusal> {
         if let Some(known) = &self.layout.known_fields
             && row < rows.len()
             && let Some(payload) = message.body.text()
         {
-            rows.note_new_fields(row, known.new_in_payload(payload));
+            rows.note_new_fields(row, known.new_in_payload(payload)?);
         }
+        Ok(())
     }
 
     /// Returns whether the message is a delete without a payload, in which there is no array to

@@ -380,7 +380,7 @@ fn parameter_as_column(
         .options
         .declared_type()
         .or_else(|| is_time.then_some(DataType::Timestamp));
-    let (type_name, column_type) = match (inferred, declared) {
+    let (type_name, column_type) = match (inferred.filter(|name| !name.is_empty()), declared) {
         (Some(name), _) => (name.clone(), (dialect.column_type)(name)),
         (None, Some(declared)) => (
             (dialect.sql_type)(&declared, true),

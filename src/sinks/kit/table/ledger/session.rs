@@ -13,7 +13,7 @@ use super::plan::TransactionPlan;
 use super::replica::{ReplicaWarnings, SourceEvents};
 use super::setup::LedgerSetup;
 use super::statements::Statement;
-use super::stored_columns::WrittenTables;
+use super::stored_columns::{WrittenTables, types_of_columns};
 use super::tables::LedgerTables;
 use super::target::{self, TargetTable};
 use crate::base::clock::Timestamp;
@@ -25,6 +25,7 @@ use crate::sinks::kit::table::{
     BatchRows, LedgerDialect, SqlSettings, TableLayout, TableSchema, WarnedColumns, unfit_table,
 };
 use crate::sinks::sql_failure::SqlFailure;
+use crate::sinks::sql_text::Grammar;
 use crate::sinks::table_features::TableFeatures;
 
 /// The settings and the state that outlive a connection.
@@ -170,10 +171,14 @@ impl LedgerSession {
         let layout = &context.parameters;
         if context.settings.table().has_sql() {
             let statements = context.user_statements()?;
-            let inferred = self.connection.prepare(&statements).await?;
+            let mut inferred = self.connection.prepare(&statements).await?;
             let (tables, grammar) = (&mut self.written_tables, context.dialect.grammar);
             Box::pin(tables.refresh(&mut *self.connection, &statements, grammar)).await?;
             let stored = tables.stored_parameters(&statements, grammar);
+            if grammar == Grammar::Mysql {
+                let merge_key = &context.settings.table().mapping.ledger.merge_key;
+                inferred = types_of_columns(&statements, &stored, tables, merge_key);
+            }
             let types = ParameterTypes::Inferred(inferred.as_slice());
             let mut program =
                 StatementProgram::new(statements, layout, &types, &dialect, &context.warned);

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 
 use super::connection::LedgerConnection;
 use super::statements::Statement;
+use crate::base::value::DataType;
 use crate::disposition::Fault;
 use crate::sinks::kit::table::new_fields::UnwrittenColumns;
-use crate::sinks::kit::table::{TableColumn, TableLayout, TableSchema};
+use crate::sinks::kit::table::{ColumnType, TableColumn, TableLayout, TableSchema};
 use crate::sinks::sql_failure::SqlFailureCause;
 use crate::sinks::sql_text::{Grammar, StoreTarget, WrittenStatement};
 
@@ -109,6 +110,60 @@ impl WrittenTables {
         }
         stored
     }
+}
+
+/// Does for MySQL what PostgreSQL does itself: a parameter that is only stored gets the type of its
+/// column, and so follows a migration. Returns the type name of each placeholder, or an empty name.
+/// A parameter in `merge_key` or in a unique index keeps its own type, which has decided about its keys.
+pub(super) fn types_of_columns(
+    statements: &[Statement],
+    stored: &[StoredParameter<'_>],
+    tables: &WrittenTables,
+    merge_key: &[String],
+) -> Vec<Vec<String>> {
+    let column_of = |statement: usize, placeholder: usize| {
+        let mut stored = stored.iter();
+        let found =
+            stored.find(|one| (one.statement, one.placeholder) == (statement, placeholder))?;
+        let schema = tables.schema(found.table)?;
+        let mut keys = schema.unique.iter().flatten().chain(&schema.primary_key);
+        (!keys.any(|key| *key == found.column.name)).then_some(found.column)
+    };
+    let mut types = BTreeMap::new();
+    for (index, statement) in statements.iter().enumerate() {
+        let parameters = statement
+            .parameter_names
+            .iter()
+            .zip(&statement.declared_types);
+        for (placeholder, (name, declared)) in parameters.enumerate() {
+            let type_name = column_of(index, placeholder)
+                .filter(|column| is_same_kind(declared.as_ref(), &column.column_type))
+                .filter(|_| !merge_key.contains(name))
+                .map_or("", |column| column.type_name.as_str());
+            let of_other_uses = types.entry(name).or_insert(type_name);
+            if *of_other_uses != type_name {
+                *of_other_uses = "";
+            }
+        }
+    }
+    let type_of = |name| types.get(name).copied().unwrap_or_default().to_owned();
+    let of_statement = statements.iter().map(|one| one.parameter_names.iter());
+    of_statement
+        .map(|names| names.map(type_of).collect())
+        .collect()
+}
+
+/// Returns whether a column only refines the `declared` type. Otherwise the user asks for a cast.
+const fn is_same_kind(declared: Option<&DataType>, column: &ColumnType) -> bool {
+    use ColumnType::{Date, Decimal, Duration, Float32, Float64, Integer, Text, Timestamp};
+    matches!(
+        (declared, column),
+        (
+            Some(DataType::Integer | DataType::Decimal(_) | DataType::Float),
+            Integer(_) | Decimal(_) | Float32 | Float64
+        ) | (Some(DataType::Date), Date(_) | Timestamp(_))
+            | (Some(DataType::Text), Text | Duration(_))
+    )
 }
 
 fn column_of<'a>(
