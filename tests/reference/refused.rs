@@ -9,7 +9,8 @@ use crate::keys::{Key, Kind};
 pub(crate) const REFUSED: &[&str] = &[
     "clickhouse.apply_pruned",
     "clickhouse.columns.NAME.insert_only",
-    "clickhouse.existing_row",
+    "clickhouse.existing_row = replace",
+    "clickhouse.existing_row = undecided",
     "clickhouse.follow_source",
     "clickhouse.ledger",
     "clickhouse.merge_key",
@@ -31,9 +32,10 @@ fn remove_inside(kind: &mut Kind, path: &str) {
     match kind {
         Kind::Table(keys) | Kind::Tables(keys) => {
             keys.retain(|key| !is_refused(&format!("{path}.{}", key.name)));
-            for key in keys {
+            for key in keys.iter_mut() {
                 remove_inside(&mut key.kind, &format!("{path}.{}", key.name));
             }
+            keys.retain(|key| !matches!(&key.kind, Kind::Choice(values) if values.is_empty()));
         }
         Kind::Map(values) => remove_inside(values, &format!("{path}.NAME")),
         Kind::AnyOf(forms) => {

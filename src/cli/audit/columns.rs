@@ -17,14 +17,14 @@ pub(super) async fn compare(settings: &Settings, is_from_flags: bool) -> Result<
             let names = differences.dropped.join(", ");
             return Err(CommandError::DropsColumns(on_one_line(&names)));
         }
-        for warning in warnings(differences) {
+        for warning in warnings(&differences) {
             output::to_stderr(&format!("warning: {}\n", on_one_line(&warning)));
         }
     }
     Ok(())
 }
 
-fn warnings(differences: ColumnDifferences) -> Vec<String> {
+fn warnings(differences: &ColumnDifferences) -> Vec<String> {
     let mut warnings = Vec::new();
     if let Some(format) = differences.other_format {
         warnings.push(format!(

@@ -20,11 +20,11 @@ pub(crate) enum ExistingRow {
 /// A way of writing that leaves some values of an existing row, or all, as they are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PartialWrite {
-    /// Inserts a missing row, and changes the columns for which the message has a value.
+    /// Inserts a missing row, and changes the columns for which the message has a field.
     Merge,
     /// Only inserts a missing row.
     Keep,
-    /// Only changes the columns for which the message has a value.
+    /// Only changes the columns for which the message has a field.
     Update,
 }
 

@@ -66,11 +66,11 @@ impl PartialWrite {
     pub(crate) const fn effect(self) -> &'static str {
         match self {
             Self::Merge => {
-                "a message inserts a missing row, and otherwise changes the columns for which it has a value"
+                "a message inserts a missing row, and otherwise changes the columns for which it has a field"
             }
             Self::Keep => "a message inserts a missing row, and never changes an existing row",
             Self::Update => {
-                "a message changes the columns for which it has a value, and never inserts a row"
+                "a message changes the columns for which it has a field, and never inserts a row"
             }
         }
     }

@@ -244,7 +244,7 @@ impl TableSearch<'_> {
             existing: None,
             debezium,
             origin,
-            is_replica: self.replica.unwrap_or(debezium.is_some()),
+            is_replica: self.replica.unwrap_or_else(|| debezium.is_some()),
             features: TableFeatures::default(),
             has_unique_key: false,
         };

@@ -10,7 +10,6 @@ use super::destination::{DestinationRecord, differ};
 use crate::base::text::{digested_name, names_match, short_digest};
 use crate::config::Settings;
 use crate::jetstream::api::{ConsumerInfo, RECORD_KEY};
-use crate::message::proposal::names::parameter_name;
 use crate::sinks::LateMessageRisk;
 use crate::sinks::table_repair::BUILTIN_COLUMNS;
 use crate::stages::protection::Protection;
@@ -120,9 +119,8 @@ impl PipelineRecord {
         self.columns.is_empty() || names.all(|name| self.columns.contains_key(name))
     }
 
-    /// Whether the pipeline lists columns, and no column or parameter has this name.
-    pub(crate) fn leaves_out(&self, column: &str) -> bool {
-        let names = [column.to_owned(), parameter_name(column)];
+    /// Whether the pipeline lists columns, and no column or parameter has one of these names.
+    pub(crate) fn leaves_out(&self, names: &[&str]) -> bool {
         let is_listed = |own: &String| names.iter().any(|name| names_match(own, name));
         !self.columns.is_empty() && !self.columns.keys().any(is_listed)
     }

@@ -11,6 +11,7 @@ use crate::cli::init::{self, ProposalRequest};
 use crate::cli::{EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, fail, output, refuse, unavailable};
 use crate::config::Settings;
 use crate::message::proposal::column::ProposedColumn;
+use crate::message::proposal::names::parameter_name;
 use crate::operations::columns::{ColumnProposer, Proposal, SampleError, has_builtin_columns};
 use crate::pipeline::changes::PipelineRecord;
 use crate::sinks::ReadBackError;
@@ -109,7 +110,7 @@ fn refuse_further_columns(
     let outline = settings.sink.chosen().table_outline().unwrap_or_default();
     let further = proposal.columns.columns().filter(|column| {
         proposal.supplied_columns.contains(&column.name)
-            && record.leaves_out(&column.name)
+            && record.leaves_out(&[&column.name, &parameter_name(&column.name)])
             && !outline.configures(&column.name)
     });
     let flag = |column: &ProposedColumn| {

@@ -167,7 +167,7 @@ async fn later_events_need_not_resemble_the_sample(database: &Database) {
         let rule = letters.split_once("a transform rule with ").unwrap().1;
         let rule = rule.split_once(';').unwrap().0.replace(" and set", ", set");
         let redrive = format!(
-            "{}; jetsink dlq redrive 1 --through-pipeline --yes --set 'transform.rules=[{{ {rule} }}]'",
+            "{}; JETSINK_TRANSFORM__RULES='[{{ {rule} }}]' jetsink dlq redrive 1 --through-pipeline --yes",
             database.export_password()
         );
         shop.shell.run(&redrive).await.assert_success();

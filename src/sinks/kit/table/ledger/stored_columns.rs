@@ -155,14 +155,14 @@ pub(super) fn types_of_columns(
 
 /// Returns whether a column only refines the `declared` type. Otherwise the user asks for a cast.
 const fn is_same_kind(declared: Option<&DataType>, column: &ColumnType) -> bool {
-    use ColumnType::{Date, Decimal, Duration, Float32, Float64, Integer, Text, Timestamp};
+    use ColumnType::{Date, Decimal, Duration, Float32, Float64, Integer, Other, Text, Timestamp};
     matches!(
         (declared, column),
         (
             Some(DataType::Integer | DataType::Decimal(_) | DataType::Float),
             Integer(_) | Decimal(_) | Float32 | Float64
         ) | (Some(DataType::Date), Date(_) | Timestamp(_))
-            | (Some(DataType::Text), Text | Duration(_))
+            | (Some(DataType::Text), Text | Duration(_) | Other)
     )
 }
 

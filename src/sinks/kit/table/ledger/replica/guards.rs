@@ -330,10 +330,13 @@ fn is_comparable(column: &TableColumn, declared: Option<&DataType>) -> bool {
     let has_exact_type = is_exact(&column.column_type)
         || matches!(&column.column_type, ColumnType::Flexible(preferred) if is_exact(preferred));
     has_exact_type
-        && declared.map_or(column.default.is_none(), |declared| {
-            matches!(
-                declared,
-                DataType::Text | DataType::Integer | DataType::Uuid
-            )
-        })
+        && declared.map_or_else(
+            || column.default.is_none(),
+            |declared| {
+                matches!(
+                    declared,
+                    DataType::Text | DataType::Integer | DataType::Uuid
+                )
+            },
+        )
 }
