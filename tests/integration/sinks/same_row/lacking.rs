@@ -59,6 +59,7 @@ pub(super) async fn a_new_field_neither_takes_nor_misses_its_column(database: &D
     };
     let payloads = [
         r#"{"id":1,"unrelated":1,"isAdmin":null}"#,
+        r#"{"ID":9}"#,
         r#"{"id":2,"isAdmin":1}"#,
         r#"{"id":3,"buyer":{"age":30}}"#,
     ];
@@ -66,12 +67,13 @@ pub(super) async fn a_new_field_neither_takes_nor_misses_its_column(database: &D
         .open(&recipe("known_fields = ['payload.id']"), "ORDERS")
         .await;
     let refused = [
-        (2, r#"add is_admin = "payload.isAdmin" to columns"#),
-        (3, r#"add "payload.buyer.age" to known_fields"#),
+        (2, "payload.ID in place of payload.id"),
+        (3, r#"add is_admin = "payload.isAdmin" to columns"#),
+        (4, r#"add "payload.buyer.age" to known_fields"#),
     ];
     write(&*sink, messages(1, &payloads), &refused).await;
 
-    let ignoring = "known_fields = ['payload.isAdmin', 'payload.buyer.age']";
+    let ignoring = "known_fields = ['payload.isAdmin', 'payload.buyer.age', 'payload.ID']";
     for (first, known) in [(11, ignoring), (21, "")] {
         let sink = database.open(&recipe(known), "ORDERS").await;
         write(&*sink, messages(first, &payloads), &[]).await;
@@ -80,6 +82,6 @@ pub(super) async fn a_new_field_neither_takes_nor_misses_its_column(database: &D
         database
             .sql("SELECT count(*), count(is_admin), count(buyer_age) FROM members")
             .await,
-        ["7|0|0"]
+        ["9|0|0"]
     );
 }

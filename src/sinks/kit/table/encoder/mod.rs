@@ -156,12 +156,19 @@ impl<'a> RowEncoder<'a> {
         let first_row = rows.len();
         if let Some(array) = &layout.rows {
             self.write_array(array, message, rows)?;
-            return self.note_new_fields(message, first_row, rows);
+            if rows.len() > first_row {
+                self.note_new_fields(message, first_row, rows)?;
+            }
+            return Ok(());
         }
         if message.record.is_truncate() {
             check_truncate(layout, message)?;
         }
         let is_delete = layout.has_deletes && self.is_delete(message, None, &mut None)?;
+        // A refusal must come before the last value, which completes the row.
+        if !is_delete {
+            self.note_new_fields(message, first_row, rows)?;
+        }
         let row = RowContext {
             item: None,
             is_delete,
@@ -169,13 +176,10 @@ impl<'a> RowEncoder<'a> {
         for column in &layout.columns {
             self.write_cell(column, message, row, &mut None, rows)?;
         }
-        if !is_delete {
-            self.note_new_fields(message, first_row, rows)?;
-        }
         Ok(())
     }
 
-    /// Notes the new fields of the payload at the first row of its message, if it has a row.
+    /// Notes the new fields of the payload at the first row of its message.
     fn note_new_fields(
         &self,
         message: &MessageContext<'_>,
@@ -183,7 +187,6 @@ impl<'a> RowEncoder<'a> {
         rows: &mut BatchRows,
     ) -> Result<(), Refusal> {
         if let Some(known) = &self.layout.known_fields
-            && row < rows.len()
             && let Some(payload) = message.body.text()
         {
             rows.note_new_fields(row, known.new_in_payload(payload)?);
