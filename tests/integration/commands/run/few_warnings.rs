@@ -40,7 +40,9 @@ async fn a_later_run_is_quiet_about_known_and_optional_fields_but_not_about_a_re
     let check = shell.run("jetsink check --connect").await.text();
     assert!(check.contains(r#"from = "payload.buyer""#), "{check}");
 
-    let renamed = warnings_after(&shell, &[json!({ "id": 4, "voucher": "C" })], &command).await;
+    let mut renamed = warnings_after(&shell, &[json!({ "id": 4, "voucher": "C" })], &command).await;
+    // A backfill that takes more than a second also logs the new field before its summary.
+    renamed.retain(|line| !(line.contains(" WARN ") && line.contains("no column stores")));
     assert!(
         matches!(&renamed[..], [only] if only.contains("columns.coupon") && only.contains("renamed")),
         "{renamed:?}"
