@@ -24,6 +24,12 @@ pub(crate) fn is_derived(durable: &str) -> bool {
     }
 }
 
+/// The sentence that follows the remedy for a refused line. It is a condition, because that name
+/// would let a line that has never run deliver the whole stream without a check.
+pub(crate) fn position_advice(durable: &str) -> String {
+    format!(". If this very line has run before, --durable {durable} keeps its position")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -227,6 +227,10 @@ impl Effective {
                     },
                     |value| format!("{name} = {value}\n"),
                 );
+            // Written into a file, a sink's default `any` would turn off the order of its keys.
+            if entry.path == "delivery.order" && matches!(entry.origin, Origin::Sink(_)) {
+                text.push_str("# ");
+            }
             text.push_str(&line);
         }
         text

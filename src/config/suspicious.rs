@@ -28,11 +28,6 @@ pub(super) fn warning(path: &str, text: &str, form: Form) -> Option<&'static str
         Some(
             "jetsink does not replace variables, so the $ is part of the value; write the value, or set the key by its JETSINK_ variable",
         )
-    } else if name == "table" && form == Form::Line && has_placeholder(text, "{") {
-        Some(
-            "is not a template without tables, so the braces are part of the name; to use a template, list the possible table \
-             names in tables",
-        )
     } else if is_literal(name, text, form) && has_placeholder(text, "{") {
         Some("is not a template, so the braces are part of the value; write the value itself")
     } else if is_destination && text.contains("://") {

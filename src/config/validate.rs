@@ -14,7 +14,7 @@ use crate::base::subject::SubjectPattern;
 use crate::base::value::{ByteSize, Checks, Mistake};
 use crate::dead_letter::Format;
 use crate::nats::{AckPolicy, HeadersOnly, PublisherSettings};
-use crate::runner::TemporaryFailureAction;
+use crate::runner::{Order, TemporaryFailureAction};
 use crate::sinks::SinkTable;
 use crate::stages::GateSettings;
 use crate::stages::authenticity::{Authenticity, SignedField};
@@ -74,6 +74,8 @@ pub(super) fn validate(
             has_transform: !(transform.is_off() && encryption.is_off()),
             ..letters
         });
+    #[cfg(feature = "http")]
+    sections.sink.note_stream(&sections.consumer.stream);
     if transform.makes_deletes() {
         sections.sink.chosen_mut().expect_deletes();
     }
@@ -95,6 +97,9 @@ pub(super) fn validate(
         letters.last_write_wins = sink.chosen().last_write_wins().is_some()
             || sink.updates_fixed_url()
             || sink.can_set_rows_back();
+    }
+    if transform.makes_deletes() {
+        transform.key_of_deletes = sink.key_of_deletes();
     }
     let has_sink_per_instance = names_instance(&sections.sink);
     let url_place = places.get(&format!("sink.{}.url", sections.sink.name()));
@@ -127,16 +132,10 @@ pub(super) fn validate(
     delivery.ack_term_after_publish = sections.dead_letter.rejections.ack_term_after_publish;
     delivery.breaker = sections.dead_letter.rejections.breaker;
     delivery.partial_outages = sink.chosen().partial_outages();
-    let has_dead_letters = dead_letter.is_some();
-    let orders_destinations = sink.chosen().overwrites_destinations()
-        || (has_dead_letters && sink.chosen().deletes_destinations());
-    delivery.keeps_destination_order = orders_destinations
-        && !places.contains_key("delivery.order")
-        && !delivery.strict
+    let allows_any_order = places.contains_key("delivery.order") && delivery.order == Order::Any;
+    delivery.keeps_key_order = sink.chosen().overwrites_destinations()
+        && !allows_any_order
         && delivery.temporary_failure_action == TemporaryFailureAction::HoldBatch;
-    delivery.holds_rejected_keys = delivery.strict
-        && has_dead_letters
-        && (orders_destinations || delivery.partial_outages.needs_key_order);
     delivery.overtakes_slow_batches = delivery.partial_outages.batches_by_destination
         && !places.contains_key("delivery.order")
         && !delivery.strict;
@@ -144,6 +143,7 @@ pub(super) fn validate(
     // A file that limits the attempts, and not the time, asks for the dead letter after them.
     if places.contains_key("delivery.max_attempts") && delivery.give_up_after.is_none() {
         delivery.partial_outages.looks_like_bad_messages = false;
+        delivery.limits_only_attempts = delivery.keeps_key_order;
     }
     let mut rule_context = std::mem::take(&mut validator.findings.rule_context);
     let outline = sink.chosen().table_outline();
@@ -230,6 +230,7 @@ impl<'run> Validator<'run> {
     {
         let without_bodies = sections.consumer.headers_only == HeadersOnly::Expected;
         let checks = self.checks(section).for_sink(instance, without_bodies);
+        let checks = checks.for_durable(&sections.consumer.durable);
         checks.for_partition(partition)
     }
 

@@ -173,6 +173,19 @@ impl Admitted {
             .unwrap_or_default()
     }
 
+    /// Takes the response to the last write as proof, if it said that the record's delete has
+    /// nothing to delete.
+    ///
+    /// # Errors
+    /// Returns the record if its last write had another response.
+    pub(crate) fn accept_absence(self) -> Result<Committed, Box<Self>> {
+        if matches!(self.failure_origin(), Origin::Absent(_)) {
+            Ok(Committed::remembered(self.handle))
+        } else {
+            Err(Box::new(self))
+        }
+    }
+
     /// Asks the sink whether it has the record although its writes failed: the response to one of
     /// them can have been lost.
     pub(crate) async fn recall(self, sink: &dyn Sink, deadline: Duration) -> LookupResult {
@@ -232,8 +245,8 @@ pub struct Committed {
 }
 
 impl Committed {
-    /// Only the two `recall` methods call this, right after the sink has answered that it has the
-    /// record.
+    /// Only the two `recall` methods and `accept_absence` call this, after the sink has answered
+    /// that the record's work is done.
     pub(super) const fn remembered(handle: Handle) -> Self {
         Self {
             handle,
@@ -316,6 +329,9 @@ pub struct WriteOutcome {
 impl WriteOutcome {
     /// Call this only right after the sink has reported the record as stored.
     pub(super) fn add_committed(&mut self, record: Admitted, destination: Destination) {
+        if let Some(claim) = &record.key_claim {
+            claim.note_stored();
+        }
         self.committed.push(Committed {
             is_first_delivery: record.envelope().delivery_count <= 1,
             handle: record.handle,

@@ -64,6 +64,11 @@ impl WriteBatch {
         self.order == BatchOrder::Strict
     }
 
+    /// Whether the runner keeps the order of each [key](super::Sink::order_key) across writes.
+    pub(crate) fn keeps_key_order(&self) -> bool {
+        self.pacing.isolation.keeps_key_order
+    }
+
     /// The records in order.
     pub fn records(&self) -> impl ExactSizeIterator<Item = &Record> {
         self.records.iter().map(Admitted::record)
@@ -133,8 +138,20 @@ pub(crate) enum Origin {
     /// The record only changes a row that the destination lacks. No repair of the destination helps,
     /// but a later record can bring that row.
     MissingRow,
+    /// The record is a delete, and its document was not found. A gateway without a route says so too.
+    Absent(NewerWrites),
     /// The record was not sent, and must wait.
     HeldBack(DeferReason),
+}
+
+/// What a newer message of its key means for a delete that is not done yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "http"), allow(dead_code, reason = "sinks are optional"))]
+pub(crate) enum NewerWrites {
+    /// It replaces the whole document, as PUT does, so the delete is needless.
+    Replace,
+    /// It can keep parts of the old document, so it waits for the delete.
+    Merge,
 }
 
 impl From<Origin> for FaultContext {

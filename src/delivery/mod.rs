@@ -38,7 +38,7 @@ pub use admitted::{Admitted, CommitProof, Committed, WriteOutcome, write, write_
 pub(crate) use admitted::{LookupResult, write_paced};
 pub use backlog::BacklogStrategy;
 pub use batch::{BatchOrder, WriteBatch, WriteReport};
-pub(crate) use batch::{FaultContext, Origin};
+pub(crate) use batch::{FaultContext, NewerWrites, Origin};
 pub use history::{StreamHistory, StreamUnavailable};
 pub(crate) use in_flight::{InFlight, LateResult};
 pub(crate) use key_claim::{KeyClaim, WeakKeyClaim};

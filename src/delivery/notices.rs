@@ -25,6 +25,11 @@ pub enum SinkNotice {
         /// How to store them again, as the end of a sentence.
         remedy: String,
     },
+    /// The destination has confirmed messages and dropped them on purpose. jetsink counts them.
+    Discarded {
+        /// How many since the last such notice.
+        messages: usize,
+    },
     /// The database has lost commits of this process. The sink writes nothing more.
     LostCommits {
         /// Which messages are affected, and the repair.

@@ -299,11 +299,9 @@ pub trait Sink: Send + Sync {
     }
 
     /// A hash of the key within which the record must keep its order, if it has one. jetsink asks
-    /// only if the sink's settings have
-    /// [`needs_key_order`](crate::disposition::PartialOutages::needs_key_order),
-    /// `overwrites_destinations` or `deletes_destinations`, and then writes no
-    /// record while an older one of its key waits. Within one write the sink itself must store no
-    /// record behind a failed one of the same key.
+    /// only if the sink's settings have `overwrites_destinations`, and then writes no record while
+    /// an older one of its key waits. Within one write the sink itself must report no record as
+    /// stored behind a failed one of the same key.
     fn order_key(&self, _record: &Record) -> Option<u64> {
         None
     }

@@ -172,6 +172,7 @@ impl Rejected {
                 handle: self.handle,
                 reason: self.rejection.reason,
                 receipt,
+                key_claim: self.key_claim,
             }),
             Err(error) => Err((Box::new(self), error)),
         }
@@ -185,9 +186,15 @@ pub struct DeadLettered {
     handle: Handle,
     reason: ReasonCode,
     receipt: PublishReceipt,
+    key_claim: Option<KeyClaim>,
 }
 
 impl DeadLettered {
+    /// A guard that keeps newer messages of the key waiting beyond the life of this state.
+    pub(crate) fn claim_guard(&self) -> Option<KeyClaim> {
+        self.key_claim.clone()
+    }
+
     /// Acknowledges the original.
     pub fn acknowledge(self) -> Settlement {
         self.handle.settle(SettlementKind::Ack)
@@ -243,6 +250,7 @@ impl DeadLetterProof {
                 handle: other.into_handle(),
                 reason: self.reason,
                 receipt: self.receipt.clone(),
+                key_claim: None,
             })
         } else {
             Err(Box::new(other))

@@ -33,8 +33,8 @@ pub enum Fault {
         /// The pause that the destination asked for, if any.
         retry_after: Option<Duration>,
     },
-    /// The record refers to something that the destination lacks, such as a parent row, or a
-    /// gateway's route to its URL. Like [`Transient`](Self::Transient), but the record waits at
+    /// The record refers to something that the destination lacks, such as a parent row.
+    /// Like [`Transient`](Self::Transient), but the record waits at
     /// least `delivery.retry.max` for what is missing.
     /// If `delivery.give_up_after` is set, it limits that wait.
     MissingReference {

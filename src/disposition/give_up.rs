@@ -38,19 +38,17 @@ pub struct PartialOutages {
     /// Programs behind the destination can be down for some kinds of messages, so a message that
     /// keeps failing while others are stored can still be good.
     pub looks_like_bad_messages: bool,
-    /// Readers rely on the order of each key, which a retry out of turn or a later redrive would
-    /// break. See [`Sink::order_key`](crate::delivery::Sink::order_key).
-    pub needs_key_order: bool,
+    /// Readers rely on every message of a key, in order, which a dead letter and its redrive would
+    /// break. So a failing destination has no default limit.
+    pub needs_whole_history: bool,
+    /// The sink's keys are only subjects, so messages with different keys can concern the same value.
+    pub has_subjects_as_keys: bool,
     /// A SQL statement has `must_match`, so a message fails while the row to change is missing.
     /// With `delivery.strict`, the message blocks a later message that may create the row, so the
     /// wait needs a limit.
     pub requires_matches: bool,
     /// Each request is a batch for one of several destinations.
     pub batches_by_destination: bool,
-    /// For this sink, [`MissingReference`](super::Fault::MissingReference) means that a gateway has
-    /// lost its route. Retries cannot show whether the route will return, so the wait has a limit
-    /// by default.
-    pub waits_for_routes: bool,
 }
 
 /// How long a message waits after each kind of failure. `None`: without limit.
@@ -67,8 +65,6 @@ pub(crate) struct WaitLimits {
     pub(crate) refused: Option<Duration>,
     /// The limit for rows whose parent rows are missing.
     pub(crate) missing_parent: Option<Duration>,
-    /// See [`PartialOutages::waits_for_routes`].
-    pub(crate) waits_for_routes: bool,
     /// The reason, if any, why the limits other than `at_fault` ignore `delivery.give_up_after`.
     pub(crate) exemption: Option<Exemption>,
 }
@@ -81,6 +77,17 @@ pub(crate) enum Exemption {
     /// There is no dead-letter stream, or that stream can lack the only copy of the
     /// payload.
     WouldLosePayload,
+}
+
+impl GiveUpAfter {
+    /// Returns the limit of this `setting`, or `default` if it is not set. `None`: there is no limit.
+    pub(crate) const fn limit_or(setting: Option<Self>, default: Duration) -> Option<Duration> {
+        match setting {
+            None => Some(default),
+            Some(Self::Never) => None,
+            Some(Self::Limit(limit)) => Some(limit),
+        }
+    }
 }
 
 impl PartialOutages {
@@ -101,18 +108,14 @@ impl WaitLimits {
         sink: PartialOutages,
         exemption: Option<Exemption>,
     ) -> Self {
-        let (configured, configured_or_default) = match setting {
-            None => (None, Some(DEFAULT_LIMIT)),
-            Some(GiveUpAfter::Never) => (None, None),
-            Some(GiveUpAfter::Limit(limit)) => (Some(limit), Some(limit)),
-        };
+        let configured_or_default = GiveUpAfter::limit_or(setting, DEFAULT_LIMIT);
+        let configured = setting.and(configured_or_default);
         let at_fault = if sink.looks_like_bad_messages {
             configured_or_default
         } else {
             Some(Duration::ZERO)
         };
-        // A dead letter would break the order of its key, so such a sink has no default limit.
-        let unclear = if sink.needs_key_order {
+        let unclear = if sink.needs_whole_history {
             configured
         } else {
             configured_or_default
@@ -127,12 +130,7 @@ impl WaitLimits {
             unclear,
             busy,
             refused: unclear,
-            missing_parent: match exemption {
-                None | Some(Exemption::Strict) if sink.waits_for_routes => configured_or_default,
-                None => configured,
-                Some(_) => None,
-            },
-            waits_for_routes: sink.waits_for_routes,
+            missing_parent: busy,
             exemption,
         }
     }
@@ -142,8 +140,8 @@ impl WaitLimits {
     /// `delivery.retry.max`.
     pub(crate) const fn missing_parent_setting(&self) -> &'static str {
         match self.exemption {
-            Some(Exemption::Strict) if !self.waits_for_routes => "delivery.retry.max",
-            Some(_) | None => "delivery.give_up_after",
+            Some(Exemption::Strict) => "delivery.retry.max",
+            Some(Exemption::WouldLosePayload) | None => "delivery.give_up_after",
         }
     }
 }
@@ -186,7 +184,7 @@ mod tests {
             ..table
         };
         let keyed = PartialOutages {
-            needs_key_order: true,
+            needs_whole_history: true,
             ..table
         };
         let set = Some(GiveUpAfter::Limit(Duration::from_secs(20)));

@@ -10,6 +10,7 @@
 
 use tokio::time::Instant;
 
+use super::absence::Absence;
 use super::evidence::Evidence;
 use super::fault::Fault;
 use super::missing_parents::ParentWait;
@@ -45,6 +46,12 @@ pub(crate) struct RetryHistory {
     pub(crate) was_refused: bool,
     /// `None` unless the record has lacked its parent row.
     pub(crate) parent_wait: Option<ParentWait>,
+    /// The first of the unclear errors since the record last had another kind of error.
+    pub(crate) unclear_since: Option<Instant>,
+    /// The earliest time at which newer records of its key may be tried again.
+    pub(crate) next_bypass: Option<Instant>,
+    /// `None` unless the record is a delete whose last try has not found its document.
+    pub(crate) absence: Option<Absence>,
     /// The largest batch in which the record can be written.
     pub(crate) max_batch_size: usize,
     /// The record shares its next write only with records for the same destination.
@@ -111,6 +118,9 @@ impl Default for RetryHistory {
             had_unclear_try: false,
             was_refused: false,
             parent_wait: None,
+            unclear_since: None,
+            next_bypass: None,
+            absence: None,
             max_batch_size: usize::MAX,
             is_split_by_destination: false,
             awaits: Awaits::Witness,
@@ -145,6 +155,10 @@ impl RetryHistory {
     /// Returns when the wait for the record's missing parent row ends, if that wait has a limit.
     pub(crate) fn parent_deadline(&self) -> Option<Instant> {
         self.parent_wait?.deadline()
+    }
+
+    pub(crate) fn has_failed_since(&self, time: Instant) -> bool {
+        self.last.is_some_and(|last| last.at >= time)
     }
 
     pub(crate) const fn has_failed_alone(&self) -> bool {
@@ -198,6 +212,9 @@ impl RetryHistory {
             successes,
         });
         self.failures_alone = self.failures_alone.saturating_add(is_alone.into());
+        self.unclear_since =
+            (cause == RetryCause::Unclear).then(|| self.unclear_since.unwrap_or(now));
+        self.absence = None;
         self.had_unclear_try |= cause == RetryCause::Unclear;
         self.may_be_bad |= is_alone && matches!(cause, RetryCause::Unclear | RetryCause::SinkDown);
     }

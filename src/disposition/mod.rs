@@ -5,10 +5,13 @@
 //!
 //! A sink reports each failure as a `fault`. The decision uses the record's `history`, the
 //! statistical `evidence` that the record itself is the cause, and the state of the sink's
-//! `destinations`. `give_up`, `missing_parents` and `retry_limit` limit the retries. `left_behind`
-//! describes the messages that were in progress during a crash.
+//! `destinations`. `give_up`, `missing_parents` and `retry_limit` limit the retries. `bypass`
+//! frees a key that a bad message blocks, and `absence` decides when a DELETE's 404 is believed.
+//! `left_behind` describes the messages that were in progress during a crash.
 
+mod absence;
 pub(crate) mod backpressure;
+mod bypass;
 mod destinations;
 mod evidence;
 mod fault;
@@ -19,6 +22,8 @@ mod missing_parents;
 mod next_step;
 mod retry_limit;
 
+pub(crate) use absence::{Absence, AbsenceEvidence};
+pub(crate) use bypass::BypassRule;
 pub(crate) use destinations::{DestinationState, DestinationTracker, Symptom};
 pub(crate) use evidence::{FirstTries, FirstTryStats};
 pub use fault::{Destination, Fault, Quote, Refusal};

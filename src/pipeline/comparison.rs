@@ -16,7 +16,7 @@ use crate::diagnostics::{Code, Finding, Level, Warning};
 use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
 use crate::jetstream::preflight::{new_destination, wrong_transform};
 use crate::nats::BoundConsumer;
-use crate::telemetry::{Health, Role};
+use crate::telemetry::{Health, Metrics, Role};
 
 /// How often the sink is asked for its notices.
 const NOTICE_INTERVAL: Duration = Duration::from_secs(1);
@@ -25,6 +25,7 @@ const NOTICE_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct Comparison {
     health: Health,
+    metrics: Arc<Metrics>,
     partitions: Option<u32>,
     backfill: Option<Backfill>,
     record: Arc<RecordKeeper>,
@@ -42,6 +43,7 @@ impl Comparison {
     /// Must be called before the sink is opened.
     pub(super) fn new(
         health: Health,
+        metrics: Arc<Metrics>,
         partitions: Option<u32>,
         backfill: Option<Backfill>,
         record: Arc<RecordKeeper>,
@@ -50,6 +52,7 @@ impl Comparison {
     ) -> Self {
         Self {
             health,
+            metrics,
             partitions,
             backfill,
             record,
@@ -152,6 +155,7 @@ impl Comparison {
                     );
                     self.raise(Warning::SinkSkipsMessages, &memory, &text);
                 }
+                SinkNotice::Discarded { messages } => self.metrics.messages_discarded.add(messages),
                 SinkNotice::LostCommits { detail } => {
                     self.raise(Warning::SinkNeedsAttention, &detail, &detail);
                     self.hold.cancel();

@@ -4,13 +4,12 @@
 //! is counted on real messages, and becomes a lasting warning and a line in the summary of a
 //! backfill. A backfill is a run that ends when a range of the stream is settled.
 
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tracing::{info, warn};
 
 use super::backfill::Backfill;
-use super::deletes::Deletes;
 use crate::base::activity::QuietSleep;
 use crate::base::subject::without_partition;
 use crate::base::text::counted;
@@ -19,7 +18,6 @@ use crate::diagnostics::Warning;
 use crate::diagnostics::{Code, Finding, LEDGER_STEPS};
 use crate::jetstream::api::{ConsumerInfo, StreamInfo};
 use crate::stages::Gate;
-use crate::stages::transform::UNFILTERED_DELETE_WARNING;
 use crate::stages::watch::unmapped::FieldsWithoutColumn;
 use crate::stages::watch::{
     Flaw, FlawKind, Horizon, MatchKind, MismatchStake, ReachableSubjects, RuleMismatch,
@@ -80,11 +78,7 @@ pub(super) fn log_flaws(settings: &Settings) {
     for finding in flaws.into_iter().map(finding) {
         warn!(code = finding.code.as_str(), "{}", finding.text());
     }
-    let schema_warnings = settings.gate.policy.schema_warnings();
-    for warning in schema_warnings
-        .into_iter()
-        .chain(transform.hash_key_warning())
-    {
+    if let Some(warning) = transform.hash_key_warning() {
         warn!("{warning}");
     }
 }
@@ -125,8 +119,6 @@ pub(super) struct RuleWatch {
     gate: Arc<Gate>,
     health: Health,
     metrics: Arc<Metrics>,
-    deletes: Deletes,
-    unfiltered_delete_warning: Once,
     /// How to store the fields that have no column.
     new_field_advice: String,
 }
@@ -136,15 +128,12 @@ impl RuleWatch {
         gate: Arc<Gate>,
         health: Health,
         metrics: Arc<Metrics>,
-        deletes: Deletes,
         new_field_advice: String,
     ) -> Self {
         Self {
             gate,
             health,
             metrics,
-            deletes,
-            unfiltered_delete_warning: Once::new(),
             new_field_advice,
         }
     }
@@ -166,14 +155,6 @@ impl RuleWatch {
                 warn!("{warning}");
             }
             self.count_lacking_fields();
-            self.report_unfiltered_delete();
-        }
-    }
-
-    fn report_unfiltered_delete(&self) {
-        if self.deletes == Deletes::Stored && self.gate.take_unfiltered_delete() {
-            self.unfiltered_delete_warning
-                .call_once(|| warn!("{UNFILTERED_DELETE_WARNING}"));
         }
     }
 
@@ -288,7 +269,6 @@ impl RuleWatch {
             }
         }
         self.count_lacking_fields();
-        self.report_unfiltered_delete();
         let Some(backfill) = backfill else {
             // A mask that hides nothing has exposed data, however few the messages were.
             let mut mismatches = self.gate.mismatches(Horizon::Final);

@@ -21,7 +21,6 @@ use super::binding_loop::BindingLoop;
 use super::changes::{LedgerAudit, RecordKeeper};
 use super::clearance::{Clearance, Cleared};
 use super::comparison::Comparison;
-use super::deletes::Deletes;
 use super::lost_interest::LostInterest;
 use super::open_sink::{OpenSinkError, open_sink, report_refusal};
 use super::quiet;
@@ -105,7 +104,6 @@ impl Task {
             Arc::clone(&self.gate),
             health.clone(),
             Arc::clone(&self.metrics),
-            Deletes::of(settings),
             new_field_advice(settings),
         ));
         if !settings.consumer.watches() {
@@ -149,6 +147,7 @@ impl Task {
         let backfill = self.backfill.as_ref();
         let comparison = Arc::new(Comparison::new(
             health.clone(),
+            Arc::clone(&self.metrics),
             settings.consumer.partitions.count,
             self.backfill.clone(),
             Arc::clone(&self.record),

@@ -68,10 +68,8 @@ impl Durable {
         let were_delivered_once = self
             .left_behind
             .is_some_and(|left_behind| left_behind.death == Death::OfProcess { redelivered: 0 });
-        let keeps_order = settings.strict
-            || settings.keeps_destination_order
-            || self.is_pinned
-            || self.settles_together;
+        let keeps_order =
+            settings.keeps_order_after_failures() || self.is_pinned || self.settles_together;
         were_delivered_once
             && self.max_deliver.is_none()
             && may_let_lease_expire(1, settings.crash_limit)

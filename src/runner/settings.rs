@@ -43,7 +43,8 @@ pub struct DeliverySettings {
     /// URL or table) keeps failing while other messages are stored, or if the sink refuses nearly
     /// every message. Not set: 10 minutes for refusals and for unclear errors such as 404 or 502,
     /// and no limit if the destination is down or throttles requests, or for Kafka with a `key`.
-    /// A time also limits the wait of rows whose parent rows are missing.
+    /// A time also limits the wait of rows whose parent rows are missing. After this time, jetsink
+    /// tries the messages behind one that blocks its key, and believes a 404 to a DELETE.
     /// See docs/internals/guarantees.md#giving-up. Example: `"30m"`.
     pub give_up_after: Option<GiveUpAfter>,
     /// To give up on messages that keep failing, list their stream sequences here and send SIGHUP.
@@ -70,8 +71,9 @@ pub struct DeliverySettings {
     /// need `order = "any"`.
     pub temporary_failure_action: TemporaryFailureAction,
     /// The order in which the sink stores messages. `stream` follows the order of the stream,
-    /// `subject` follows it only within each subject, and `any` allows any order. See `strict` for
-    /// the order after a failure.
+    /// `subject` follows it only within each subject, and `any` allows any order. Where the last
+    /// write wins, each key also keeps its order through failures and restarts, unless you write
+    /// `any`. See docs/internals/guarantees.md#order.
     pub order: Order,
     /// Keep the `order` after failures too. When a write fails temporarily, later messages wait
     /// instead of overtaking the failed ones. After a crash or a lost delivery, newer messages wait
@@ -122,12 +124,13 @@ pub struct DeliverySettings {
     /// How the sink can fail for only some messages, as its settings declare.
     #[serde(skip)]
     pub partial_outages: PartialOutages,
-    /// The messages of each destination keep their order, even if `order` is `any`.
+    /// The messages of each [key](crate::delivery::Sink::order_key) keep their order through failures
+    /// and restarts, even if the sink's default `order` is `any`.
     #[serde(skip)]
-    pub keeps_destination_order: bool,
-    /// With `strict`, newer messages of a rejected message's URL or key wait for its dead letter.
+    pub keeps_key_order: bool,
+    /// The configuration has `max_attempts` and no `give_up_after`, so a message blocks its key only for its attempts.
     #[serde(skip)]
-    pub holds_rejected_keys: bool,
+    pub limits_only_attempts: bool,
     /// The batches of other destinations overtake a request that gets no response.
     #[serde(skip)]
     pub overtakes_slow_batches: bool,
@@ -213,8 +216,8 @@ impl Default for DeliverySettings {
             ack_term_after_publish: false,
             breaker: None,
             partial_outages: PartialOutages::default(),
-            keeps_destination_order: false,
-            holds_rejected_keys: false,
+            keeps_key_order: false,
+            limits_only_attempts: false,
             overtakes_slow_batches: false,
             last_write_wins: false,
             backlog_strategy: BacklogStrategy::Ordinary,
@@ -223,15 +226,19 @@ impl Default for DeliverySettings {
 }
 
 impl DeliverySettings {
-    /// Whether the messages of a key or URL keep their order even if writes fail.
-    pub(crate) fn keeps_order_of_keys(&self) -> bool {
-        let is_ordered = self.strict || self.partial_outages.needs_key_order;
-        self.keeps_destination_order || (is_ordered && self.order != Order::Any)
+    /// Whether no message overtakes a failed message of its key.
+    pub(crate) const fn keeps_order_after_failures(&self) -> bool {
+        self.keeps_key_order || self.strict
     }
 
-    /// Whether messages can queue behind an older message of their destination.
-    pub(crate) const fn has_destination_queues(&self) -> bool {
-        self.keeps_destination_order || self.overtakes_slow_batches
+    /// Whether a failed message holds back its own key, and no other.
+    pub(crate) const fn orders_only_keys(&self) -> bool {
+        self.keeps_key_order && !self.strict
+    }
+
+    /// Whether messages can queue behind an older message of their key while others flow.
+    pub(crate) const fn has_key_queues(&self) -> bool {
+        self.orders_only_keys() || self.overtakes_slow_batches
     }
 
     /// Whether the sink may send the messages of a batch at the same time.

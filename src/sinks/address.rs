@@ -49,6 +49,7 @@ impl SinkTable {
         #[cfg(feature = "http")]
         if self.is(SinkType::http) {
             settings.push(named("delete_when", self.http.delete_when.is_some()));
+            settings.push(named("method", self.http.overwrites_keys_of_bucket()));
             settings.push(named("body", self.http.body.is_some()));
         }
         #[cfg(feature = "elasticsearch")]

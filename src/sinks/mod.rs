@@ -12,6 +12,7 @@ pub(crate) mod catalog;
 pub mod clickhouse;
 pub(crate) mod connection_limits;
 mod copy_route;
+pub(crate) mod deletes;
 #[cfg(feature = "elasticsearch")]
 pub mod elasticsearch;
 /// The sink that docs/guides/writing-a-sink.md builds.
@@ -32,6 +33,7 @@ pub mod iceberg;
 pub mod kafka;
 pub mod kit;
 mod last_write;
+pub(crate) mod misreading;
 #[cfg(feature = "mqtt")]
 pub mod mqtt;
 mod mqtt_publisher;
@@ -62,7 +64,7 @@ pub(crate) mod table_repair;
 pub(crate) use self::nats::{RestoreTarget, StreamCopy};
 pub(crate) use absent::NO_SINK;
 pub use copy_route::CopyRoute;
-pub(crate) use exec::shell_syntax::ShellSyntax;
+pub(crate) use exec::shell_syntax::WrittenIn;
 pub(crate) use exec::tester as plugin_tester;
 pub(crate) use file_destination::UnrecognizedContents;
 pub use fill::{ColumnFill, Filled};

@@ -44,6 +44,8 @@ pub struct TableOutline {
     pub(crate) names_sql_table: bool,
     /// The columns of the setting `key`.
     pub(crate) key: Vec<String>,
+    /// The parameters of the setting `merge_key`.
+    pub(crate) merge_key: Vec<String>,
     pub(crate) limits: ColumnLimits,
     /// The names that this sink needs itself, beside those that every table has.
     pub(crate) reserved: Vec<String>,
@@ -109,6 +111,16 @@ impl TableOutline {
         let configured = values.find(|(_, value)| value.is_whole_payload());
         let configured = configured.map(|(name, _)| name.as_str());
         configured.or_else(|| self.has_builtin("payload").then_some("payload"))
+    }
+
+    /// Whether the table has a key that several messages can share.
+    pub(super) fn has_shared_keys(&self) -> bool {
+        let is_unique = |column: &String| match self.values.iter().find(|(name, _)| name == column)
+        {
+            Some((_, value)) => value.reads(FieldPath::identifies_message),
+            None => FieldPath::parse(column).is_ok_and(|path| path.identifies_message()),
+        };
+        !self.key.is_empty() && !self.key.iter().any(is_unique)
     }
 
     /// Whether no column has the subject or a part of it.

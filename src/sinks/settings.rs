@@ -73,16 +73,9 @@ pub trait SinkSettings: Send + Sync {
         PartialOutages::default()
     }
 
-    /// Whether the last write to each destination wins. Unless `[delivery]` chooses an order,
-    /// jetsink then keeps that of each [`Sink::order_key`].
+    /// Whether a late write can replace a newer one. Unless `[delivery]` allows any order, jetsink
+    /// then keeps that of each [`Sink::order_key`].
     fn overwrites_destinations(&self) -> bool {
-        false
-    }
-
-    /// Whether a message can delete its destination, which a late write would bring back. A
-    /// pipeline with dead letters then keeps the order as for
-    /// [`overwrites_destinations`](Self::overwrites_destinations).
-    fn deletes_destinations(&self) -> bool {
         false
     }
 

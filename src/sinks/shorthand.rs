@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 
 use percent_encoding::percent_decode_str;
 
+use super::SinkTable;
 use super::kit::disk::holds_objects;
 use super::setting_flags::has_directories;
-use super::{ShellSyntax, SinkTable};
 use crate::base::input::expand_home;
 use crate::base::secret::Secret;
 use crate::base::value::{InvalidValue, PostgresUrl};
@@ -48,8 +48,8 @@ pub struct Destination {
     settings: Vec<(&'static str, Secret)>,
     secret: Option<UrlSecret>,
     warning: Option<String>,
-    /// What the command of the address has that only a shell could do.
-    pub(crate) shell_syntax: Option<ShellSyntax>,
+    /// The scheme, if it leads to another host without TLS and does not say so.
+    pub(crate) implicitly_plain: Option<String>,
 }
 
 /// How a generated configuration file refers to the secret in `url`: by an environment variable for
@@ -78,7 +78,7 @@ impl Destination {
             settings: Vec::new(),
             secret: None,
             warning: None,
-            shell_syntax: None,
+            implicitly_plain: None,
         }
     }
 

@@ -148,12 +148,6 @@ impl Gate {
         self.stages().transform.take_lacking_field_count()
     }
 
-    /// Whether a delete has passed with values that `where` or `keep` would have skipped, since the
-    /// last call or reload.
-    pub(crate) fn take_unfiltered_delete(&self) -> bool {
-        self.stages().transform.take_unfiltered_delete()
-    }
-
     /// The payload fields that no column has read so far.
     pub(crate) fn fields_without_column(&self) -> watch::unmapped::FieldsWithoutColumn {
         self.sink_watch.fields_without_column()

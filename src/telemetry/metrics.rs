@@ -75,6 +75,8 @@ metrics! {
     messages_committed: Counter = "jetsink_messages_committed_total",
     /// Bytes of payload, headers and subject of the messages that the sink has stored.
     bytes_committed: Counter = "jetsink_committed_bytes_total",
+    /// Committed messages that the destination has dropped: an MQTT broker without a subscriber, or an ingest pipeline.
+    messages_discarded: Counter = "jetsink_messages_discarded_total",
     /// Messages that a transform has skipped: acknowledged and not stored.
     messages_skipped: Counter = "jetsink_messages_skipped_total",
     /// Skipped messages that lack a field of `transform.where`.

@@ -66,9 +66,8 @@ fn world(seed: u64, pipeline: Pipeline, rng: &mut Rng) -> World {
     // With the small size, the transform postpones a part of each batch.
     delivery.batch_bytes = pick(rng, &[delivery.batch_bytes, 16 << 10]);
     delivery.strict = matches!(pipeline, Pipeline::StrictUrls | Pipeline::StrictKeys);
-    delivery.holds_rejected_keys = delivery.strict;
-    delivery.keeps_destination_order = !delivery.strict;
-    delivery.partial_outages.needs_key_order = pipeline == Pipeline::StrictKeys;
+    delivery.keeps_key_order = true;
+    delivery.partial_outages.needs_whole_history = pipeline == Pipeline::StrictKeys;
     delivery.order = match pipeline {
         Pipeline::DefaultOrder => Order::Any,
         Pipeline::Deletes => Order::Stream,

@@ -61,7 +61,9 @@ fn setup(seed: u64, rng: &mut Rng) -> Setup {
     };
     // With the small size, the transform postpones a part of each batch.
     delivery.batch_bytes = pick(rng, &[delivery.batch_bytes, 16 << 10]);
-    delivery.partial_outages.needs_key_order = true;
+    delivery.keeps_key_order = true;
+    delivery.partial_outages.has_subjects_as_keys = seed.is_multiple_of(2);
+    delivery.partial_outages.needs_whole_history = true;
     Setup {
         delivery,
         guarantee: pick(rng, &[Guarantee::EffectivelyOnce, Guarantee::AtLeastOnce]),

@@ -143,7 +143,8 @@ impl Case {
 
     /// Whether each URL must keep its order: one daemon has all messages, and never loses any.
     fn promises_url_order(&self) -> bool {
-        self.setup.delivery.keeps_destination_order && self.setup.daemons == 1 && self.nobody_dies
+        let delivery = &self.setup.delivery;
+        delivery.keeps_key_order && !delivery.strict && self.setup.daemons == 1 && self.nobody_dies
     }
 
     async fn played(&self) -> Run {
@@ -285,14 +286,14 @@ fn vary_delivery(seed: u64, setup: &mut Setup) {
     delivery.retry.limit = pick(rng, &[None, None, None, None, Some(1), Some(3)]);
     setup.allows_quiet = rng.below(4) == 0;
     if !delivery.strict && rng.below(5) == 0 {
-        delivery.keeps_destination_order = true;
+        delivery.keeps_key_order = true;
         delivery.order = Order::Any;
         delivery.temporary_failure_action = TemporaryFailureAction::HoldBatch;
         setup.guarantee = Guarantee::AtLeastOnce;
     } else if delivery.order == Order::Any && rng.below(2) == 0 {
         delivery.backlog_strategy = BacklogStrategy::EarlyPulls;
     } else if delivery.strict && rng.below(2) == 0 {
-        delivery.holds_rejected_keys = true;
+        delivery.keeps_key_order = true;
         setup.guarantee = Guarantee::AtLeastOnce;
     }
 }
@@ -385,7 +386,7 @@ impl Run {
             world.warehouses[0].set_record_fault(sequence, Some(fault));
         }
         let delivery = &case.setup.delivery;
-        world.has_destinations = delivery.keeps_destination_order || delivery.holds_rejected_keys;
+        world.has_destinations = delivery.keeps_key_order;
         world.start_all();
         let lossy = case.plan.faults.iter().any(|fault| {
             matches!(

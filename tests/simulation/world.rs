@@ -234,7 +234,7 @@ impl World {
     pub(crate) fn new(setup: Setup) -> Self {
         let server = ModelServer::new(setup.stream.clone(), setup.durable.clone(), setup.seed);
         let mut shared = Warehouse::new(server.journal().clone(), setup.guarantee);
-        if setup.delivery.partial_outages.needs_key_order {
+        if setup.delivery.partial_outages.needs_whole_history {
             shared = shared.with_keys();
         }
         let warehouses = (0..setup.daemons)

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::{InvalidValue, duration, instance, is_not_set};
+use crate::base::derived_durable::{is_derived, position_advice};
 use crate::base::input::expand_home;
 
 /// Collects what is wrong in one section. Keys are those of the section, without its name.
@@ -15,6 +16,12 @@ pub struct Checks<'a> {
     /// What stands for `{partition}`; `None` without partitions.
     partition: Option<&'a str>,
     without_bodies: bool,
+    /// What follows the remedy for a mistake with which a line can have run.
+    #[cfg_attr(
+        not(any(feature = "object_store", feature = "postgres")),
+        allow(dead_code, reason = "only these sinks have such mistakes")
+    )]
+    position_advice: String,
     mistakes: Vec<Mistake>,
     warnings: Vec<String>,
     /// Those of the `warnings` that concern a variable of the process.
@@ -54,6 +61,24 @@ impl<'a> Checks<'a> {
     /// Lets `partition` replace `{partition}` wherever `{instance}` is replaced.
     pub(crate) fn for_partition(self, partition: Option<&'a str>) -> Self {
         Self { partition, ..self }
+    }
+
+    /// Names the durable, whose name can depend on the values.
+    pub(crate) fn for_durable(mut self, durable: &str) -> Self {
+        if is_derived(durable) {
+            self.position_advice = position_advice(durable);
+        }
+        self
+    }
+
+    /// Refuses a `demand` for TLS that the endpoint in `key` would overrule.
+    #[cfg(any(feature = "object_store", feature = "postgres"))]
+    pub(crate) fn refuse_plain_endpoint(&mut self, key: &str, demand: &str, remedy: &str) {
+        self.refuse(
+            key,
+            format!("the connection would have no TLS, although {demand} asks for it"),
+            format!("{remedy}, or remove {demand}{}", self.position_advice),
+        );
     }
 
     /// The whole path of a key, for texts that name it.

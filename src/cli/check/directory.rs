@@ -33,7 +33,7 @@ pub(super) fn check(arguments: &Arguments) -> Done {
     let directory = directory::load(&arguments.file.config)?;
     let faults = directory
         .valid()
-        .map(|(name, file)| (name, Faults::of(&file.loaded.settings)));
+        .map(|(name, file)| (name, Faults::of(&file.loaded.settings, connect)));
     let faults: BTreeMap<_, _> = faults.collect();
     let mut text = String::new();
     for warning in &directory.warnings {

@@ -89,7 +89,7 @@ pub(super) fn check(arguments: &Arguments) -> Done {
             arguments.flags.require_column_types(&draft)?;
             draft.settings()?
         }
-        Some(draft) => draft.for_run().load()?.settings,
+        Some(draft) => draft.load()?.settings,
         None => {
             let assignments = arguments.flags.assignments()?;
             if arguments.file.is_directory() && assignments.is_empty() {
@@ -101,7 +101,7 @@ pub(super) fn check(arguments: &Arguments) -> Done {
     let Faults {
         rules: policy,
         keys,
-    } = Faults::of(&settings);
+    } = Faults::of(&settings, arguments.connect);
     let mut text = String::new();
     for warning in warnings(&settings, arguments.connect) {
         text.push_str(&format!("warning: {warning}\n"));
@@ -146,7 +146,6 @@ pub(super) fn check(arguments: &Arguments) -> Done {
 fn warnings(settings: &Settings, connect: bool) -> Vec<String> {
     let mut warnings = settings.warnings.clone();
     warnings.extend(settings.gate.transform.hash_key_warning());
-    warnings.extend(settings.gate.policy.schema_warnings());
     if !connect {
         let findings = review_rules(settings, &reach(settings, None, None)).into_iter();
         let mistakes = findings.filter(|finding| finding.level == Level::Warning);
@@ -180,7 +179,7 @@ struct Faults {
 }
 
 impl Faults {
-    fn of(settings: &Settings) -> Self {
+    fn of(settings: &Settings, connect: bool) -> Self {
         let gate = &settings.gate;
         let mut rules = faults_of_policy(gate);
         rules.extend(
@@ -188,6 +187,9 @@ impl Faults {
                 .err()
                 .map(|refusal| refusal.on_one_line()),
         );
+        if !connect && let Err(refusal) = changes::check_meaning(settings) {
+            rules.push(refusal.on_one_line());
+        }
         let mut keys = faults_of_keys(gate);
         let schemas = faults_of_protobuf_schemas(gate);
         if schemas.is_empty() {

@@ -8,7 +8,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::server::{Secrets, Server};
 use super::text::Text;
-use super::{PipelineFlags, document_key, route};
+use super::{PipelineFlags, document_key, plain_login, route};
 use crate::base::derived_durable;
 use crate::base::secret::Secret;
 use crate::base::text::shell_word;
@@ -18,7 +18,7 @@ use crate::cli::{EXIT_CONFIG, fail};
 use crate::config::{Assignment, Environment, Override, variable_of};
 use crate::operations::arguments::WrittenTime;
 use crate::sinks::setting_flags::own_part_keys;
-use crate::sinks::{Address, Destination, ShellSyntax};
+use crate::sinks::{Address, Destination};
 
 /// Where a new durable starts, if not at the first message.
 #[derive(Clone, Copy, Debug)]
@@ -84,11 +84,14 @@ impl Draft {
             route::lines(&assignments, sink, &destination)?
         };
         let derived = || durable_name(stream, &subjects, sink, &destination, &route);
+        let durable = flags.durable.clone().unwrap_or_else(derived);
+        let derived = (!flags.names_durable()).then_some(durable.as_str());
+        plain_login::refuse(sink, &destination, &assignments, derived)?;
         let from_sequence = flags.from_sequence.map(Start::Sequence);
         Ok(Self {
             server: Server::new(&flags.connection()),
             stream: stream.to_owned(),
-            durable: flags.durable.clone().unwrap_or_else(derived),
+            durable,
             is_durable_derived: !flags.names_durable(),
             may_always_create: true,
             subjects,
@@ -151,24 +154,11 @@ impl Draft {
         {
             to_stderr(&format!("Warning: {warning}\n"));
         }
-        self.warn_of_shell_syntax();
-    }
-
-    /// The survey refuses most such commands for a new durable. An existing job must keep running.
-    pub(in crate::cli) fn warn_of_shell_syntax(&self) {
-        if let Some(syntax) = self.shell_syntax() {
-            let advice = syntax.advice(Some(&self.durable));
-            to_stderr(&format!("Warning: --to {advice}\n"));
-        }
     }
 
     /// Whether `--key` has named the id of a search index's documents.
     pub(super) fn has_document_key(&self) -> bool {
         self.assignments.iter().any(document_key::is_id)
-    }
-
-    pub(super) fn shell_syntax(&self) -> Option<ShellSyntax> {
-        self.sink.as_ref()?.1.shell_syntax
     }
 
     pub(super) fn durable(&self) -> &str {

@@ -9,6 +9,7 @@
 //! | `settings` | `--set`, `--where`, `--column`, `--key`, `--header` and `--format` |
 //! | `document_key` | `--key` for a search index |
 //! | `offline` | the flags of `jetsink explain`, which connects to no server |
+//! | `plain_login` | refuses a password for an address that has no TLS and does not say so |
 //! | `route` | what `--set` and `--where` add to the derived name of the durable |
 //! | `column_types`, `reserved_names` | propose the types, units and names that `--column` needs |
 //! | `default_table` | `--column` for an existing default table |
@@ -25,6 +26,7 @@ mod default_table;
 mod document_key;
 mod draft;
 mod offline;
+mod plain_login;
 mod reserved_names;
 mod route;
 mod saved_file;

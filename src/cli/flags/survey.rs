@@ -21,7 +21,6 @@ use crate::nats::{
 };
 use crate::operations::arguments::WrittenTime;
 use crate::pipeline::plan;
-use crate::sinks::ShellSyntax;
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -62,8 +61,6 @@ pub(in crate::cli) enum SurveyError {
          well, leave --since out"
     )]
     UnsettledBeforeStart { durable: String, sequence: u64 },
-    #[error("--to {}", .0.advice(None))]
-    NeedsShell(ShellSyntax),
 }
 
 impl SurveyError {
@@ -74,7 +71,6 @@ impl SurveyError {
             Self::Server(_)
             | Self::WorkQueue(_)
             | Self::OtherStart(_)
-            | Self::NeedsShell(_)
             | Self::UnsettledBeforeStart { .. } => EXIT_CONFIG,
         };
         let hint = if matches!(self, Self::Server(NatsError::Connect(_))) {
@@ -90,7 +86,7 @@ impl Draft {
     /// The pipeline that `jetsink run` makes of the same flags.
     pub(in crate::cli) fn settings(mut self) -> Result<Settings, ExitCode> {
         let survey = self.survey()?.map_err(|error| error.report())?;
-        self.warn_of_shell_syntax();
+        self.warn_of_destination();
         let mut settings = self.load()?.settings;
         survey.await_missing_dead_letter_stream(&mut settings);
         Ok(settings)
@@ -145,12 +141,6 @@ impl Draft {
     fn adapt(&mut self, survey: &Survey, consumer: &ConsumerSettings) -> Result<(), SurveyError> {
         if survey.stream.is_work_queue() && self.is_durable_derived {
             return Err(SurveyError::WorkQueue(consumer.stream.clone()));
-        }
-        if let Some(syntax) = self.shell_syntax()
-            && syntax.is_certain()
-            && survey.durable.is_none()
-        {
-            return Err(SurveyError::NeedsShell(syntax));
         }
         if let (Some(durable), Some(start)) = (&survey.durable, self.start) {
             if !has_start(&durable.config, start) {

@@ -31,7 +31,7 @@ use super::{DEFAULT_CONFIG, Done, EXIT_CONFIG, fail, heading, output, with_conne
 use crate::base::error::chain;
 use crate::config::Loaded;
 use crate::jetstream::preflight::{never_exhausts, unwatchable};
-use crate::pipeline::changes::{check_letters, check_settings};
+use crate::pipeline::changes::{check_letters, check_meaning, check_settings};
 
 #[derive(Debug, Args)]
 #[command(
@@ -159,7 +159,7 @@ fn write_one_file(arguments: &Arguments) -> Done {
         );
     };
     draft.may_lack_columns = true;
-    require_payload_choice(&draft)?;
+    refuse_unfit_flags(&draft)?;
     let has_dead_letter_stream = match draft.survey()? {
         Ok(survey) => match &arguments.watch {
             // A watcher also needs the advisory stream.
@@ -241,9 +241,12 @@ pub(super) fn save(out: &Path, toml: &str, loaded: &Loaded) -> Result<(), ExitCo
     Ok(())
 }
 
-/// Refuses flags that hide values and leave open what dead letters show, before a file has them.
-pub(super) fn require_payload_choice(draft: &Draft) -> Result<(), ExitCode> {
-    check_letters(&draft.load()?.settings)
+/// Before a file has them, refuses flags that cannot mean what was typed, or that hide values and
+/// leave open what dead letters show.
+pub(super) fn refuse_unfit_flags(draft: &Draft) -> Result<(), ExitCode> {
+    let settings = draft.load()?.settings;
+    check_meaning(&settings)
+        .and_then(|()| check_letters(&settings))
         .map_err(|refusal| fail(EXIT_CONFIG, &refusal.to_string()))
 }
 

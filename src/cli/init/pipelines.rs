@@ -70,7 +70,7 @@ impl<'a> PipelineDirectory<'a> {
                 "several pipelines cannot share standard output; choose another --to",
             ));
         }
-        super::require_payload_choice(&pipelines.common)?;
+        super::refuse_unfit_flags(&pipelines.common)?;
         pipelines.refuse_settings(
             "consumer",
             &["stream", "filter_subjects", "partitions.count"],

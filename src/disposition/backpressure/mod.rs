@@ -51,8 +51,9 @@ pub(crate) struct Isolation {
     /// The write can also end while a whole batch for one destination is in flight. The caller then
     /// keeps the order by holding back that destination's later batches.
     pub(crate) may_leave_batches: bool,
-    /// No request is sent while an earlier message of the write for its destination is not stored.
-    pub(crate) keeps_destination_order: bool,
+    /// The caller keeps the order of each key. So no request is sent while an earlier message of the
+    /// write for its destination is not stored.
+    pub(crate) keeps_key_order: bool,
 }
 
 impl Pacing {

@@ -57,7 +57,6 @@ fn failure(fault: Fault) -> Row {
                 busy: None,
                 refused: None,
                 missing_parent: None,
-                waits_for_routes: false,
                 exemption: None,
             },
         },

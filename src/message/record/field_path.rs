@@ -218,6 +218,14 @@ impl FieldPath {
         matches!(self.target, Target::Subject | Target::KvKey)
     }
 
+    /// Whether two messages never have the same value here.
+    pub(crate) const fn identifies_message(&self) -> bool {
+        matches!(
+            self.target,
+            Target::StreamSequence | Target::IdempotencyKey | Target::MessageId | Target::Timestamp
+        )
+    }
+
     /// The steps into the JSON of the payload, if this is a value within it.
     pub(crate) fn payload_steps(&self) -> Option<&[Step]> {
         let Target::Within(Document::Payload, steps) = &self.target else {

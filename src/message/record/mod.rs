@@ -42,6 +42,7 @@ pub(crate) use raw::PLAIN_TEXT;
 pub(crate) use raw::{BrokerRecord, MEDIA_TYPES};
 #[cfg(any(feature = "http", feature = "kafka"))]
 pub(crate) use template::FillError;
+pub(crate) use template::has_path_in_braces;
 pub(crate) use value_type::ValueType;
 
 use self::body::ParseCache;

@@ -273,6 +273,12 @@ impl Template {
         })
     }
 
+    /// Whether double braces keep a field of the message from being filled in.
+    pub(crate) fn has_literal_path(&self) -> bool {
+        let mut parts = self.parts.iter();
+        parts.any(|part| matches!(part, Part::Text(text) if has_path_in_braces(text)))
+    }
+
     /// Whether the template is empty.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
@@ -287,15 +293,8 @@ impl Template {
 
     /// Whether no two messages get the same text.
     pub(crate) fn is_unique(&self) -> bool {
-        let unique = [
-            "stream_sequence",
-            "idempotency_key",
-            "message_id",
-            "timestamp",
-        ];
-        self.parts.iter().any(
-            |part| matches!(part, Part::Value(path) if unique.contains(&path.to_string().as_str())),
-        )
+        let mut parts = self.parts.iter();
+        parts.any(|part| matches!(part, Part::Value(path) if path.identifies_message()))
     }
 
     /// Whether all messages of one subject get the same text.
@@ -477,11 +476,20 @@ impl JsonSchema for Template {
     }
 }
 
-fn has_path_in_braces(text: &str) -> bool {
-    let is_path = |rest: &str| FieldPath::parse_start(rest.trim_start_matches([' ', '.'])).is_ok();
-    text.split('{')
-        .skip(1)
-        .any(|rest| rest.contains('}') && is_path(rest))
+/// Whether a text has braces around a field of the message, as in `{subject}` or `{{ .subject }}`.
+/// Those of JSON, or of a program such as `{stream=$1}`, do not count.
+pub(crate) fn has_path_in_braces(text: &str) -> bool {
+    let is_path = |inner: &str| {
+        let inner = inner.trim().trim_start_matches('.');
+        let ends_path = |after: &str| after.is_empty() || after.starts_with(":%");
+        inner.starts_with("payload.")
+            || FieldPath::parse_start(inner).is_ok_and(|(_, after)| ends_path(after))
+    };
+    let mut braces = text.split('{').skip(1);
+    braces.any(|rest| {
+        rest.split_once('}')
+            .is_some_and(|(inner, _)| is_path(inner))
+    })
 }
 
 /// The text before the first brace, the brace, and the text after it.

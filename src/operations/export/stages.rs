@@ -60,6 +60,7 @@ impl MessageStages {
         let previewer = pipeline.cloned().map(|mut settings| {
             // A file has no stored values to keep, and no rows to remove.
             settings.gate.transform.replica_events = ReplicaEvents::default();
+            settings.gate.transform.key_of_deletes = Some(Vec::new());
             Previewer::open(&settings, PreviewStages::All, PreviewKeys::All)
         });
         Ok(Self {
@@ -80,13 +81,6 @@ impl MessageStages {
         self.previewer
             .as_ref()
             .map_or(0, Previewer::take_lacking_field_count)
-    }
-
-    /// Whether a delete has passed with values that the filters exclude, since the last call.
-    pub(super) fn take_unfiltered_delete(&self) -> bool {
-        self.previewer
-            .as_ref()
-            .is_some_and(Previewer::take_unfiltered_delete)
     }
 
     /// A warning for each path of `hash`, `mask` or `remove` that no message had so far.

@@ -17,7 +17,6 @@ use crate::disposition::Refusal;
 use crate::nats::Batch;
 use crate::nats::StreamMessage;
 use crate::operations::progress::ProgressReporter;
-use crate::stages::transform::UNFILTERED_DELETE_WARNING;
 
 /// The queue holds all batches of one pull request, so the reader can send the next request at
 /// once.
@@ -43,7 +42,6 @@ struct ExportThread {
     /// Whether to sync the output at the end, which a pipe does not need.
     syncs: bool,
     written: ExportCounts,
-    has_warned_of_deletes: bool,
 }
 
 impl ExportWriter {
@@ -62,7 +60,6 @@ impl ExportWriter {
             progress,
             syncs,
             written: ExportCounts::default(),
-            has_warned_of_deletes: false,
         };
         // After an interruption nobody waits for the result.
         let work = move || drop(result_sender.send(worker.run(encoder, receiver)));
@@ -150,9 +147,6 @@ impl ExportThread {
                     if let Some(new_fields) = &mut self.new_fields {
                         new_fields.examine(&passed.record, &*self.progress);
                     }
-                    if passed.record.ends_key() {
-                        self.warn_of_unfiltered_delete();
-                    }
                 }
                 Err(refusal) => self.reject(sequence, &refusal),
             },
@@ -161,15 +155,6 @@ impl ExportThread {
             Err(NotExported::Rejected(refusal)) => self.reject(sequence, &refusal),
         }
         Ok(())
-    }
-
-    /// This cannot wait for the summary, since an export with `--follow` has no end.
-    fn warn_of_unfiltered_delete(&mut self) {
-        if !self.has_warned_of_deletes && self.stages.take_unfiltered_delete() {
-            self.has_warned_of_deletes = true;
-            self.progress
-                .say(&format!("Warning: {UNFILTERED_DELETE_WARNING}"));
-        }
     }
 
     fn reject(&mut self, sequence: u64, refusal: &Refusal) {

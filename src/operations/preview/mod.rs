@@ -204,10 +204,6 @@ impl Previewer {
         self.gate.take_lacking_field_count()
     }
 
-    pub(crate) fn take_unfiltered_delete(&self) -> bool {
-        self.gate.take_unfiltered_delete()
-    }
-
     /// Returns the fields of the previews so far that no column reads.
     pub(crate) fn fields_without_column(&self) -> FieldsWithoutColumn {
         self.gate.fields_without_column()

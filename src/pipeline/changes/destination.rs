@@ -112,6 +112,20 @@ impl DestinationRecord {
         self.filled |= self.has_filled(recorded);
     }
 
+    /// Makes this the record of a destination with another table, topic or command.
+    pub(super) fn suppose_other_address(&mut self) {
+        for digest in [&mut self.address, &mut self.place, &mut self.route] {
+            digest.iter_mut().for_each(String::clear);
+        }
+        self.ledgers = None;
+    }
+
+    /// Makes this the record of a destination with another path or query in its URL.
+    pub(super) fn suppose_other_url(&mut self) {
+        self.suppose_other_address();
+        self.url.iter_mut().for_each(String::clear);
+    }
+
     pub(super) const fn note_write(&mut self) {
         self.filled = self.keyed.is_some();
     }

@@ -29,12 +29,14 @@ pub(crate) enum HarmKind {
     SubjectsUnmasked,
     SubjectsUnencrypted,
     ExpiryUnmarked,
+    DeletesLost,
     TriggersFire,
     ZoneUndecided,
     TimesShifted,
     TypeChanged,
     OldRowsKept,
     SourceTablesMixed,
+    Misread,
     GatewayLoop,
     CopyLoop,
     Replay,
@@ -68,8 +70,10 @@ impl HarmKind {
             Self::SubjectsUnmasked => ("subjects_unmasked", Code::SubjectUnmasked),
             Self::SubjectsUnencrypted => ("subjects_unencrypted", Code::SubjectUnencrypted),
             Self::ExpiryUnmarked => ("expiry_unmarked", Code::SinkTable),
+            Self::DeletesLost => ("deletes_lost", Code::SinkTable),
             Self::OldRowsKept => ("old_rows_kept", Code::SinkTable),
             Self::SourceTablesMixed => ("source_tables_mixed", Code::SinkTable),
+            Self::Misread => ("misread", Code::CannotStart),
             Self::TriggersFire => ("triggers_fire", Code::SinkTable),
             Self::ZoneUndecided => ("zone_undecided", Code::SinkTable),
             Self::TimesShifted => ("times_shifted", Code::SinkTable),
@@ -112,11 +116,11 @@ impl Harm {
         self.has_token() && consumer.accept.contains(&self.token(consumer))
     }
 
-    /// `include_payload` and `time_zone` already are the ways to accept these two.
+    /// `include_payload` and `time_zone` already are the ways to accept the first two.
     fn has_token(&self) -> bool {
         !matches!(
             self.kind,
-            HarmKind::PayloadUndecided | HarmKind::ZoneUndecided
+            HarmKind::PayloadUndecided | HarmKind::ZoneUndecided | HarmKind::Misread
         )
     }
 }

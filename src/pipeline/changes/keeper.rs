@@ -163,9 +163,13 @@ impl RecordKeeper {
         // start of the new pipeline compares those.
         let has_same_source = names(&old) == names(new)
             && old.consumer.filter_subjects == new.consumer.filter_subjects;
+        let reach = self.gate.reach();
+        harms.extend(super::misread::harms(
+            new,
+            has_same_source.then_some(&reach),
+        ));
         if let Some(confirmed) = confirmed.filter(|_| has_same_source) {
             let current = PipelineRecord::of_writer(new);
-            let reach = self.gate.reach();
             harms.extend(losses::of_record(&confirmed, &current, new, &reach));
         }
         Refusal::unless_accepted(harms, new)

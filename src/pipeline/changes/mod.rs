@@ -12,6 +12,8 @@
 //! | `losses`, `gaps` | what settings would lose of a record, and which subjects their rules leave out |
 //! | `letters` | what dead letters would show of the hidden values |
 //! | `wrong_rows` | the filters that would leave wrong rows in a sink with a key |
+//! | `misread` | the settings that cannot mean what was typed |
+//! | `lost_deletes` | what would leave a bucket's deleted keys in its mirror |
 //! | `review` | reads the state of server and destination |
 //! | `new_durable`, `stored_again`, `restored` | what a new durable would repeat |
 //! | `hazards` | what the destination's triggers, time zone or stored types would spoil |
@@ -26,7 +28,9 @@ mod hazards;
 mod keeper;
 mod letters;
 mod losses;
+mod lost_deletes;
 mod mark;
+mod misread;
 mod new_durable;
 mod record;
 mod restored;
@@ -116,7 +120,9 @@ pub(crate) async fn check_writer(
         if let Some(mut review) = look(connection, &pipeline, PipelineRecord::of_writer).await {
             let mut harms = Box::pin(review.losses()).await;
             harms.extend(review.open_gaps());
+            harms.extend(review.misreadings());
             harms.extend(review.missing_disk());
+            harms.extend(Box::pin(review.unapplied_deletes()).await);
             harms.extend(Box::pin(review.hazards()).await);
             Refusal::unless_accepted(harms, &pipeline)
                 .map_err(|refusal| refusal.with_notes(["Nothing was written.".to_owned()]))?;
@@ -133,7 +139,16 @@ pub(crate) fn check_file(settings: &Settings) -> Result<(), Refusal> {
     let mut harms = losses::of_shared_rules(settings);
     harms.extend(letters::harms(settings));
     harms.extend(wrong_rows::harms(settings));
+    harms.extend(lost_deletes::of_file(settings));
     Refusal::unless_accepted(harms, settings)
+}
+
+/// With a server, [`findings`] says more.
+///
+/// # Errors
+/// The settings cannot mean what was typed.
+pub(crate) fn check_meaning(settings: &Settings) -> Result<(), Refusal> {
+    Refusal::unless_accepted(misread::harms(settings, None), settings)
 }
 
 /// # Errors

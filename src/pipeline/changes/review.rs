@@ -6,14 +6,13 @@ use futures_util::future::join;
 
 use super::destination::other_destination;
 use super::gaps::Gaps;
-use super::harm::{Harm, HarmKind};
+use super::harm::Harm;
 use super::losses;
 use super::record::PipelineRecord;
 use crate::base::clock::Timestamp;
 use crate::config::Settings;
 use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
 use crate::jetstream::preflight::DestinationHistory;
-use crate::message::envelope::bucket_of;
 use crate::nats::{ApiError, Connection, FactsReader, NatsError, StreamMessage, StreamReader};
 use crate::pipeline::check_sink;
 use crate::sinks::DestinationCheck;
@@ -189,26 +188,6 @@ impl<'a> Review<'a> {
             Some(_) => self.gaps.within(&self.reach()),
             None => Vec::new(),
         }
-    }
-
-    /// A key-value bucket whose keys can expire without a marker, so that its mirror keeps them.
-    pub(super) fn unmarked_expiry(&self) -> Option<Harm> {
-        let config = &self.stream.as_ref()?.config;
-        let bucket = bucket_of(&config.name)?;
-        let expires = config.max_age > 0 || config.allow_msg_ttl;
-        let is_mirror = self.settings.sink.chosen().takes_markers(&config.name);
-        (is_mirror && expires && config.subject_delete_marker_ttl == 0).then(|| Harm {
-            kind: HarmKind::ExpiryUnmarked,
-            mark: String::new(),
-            seen: format!(
-                "keys of bucket {bucket} can expire, but the bucket stores no markers for them, so the sink would keep \
-                 the last value of an expired key"
-            ),
-            remedy: format!(
-                "set subject_delete_marker_ttl of stream {} (NATS 2.11) to longer than jetsink can be down",
-                config.name
-            ),
-        })
     }
 
     /// The lowest sequence that the pipeline can still get.

@@ -96,10 +96,16 @@ impl Review<'_> {
     /// Everything for which a start is refused. A durable that has delivered can have a gap in its rules
     /// until a message falls into it.
     pub(super) async fn changes(&mut self) -> Vec<Harm> {
+        // The other harms depend on the correction.
+        let misreadings = self.misreadings();
+        if !misreadings.is_empty() {
+            return misreadings;
+        }
         let mut harms = self.losses().await;
         harms.extend(letters::harms(self.settings));
         harms.extend(super::wrong_rows::harms(self.settings));
-        harms.extend(self.unmarked_expiry());
+        harms.extend(Box::pin(self.unapplied_deletes()).await);
+        harms.extend(Box::pin(self.unmarked_expiry()).await);
         harms.extend(Box::pin(self.hazards()).await);
         harms.extend(Box::pin(self.of_new_durable()).await);
         if self.is_new() {

@@ -81,14 +81,10 @@ impl Parking {
         self.enqueue(rejected.into(), is_overtaken);
     }
 
-    /// Logs and rejects a refused message whose write has stored newer messages, perhaps of the
-    /// same key. Such a message gets no further write.
-    pub(in crate::runner) fn reject_overtaken(&self, rejected: Rejected) {
-        self.log(
-            RejectionEvent::Refused,
-            rejected.envelope(),
-            rejected.rejection(),
-        );
+    /// Logs and rejects a message behind which newer messages are stored, perhaps of the same key.
+    /// Such a message gets no further write.
+    pub(in crate::runner) fn reject_overtaken(&self, event: RejectionEvent, rejected: Rejected) {
+        self.log(event, rejected.envelope(), rejected.rejection());
         let is_overtaken = true;
         self.enqueue(Box::new(rejected), is_overtaken);
     }

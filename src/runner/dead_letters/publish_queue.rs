@@ -304,7 +304,10 @@ impl PublishQueue {
                 let subject = &rejected.envelope().subject;
                 error!(stream_sequence = sequence, subject, %error, "dead_letter_publish_failed: the message stays on its stream, and jetsink tries again later");
             }
-            rejected.release_key();
+            // Creating a dead-letter stream ends that wait. Nothing ends the wait of the others.
+            if !matches!(error, DeadLetterError::NotConfigured) {
+                rejected.release_key();
+            }
             delay
         } else {
             let delay_after = |in_a_row| self.context.delays.retry(in_a_row);

@@ -47,8 +47,7 @@ impl WaitingLetter {
     /// Returns whether the sink can get the message again without harm: the message must not end up
     /// both stored and dead-lettered, and must not break an order.
     pub(super) fn may_write_again(&self, settings: &DeliverySettings) -> bool {
-        let has_order = settings.strict
-            || settings.keeps_order_of_keys()
+        let has_order = settings.keeps_order_after_failures()
             || (settings.last_write_wins && settings.order != Order::Any);
         // A message that still claims its key has kept all newer messages of that key waiting.
         // That is not enough for a strict order, which also concerns the messages of other keys.

@@ -26,8 +26,8 @@ impl Runner {
     /// Returns how many messages are in memory, and whether none of them can make progress.
     pub(super) fn backfill_memory(&self) -> MessagesInMemory {
         let count = self.messages_in_memory();
-        let all_lack_stream =
-            self.dead_letters.lack_stream() && count <= self.dead_letters.stalled();
+        let all_lack_stream = self.dead_letters.lack_stream()
+            && count <= self.dead_letters.stalled() + self.output.followers();
         MessagesInMemory {
             count,
             is_idle: count == 0 || all_lack_stream,

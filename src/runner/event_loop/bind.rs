@@ -65,8 +65,8 @@ impl Runner {
         self.output.bind(batch_size, durable.ack_wait, now);
         self.output.handover().is_pinned = durable.is_pinned;
         let keeps_order = self.intake.catch_up().keeps_order();
-        let waiting_blocks_others = (keeps_order && !self.context.settings.keeps_destination_order)
-            || durable.settles_together;
+        let waiting_blocks_others =
+            (keeps_order && !self.context.settings.orders_only_keys()) || durable.settles_together;
         // The waiting room is extra memory for failed messages, so that newer messages can pass.
         self.context.unacked.set_waiting_room(fit_waiting_room(
             bounds,

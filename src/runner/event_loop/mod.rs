@@ -124,6 +124,7 @@ impl Runner {
     /// ones are not written. Call it before the first [`bind`](Self::bind).
     pub(crate) fn end_after(&mut self, last: Identity) {
         self.backfill = Some(Box::new(Backfill::new(last)));
+        self.output.note_backfill();
     }
 
     /// Returns why the backfill of [`end_after`](Self::end_after) has ended, if it has.
@@ -207,6 +208,7 @@ impl Runner {
             // These steps can have ended a mode, so the limits are derived again.
             self.output.start_rounds(self.round_limits(), now);
         }
+        self.output.send_held_acks();
     }
 
     /// After a freeze, drops the messages in memory once all have left the socket and the sink.

@@ -169,7 +169,7 @@ impl Runner {
         let output = self.output.status();
         let MemoryLoad { batches, parked } = self.context.unacked.usage();
         let may_stay = match stalled {
-            StalledLetters::Skip => self.dead_letters.stalled(),
+            StalledLetters::Skip => self.dead_letters.stalled() + self.output.held_acks(),
             StalledLetters::Await => 0,
         };
         // A rejected message that stays also keeps those after it from being acknowledged.

@@ -6,6 +6,7 @@
 //! until a *probe*, a check that sends no message, passes.
 
 mod admit;
+mod blocked_keys;
 mod handover;
 mod round;
 mod running;
@@ -23,7 +24,7 @@ use tracing::info;
 pub(super) use self::admit::Checker;
 use self::handover::Handover;
 pub(super) use self::round::RoundExecutor;
-use self::round::{RoundOutcome, RoundPurpose};
+use self::round::{HeldAck, RoundOutcome, RoundPurpose};
 use self::running::{OutputTask, RunningRounds};
 use super::context::RunnerContext;
 use super::modes::{AllowedWork, ModeLimits};
@@ -35,7 +36,7 @@ use super::unacked::MemoryLoad;
 use super::work::Work;
 use super::writer::LargeBatches;
 use crate::delivery::{BacklogStrategy, Committed, Received, Skipped};
-use crate::disposition::Fault;
+use crate::disposition::{BypassRule, Fault};
 use crate::telemetry::BatchEnd;
 
 /// The part of the loop that gets messages into the sink.
@@ -43,6 +44,8 @@ pub(super) struct Output {
     queues: Queues,
     hold: Hold,
     scheduler: RetryScheduler,
+    bypass_rule: BypassRule,
+    held_acks: Vec<HeldAck>,
     /// The timer for giving stuck messages to other daemons.
     handover: Handover,
     wait_report: WaitReport,
@@ -117,6 +120,12 @@ impl Output {
             ),
             hold: Hold::new(writer, context),
             scheduler: RetryScheduler::new(writer.sink_name(), write_stats, context),
+            bypass_rule: BypassRule::new(
+                settings.give_up_after,
+                settings.max_attempts,
+                settings.limits_only_attempts,
+            ),
+            held_acks: Vec::new(),
             handover: Handover::default(),
             wait_report: WaitReport::new(context, Instant::now()),
             dead_letter_sequences: watch::channel(settings.dead_letter_sequences.clone()).1,
@@ -292,7 +301,7 @@ impl Output {
     }
 
     /// Spawns the round of a batch, and counts the reason why the batch was closed.
-    fn start(&mut self, batch: ReadyBatch, purpose: RoundPurpose, limits: RoundLimits) {
+    fn start(&mut self, mut batch: ReadyBatch, purpose: RoundPurpose, limits: RoundLimits) {
         self.context.metrics.batches.increment(match batch.limit {
             Some(limit) => limit,
             None if self.phase != OutputPhase::Running => BatchEnd::Stopping,
@@ -300,9 +309,10 @@ impl Output {
             None => BatchEnd::Linger,
         });
         self.running.begin(OutputTask::Round(purpose));
+        let bypass = self.take_bypass(&mut batch.work);
         let rounds = Arc::clone(&self.rounds);
         self.tasks
-            .spawn(async move { FinishedTask::Round(rounds.run(batch, purpose).await) });
+            .spawn(async move { FinishedTask::Round(rounds.run(batch, purpose, bypass).await) });
     }
 
     /// Returns the time at which the output next has work, unless a task ends first. While the
@@ -392,6 +402,10 @@ impl Output {
         }
         if outcome.committed {
             self.hold.note_commit();
+        }
+        if let Some(stored) = outcome.bypassed_by {
+            self.bypass_rule.note_success(now);
+            self.held_acks.push(stored);
         }
         if outcome.is_cut_short {
             self.phase = OutputPhase::OutOfTime;
@@ -561,6 +575,7 @@ impl Output {
             || self.scheduler.health().is_trials_only
             || self.queues.lanes.is_blocked()
             || (self.queues.keeps_key_order() && self.queues.has_failed())
+            || !self.queues.doubted_deletes.is_empty()
             || (!self.queues.followers.is_empty() && self.rounds.is_out_of_time())
             || self.phase == OutputPhase::OutOfTime
     }

@@ -126,6 +126,7 @@ impl Output {
         } else {
             self.running.late_requests() > 0
                 || self.queues.has_failed()
+                || !self.queues.doubted_deletes.is_empty()
                 || self.queues.lanes.is_blocked()
         }
     }
@@ -137,7 +138,16 @@ impl Output {
 
     /// Returns whether records wait for an older message of their key.
     pub(in crate::runner) fn has_followers(&self) -> bool {
-        !self.queues.followers.is_empty() || self.is_held()
+        self.followers() > 0
+    }
+
+    /// Returns how many records wait for an older message of their key, or behind such a record.
+    pub(in crate::runner) fn followers(&self) -> usize {
+        if self.is_held() {
+            self.queues.lanes.len()
+        } else {
+            self.queues.followers.len()
+        }
     }
 
     /// Returns whether, in strict order, everything waits behind such a record.
@@ -145,11 +155,11 @@ impl Output {
         self.queues.lanes.is_held()
     }
 
-    /// Returns how many records queue behind an older record of their destination. They use the
-    /// *waiting room*, the extra memory for failed messages, so that one slow destination does not
+    /// Returns how many records queue behind an older record of their key. They use the
+    /// *waiting room*, the extra memory for failed messages, so that one slow key does not
     /// take the memory of all others.
     pub(in crate::runner) fn followers_in_waiting_room(&self) -> usize {
-        if self.context.settings.has_destination_queues() {
+        if self.context.settings.has_key_queues() {
             self.queues.followers.len()
         } else {
             0

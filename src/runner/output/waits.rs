@@ -31,6 +31,7 @@ impl Output {
         now: Instant,
     ) {
         self.evict_followers();
+        self.update_doubted_deletes(is_end_of_backfill, now);
         if !self.queues.has_failed() {
             return;
         }

@@ -4,8 +4,8 @@
 //! of that key, its *followers*, are then not sent before it. [`OrderingRule`] says which records
 //! make a claim. Records reach the sink in batches from a *lane*, an ordered queue.
 //!
-//! A rejected message keeps its claim until its dead letter is confirmed. Until then the server can
-//! redeliver it, and a repaired pipeline would store it behind the newer records.
+//! A claim lasts until its message is settled, also that of a stored or rejected message. Until then
+//! the server can redeliver the message, and the sink would store it behind the newer records.
 //!
 //! With `delivery.strict`, a failed record stops its lane anyway, so only the claims of rejected
 //! messages make a difference. A follower then stays in its lane, and *holds* all that is behind it.
@@ -15,17 +15,19 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
-use crate::delivery::{Admitted, Order, Rejected, Sink, WeakKeyClaim};
+use super::claims::Claims;
+use crate::delivery::{Admitted, Committed, Order, Rejected, Sink, WeakKeyClaim};
 use crate::message::envelope::Identity;
 use crate::runner::settings::DeliverySettings;
 use crate::runner::work::PendingRetry;
 
-/// The claims for each key hash, oldest first.
-type ClaimsByKey = HashMap<u64, BTreeMap<Identity, ClaimEntry>>;
+/// For this long, a failing record also holds back the keys that share its queue.
+const SHARED_WAIT: Duration = Duration::from_secs(2);
 
 /// The records that wait for an older record of their key.
 pub(in crate::runner) type Followers = BTreeMap<Identity, PendingRetry>;
@@ -53,40 +55,18 @@ pub(in crate::runner) struct KeyOrder {
     strict: bool,
     rule: OrderingRule,
     survives_failures: bool,
-    claims: Mutex<ClaimsByKey>,
+    claims: Mutex<Claims>,
     is_interrupted: AtomicBool,
 }
 
-#[derive(Debug)]
-struct ClaimEntry {
-    /// The record owns the claim, which ends when it is stored, dead-lettered or given back.
-    claim: WeakKeyClaim,
-    /// The record is back in its lane, so newer ones can line up behind it.
-    is_in_lane: bool,
-    /// When the record first claimed its key.
-    since: Instant,
-}
-
-impl ClaimEntry {
-    fn is_alive(&self) -> bool {
-        self.claim.is_alive()
-    }
-}
-
 impl KeyOrder {
-    /// Returns `None` if no claims are needed: the sink has no keys, no order is required, or
-    /// `delivery.strict` keeps the order and no dead letter can end the claim of a rejected message.
+    /// Returns `None` if the sink has no keys, or no order is required.
     pub(in crate::runner) fn new(
         sink: &Arc<dyn Sink>,
         settings: &DeliverySettings,
     ) -> Option<Self> {
-        let is_needed = if settings.strict {
-            settings.holds_rejected_keys
-        } else {
-            settings.partial_outages.needs_key_order && settings.order != Order::Any
-        };
-        (is_needed || settings.has_destination_queues()).then(|| Self {
-            survives_failures: settings.keeps_order_of_keys(),
+        (settings.keeps_key_order || settings.overtakes_slow_batches).then(|| Self {
+            survives_failures: settings.keeps_order_after_failures(),
             rule: match settings.order {
                 Order::Any => OrderingRule::ClaimBeforeSending,
                 Order::Stream | Order::Subject => OrderingRule::ClaimWhenUnstored,
@@ -94,7 +74,9 @@ impl KeyOrder {
             sink: Arc::clone(sink),
             is_per_subject: settings.order == Order::Subject,
             strict: settings.strict,
-            claims: Mutex::default(),
+            claims: Mutex::new(Claims::new(
+                settings.partial_outages.has_subjects_as_keys && settings.order == Order::Stream,
+            )),
             is_interrupted: AtomicBool::new(false),
         })
     }
@@ -127,28 +109,20 @@ impl KeyOrder {
     }
 
     /// Locks the claims, and first removes the ended claims that could block a record.
-    fn current_claims(&self) -> MutexGuard<'_, ClaimsByKey> {
+    fn current_claims(&self) -> MutexGuard<'_, Claims> {
         let mut claims = self.claims.lock();
-        if !claims.is_empty() {
-            claims.retain(|_, key_claims| {
-                match self.rule {
-                    OrderingRule::ClaimBeforeSending => {
-                        // Only the oldest claim matters, and thousands can follow it.
-                        while key_claims
-                            .first_key_value()
-                            .is_some_and(|(_, claim)| !claim.is_alive())
-                        {
-                            key_claims.pop_first();
-                        }
-                    }
-                    OrderingRule::ClaimWhenUnstored => {
-                        key_claims.retain(|_, claim| claim.is_alive())
-                    }
-                }
-                !key_claims.is_empty()
-            });
+        match self.rule {
+            OrderingRule::ClaimBeforeSending => claims.remove_ended_fronts(),
+            OrderingRule::ClaimWhenUnstored => claims.remove_ended(),
         }
         claims
+    }
+
+    /// Returns whether any record may be written, so that no key need be computed.
+    pub(in crate::runner) fn is_clear(&self) -> bool {
+        self.rule == OrderingRule::ClaimWhenUnstored
+            && !self.is_interrupted()
+            && self.current_claims().queues.is_empty()
     }
 
     /// Keeps newer records of its key behind a record that is not stored.
@@ -156,7 +130,8 @@ impl KeyOrder {
         let Some(key) = self.key_of(record) else {
             return;
         };
-        self.insert(key, record.identity(), record.claim_key(key));
+        let claim = record.claim_key(key);
+        self.claims.lock().insert(key, record.identity(), claim);
     }
 
     /// Keeps newer records behind a message that the gate has rejected. No transform may read such
@@ -167,50 +142,78 @@ impl KeyOrder {
             Some(self.with_subject(key, &rejected.envelope().subject))
         });
         if let Some(key) = key {
-            self.insert(key, rejected.identity(), rejected.claim_key(key));
+            let claim = rejected.claim_key(key);
+            self.claims.lock().insert(key, rejected.identity(), claim);
         }
     }
 
-    fn insert(&self, key: u64, identity: Identity, claim: WeakKeyClaim) {
-        let mut claims = self.claims.lock();
-        let key_claims = claims.entry(key).or_default();
-        let earlier = key_claims.get(&identity);
-        let entry = ClaimEntry {
-            since: earlier.map_or_else(Instant::now, |entry| entry.since),
-            claim,
-            is_in_lane: false,
-        };
-        key_claims.insert(identity, entry);
+    /// Lets other keys pass a record that has just failed again, if it has waited long enough.
+    pub(in crate::runner) fn note_failure(&self, retry: &PendingRetry) {
+        let last = retry.history.last;
+        if last.is_some_and(|last| last.at - last.waiting_since >= SHARED_WAIT)
+            && let Some(key) = retry.record.claimed_key()
+        {
+            self.claims.lock().split_off(key, retry.record.identity());
+        }
+    }
+
+    pub(in crate::runner) fn note_stored(&self, committed: &[Committed]) {
+        let stored = committed.iter().map(Committed::identity);
+        self.claims.lock().note_stored(stored);
     }
 
     /// Frees the memory of all claims that have ended. Without this, a run of rejected messages
     /// would leave its claims behind until the next write.
     pub(in crate::runner) fn remove_ended_claims(&self) {
-        self.claims.lock().retain(|_, key_claims| {
-            key_claims.retain(|_, claim| claim.is_alive());
-            !key_claims.is_empty()
-        });
+        self.claims.lock().remove_ended();
     }
 
     /// Returns since when the record has claimed its key.
     pub(in crate::runner) fn claimed_since(&self, record: &Admitted) -> Option<Instant> {
         let claims = self.claims.lock();
-        Some(
-            claims
-                .get(&record.claimed_key()?)?
-                .get(&record.identity())?
-                .since,
-        )
+        let queue = claims.queue_of(record.claimed_key()?)?;
+        Some(queue.get(&record.identity())?.since)
     }
 
     /// Returns whether both this record and an older record claim the same key.
     pub(in crate::runner) fn is_follower(&self, record: &Admitted) -> bool {
-        let claims = self.claims.lock();
-        let key_claims = record.claimed_key().and_then(|key| claims.get(&key));
-        key_claims.is_some_and(|key_claims| {
-            let mut older = key_claims.range(..record.identity());
-            older.any(|(_, claim)| claim.is_alive())
+        let is_behind = |key| self.has_older_claim(key, record.identity(), WeakKeyClaim::is_alive);
+        record.claimed_key().is_some_and(is_behind)
+    }
+
+    /// Returns whether a message that is older than `identity` has such a claim on the key.
+    pub(in crate::runner) fn has_older_claim(
+        &self,
+        key: u64,
+        identity: Identity,
+        is_wanted: fn(&WeakKeyClaim) -> bool,
+    ) -> bool {
+        self.claims.lock().queue_of(key).is_some_and(|key_claims| {
+            let mut older = key_claims.range(..identity);
+            older.any(|(_, entry)| is_wanted(&entry.claim))
         })
+    }
+
+    /// Takes up to `count` followers that come directly after this record in the order of its key.
+    pub(in crate::runner) fn take_next_followers(
+        &self,
+        record: &Admitted,
+        followers: &mut Followers,
+        count: usize,
+    ) -> Vec<PendingRetry> {
+        let Some(key) = record.claimed_key() else {
+            return Vec::new();
+        };
+        let mut claims = self.claims.lock();
+        claims.split_off(key, record.identity());
+        let newer = (Excluded(record.identity()), Unbounded);
+        let queue = claims.queue_of(key).into_iter();
+        queue
+            .flat_map(|queue| queue.range(newer))
+            .filter(|(_, entry)| entry.is_alive())
+            .take(count)
+            .map_while(|(identity, _)| followers.remove(identity))
+            .collect()
     }
 
     /// Removes and returns each record of `write` whose key is claimed by an older record, unless
@@ -218,16 +221,16 @@ impl KeyOrder {
     /// `delivery.strict`, it also removes all records behind the first such record.
     pub(in crate::runner) fn take_overtaking(&self, write: &mut Vec<Admitted>) -> Vec<Admitted> {
         let claims = self.current_claims();
-        if claims.is_empty() {
+        if claims.queues.is_empty() {
             return Vec::new();
         }
-        // For each key, the newest record that stays in the write. The claims up to that record
+        // For each queue, the newest record that stays in the write. The claims up to that record
         // belong to records of this write, so they block nothing.
         let mut newest_in_write: HashMap<u64, Identity> = HashMap::new();
         let overtakes = |record: &mut Admitted| {
             let Some((key, key_claims)) = self
                 .key_of(record)
-                .and_then(|key| claims.get_key_value(&key))
+                .and_then(|key| claims.queues.get_key_value(&claims.queue_name(key)))
             else {
                 return false;
             };
@@ -265,7 +268,7 @@ impl KeyOrder {
             OrderingRule::ClaimBeforeSending => 1,
             OrderingRule::ClaimWhenUnstored => usize::MAX,
         };
-        for key_claims in self.current_claims().values_mut() {
+        for key_claims in self.current_claims().queues.values_mut() {
             for (index, (identity, claim)) in key_claims.iter_mut().take(max_per_key).enumerate() {
                 if claim.is_in_lane {
                     continue;

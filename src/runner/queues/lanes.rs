@@ -128,7 +128,7 @@ impl Lanes {
             max_records: limits.max_records,
             order: settings.order,
             strict: settings.strict,
-            takes_turns: settings.order != Order::Any || settings.keeps_destination_order,
+            takes_turns: settings.order != Order::Any || settings.keeps_key_order,
             key_order: key_order.filter(|_| settings.strict).cloned(),
         }
     }

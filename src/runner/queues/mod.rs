@@ -2,6 +2,7 @@
 //! records wait outside of the lanes, so that newer messages can pass, unless `delivery.strict` is
 //! set.
 
+mod claims;
 mod key_order;
 mod lanes;
 
@@ -15,7 +16,7 @@ pub(super) use self::key_order::{KeyOrder, OrderingRule};
 use self::lanes::Lanes;
 pub(super) use self::lanes::{FirstTry, LaneEnd, MIN_BATCH_INTERVAL, ReadyBatch};
 use crate::delivery::{Received, SinkLimits};
-use crate::disposition::{Awaits, Destination, RetryCause};
+use crate::disposition::{Absence, Awaits, Destination, RetryCause};
 use crate::runner::delivery_count::suspect_from;
 use crate::runner::settings::DeliverySettings;
 use crate::runner::work::{PendingRetry, Work};
@@ -32,6 +33,8 @@ pub(super) struct Queues {
     /// Records that wait for an older record of their key. With `delivery.strict`, they wait in
     /// their lane instead.
     pub(super) followers: Followers,
+    /// Deletes that have not found their documents, and wait for evidence that this is true.
+    pub(super) doubted_deletes: Vec<PendingRetry>,
     /// The keys that unstored records have claimed, so that newer records cannot overtake them.
     /// `None` unless each key keeps its order.
     pub(super) key_order: Option<Arc<KeyOrder>>,
@@ -57,6 +60,7 @@ impl Queues {
             retries: Vec::new(),
             backlogs: BTreeMap::new(),
             followers: Followers::new(),
+            doubted_deletes: Vec::new(),
             key_order,
             suspects: VecDeque::new(),
             suspect_from: suspect_from(settings.crash_limit),
@@ -94,6 +98,11 @@ impl Queues {
             match message {
                 Work::New(received) if self.is_written_alone(&received) => {
                     self.suspects.push_back(received);
+                }
+                Work::Again(retry)
+                    if matches!(retry.history.absence, Some(Absence::Doubted(_))) =>
+                {
+                    self.doubted_deletes.push(*retry);
                 }
                 Work::Again(retry) if !self.strict && self.waits_for_key(&retry) => {
                     self.followers.insert(retry.record.identity(), *retry);
@@ -139,6 +148,7 @@ impl Queues {
         let mut taken = self.lanes.take_if(&wanted);
         let mut failed = self.take_failed_if(|_| true);
         failed.extend(std::mem::take(&mut self.followers).into_values());
+        failed.append(&mut self.doubted_deletes);
         let new = self.suspects.drain(..).map(Work::New);
         let others = new.chain(failed.into_iter().map(Work::from));
         let (others, remaining): (Vec<_>, Vec<_>) = others.partition(wanted);
@@ -212,6 +222,7 @@ impl Queues {
     pub(super) fn pending_retries(&self) -> impl Iterator<Item = &PendingRetry> {
         self.failed()
             .chain(self.followers.values())
+            .chain(&self.doubted_deletes)
             .chain(self.lanes.pending_retries())
     }
 
@@ -227,6 +238,7 @@ impl Queues {
         self.lanes.is_empty()
             && !self.has_failed()
             && self.followers.is_empty()
+            && self.doubted_deletes.is_empty()
             && self.suspects.is_empty()
     }
 }

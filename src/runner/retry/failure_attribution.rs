@@ -18,12 +18,12 @@ use super::refusals::{self, FailedRecords};
 use super::verdicts::{Exhaustion, Verdicts};
 use super::write_stats::{OUTAGE_THRESHOLD, RecordFailure, WriteStats};
 use crate::base::log_throttle::LogThrottle;
-use crate::delivery::{Admitted, Committed, Origin};
+use crate::delivery::{Admitted, Committed, Origin, WeakKeyClaim};
 use crate::disposition::backpressure::DeferReason;
 use crate::disposition::{
-    Awaits, Destination, DestinationState, Exemption, FailureScope, Fault, FirstTries, RetryCause,
-    RetryDecision, RetryHistory, RetryLimit, RetryRules, Symptom, WaitLimits, next_step,
-    step_after_hold_back,
+    Absence, Awaits, Destination, DestinationState, Exemption, FailureScope, Fault, FirstTries,
+    RetryCause, RetryDecision, RetryHistory, RetryLimit, RetryRules, Symptom, WaitLimits,
+    next_step, step_after_hold_back,
 };
 use crate::message::envelope::Identity;
 use crate::runner::context::RunnerContext;
@@ -55,6 +55,7 @@ pub(in crate::runner) struct AssessedWrite<'a> {
     pub(in crate::runner) histories: &'a HashMap<Identity, RetryHistory>,
     /// The write had only one record.
     pub(in crate::runner) is_single: bool,
+    pub(in crate::runner) began: Instant,
 }
 
 /// The decisions about the unstored records of a write, without the rejected records.
@@ -169,14 +170,31 @@ impl FailureAttribution {
         if settings.strict && settings.partial_outages.requires_matches {
             limits.missing_parent = Some(settings.retry.max);
         }
-        if limits.waits_for_routes && !preserves_messages {
-            limits.missing_parent = None;
-        }
         RetryRules {
             max_attempts: settings.max_attempts,
             max_delay: settings.retry.max,
             strict: settings.strict,
             limits,
+        }
+    }
+
+    /// Lets a delete wait that has not found its document. That is no failure, so jetsink stays ready.
+    pub(in crate::runner) fn doubt_absence(
+        &self,
+        record: Admitted,
+        detail: &str,
+        since: Instant,
+    ) -> PendingRetry {
+        let history = RetryHistory {
+            absence: Some(Absence::Doubted(since)),
+            ..RetryHistory::default()
+        };
+        let wait = RetryWait::new(&history, detail.into(), since);
+        self.context.unacked.note_waiting(record.identity(), wait);
+        PendingRetry {
+            record,
+            history,
+            due: Instant::now() + self.context.settings.retry.max,
         }
     }
 
@@ -271,8 +289,10 @@ impl FailureAttribution {
 
     /// Returns whether the record waits behind an older, unstored record of its key.
     fn is_follower(&self, record: &Admitted) -> bool {
-        let key_order = self.key_order.as_ref();
-        key_order.is_some_and(|key_order| key_order.is_follower(record))
+        let claim = self.key_order.as_ref().zip(record.claimed_key());
+        claim.is_some_and(|(key_order, key)| {
+            key_order.has_older_claim(key, record.identity(), WeakKeyClaim::is_unstored)
+        })
     }
 
     /// Adds the write's first tries to two statistics: `unclear_tries` counts only unclear errors
@@ -299,6 +319,9 @@ impl FailureAttribution {
         let mut write_stats = self.write_stats.lock();
         note_redeliveries(&mut write_stats, write, committed, failed);
         write_stats.add(&unclear_tries, !committed.is_empty());
+        if !committed.is_empty() {
+            write_stats.success_began = write_stats.success_began.max(Some(write.began));
+        }
         write_stats
             .availability_stats
             .observe(all_tries.as_ref().unwrap_or(&unclear_tries));
@@ -523,7 +546,7 @@ impl FailureAttribution {
         rules: &RetryRules,
     ) -> bool {
         let has_limit = cause == RetryCause::Unclear || rules.limits.busy.is_some();
-        if !has_limit || !self.context.settings.has_destination_queues() {
+        if !has_limit || !self.context.settings.has_key_queues() {
             return false;
         }
         let key_order = self.key_order.as_ref();

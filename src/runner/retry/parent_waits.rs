@@ -90,12 +90,9 @@ pub(in crate::runner) fn describe_parent_wait(limits: &WaitLimits) -> String {
         ),
         None => describe_no_limit(limits.exemption),
     };
-    let advice = if limits.waits_for_routes {
-        "the gateway has no route to the endpoint: repair the route"
-    } else {
-        "parent rows are missing: add them, or check the pipeline that writes them"
-    };
-    format!("{advice}. The messages can wait {end}")
+    format!(
+        "parent rows are missing: add them, or check the pipeline that writes them. The messages can wait {end}"
+    )
 }
 
 /// The stored records, and those that lack their parents for the first time, in stream order.

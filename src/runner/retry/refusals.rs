@@ -123,7 +123,7 @@ impl Refusals {
         let settings = &self.context.settings;
         // Concurrent requests never have the same key.
         let may_share_keys =
-            settings.keeps_order_of_keys() && !settings.allows_concurrent_requests();
+            settings.keeps_order_after_failures() && !settings.allows_concurrent_requests();
         let mut others = Vec::new();
         for (record, fault) in failed {
             let (Fault::Refused(refusal) | Fault::RefusedSomewhere(refusal)) = fault else {
@@ -135,7 +135,8 @@ impl Refusals {
             if !is_final && self.note_refused(&mut self.state.lock(), &record, now) {
                 others.push((record, Fault::Refused(refusal)));
             } else if is_overtaken && may_share_keys {
-                self.parking.reject_overtaken(record.refuse(refusal));
+                self.parking
+                    .reject_overtaken(RejectionEvent::Refused, record.refuse(refusal));
             } else {
                 reject(&self.parking, record, refusal);
             }
@@ -187,7 +188,7 @@ impl Refusals {
     fn may_wait(&self, record: &Admitted) -> bool {
         let is_beyond_repair = match record.failure_origin() {
             Origin::Encoding => self.has_stored.load(Ordering::Relaxed),
-            Origin::MissingRow => true,
+            Origin::MissingRow | Origin::Absent(_) => true,
             Origin::Response | Origin::Lock | Origin::HeldBack(_) => false,
         };
         self.context.settings.breaker.is_none() && !is_beyond_repair

@@ -81,6 +81,31 @@ impl Verdicts {
         Exhaustion::Rejected
     }
 
+    /// Rejects a record that failed just before a newer message of its key was stored, with the
+    /// sequence `stored`. Returns the proof if the record needs no dead letter.
+    pub(in crate::runner) async fn bypass(
+        &self,
+        record: Admitted,
+        error: &str,
+        stored: u64,
+    ) -> Option<Committed> {
+        let record = match record.accept_absence() {
+            Ok(committed) => return Some(committed),
+            Err(record) => match self.writer.recall(*record).await {
+                LookupResult::Stored(committed) => return Some(committed),
+                // The record cannot wait, since it must not be written after the newer message.
+                LookupResult::Absent(record) | LookupResult::NoResponse(record) => record,
+            },
+        };
+        let detail = format!(
+            "it failed just before the sink stored message {stored} of the same key; the last error: {error}"
+        );
+        let rejected = record.reject(rejection(ReasonCode::AttemptsExhausted, detail));
+        self.parking
+            .reject_overtaken(RejectionEvent::Exhausted, rejected);
+        None
+    }
+
     /// Rejects a record whose wait for its destination has ended. The sink is not asked whether it
     /// has the record, since a destination that fails would not respond.
     pub(in crate::runner) fn destination_failed(&self, record: Admitted) {

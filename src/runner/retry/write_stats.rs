@@ -35,7 +35,9 @@ pub(in crate::runner) struct WriteStats {
     pub(in crate::runner) successes: u64,
     /// When the last of them ended, or the runner began.
     pub(in crate::runner) last_success: Instant,
-    /// Failed writes of new messages since then. A sink that says it is down adds
+    /// The latest time at which one of them began.
+    pub(in crate::runner) success_began: Option<Instant>,
+    /// Failed writes of new messages since the last success. A sink that says it is down adds
     /// [`OUTAGE_THRESHOLD`] at once.
     pub(in crate::runner) failures_in_a_row: u32,
     /// The last of these errors.
@@ -97,6 +99,7 @@ impl WriteStats {
         Self {
             successes: 0,
             last_success: now,
+            success_began: None,
             failures_in_a_row: 0,
             last_error: None,
             unclear_stats: FirstTryStats::default(),

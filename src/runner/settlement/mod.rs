@@ -163,8 +163,11 @@ impl Settler {
         } else {
             DeadLettered::acknowledge
         };
+        // Until it is settled, a message can come again, and must not follow newer ones of its key.
+        let claims = Vec::from_iter(confirmed.iter().filter_map(DeadLettered::claim_guard));
         let settlements = confirmed.into_iter().map(settle);
         self.sender.send(settlements.collect()).await;
+        drop(claims);
         let copies = self.context.unacked.remove(identities());
         self.context.wake_loop.notify_one();
         let settlements = copies.into_iter().filter_map(|copy| {

@@ -28,6 +28,7 @@ use crate::disposition::{Fault, GiveUpAfter};
 use crate::runner::batch_log;
 use crate::runner::context::RunnerContext;
 use crate::runner::freeze::FreezeDetector;
+use crate::runner::queues::KeyOrder;
 use crate::runner::settlement::{Ownership, Settler};
 
 /// A write begins no request after this time. What it has stored is acknowledged, and another write
@@ -47,9 +48,32 @@ pub(super) enum WriteEnd {
     /// The write was aborted because another daemon can get these records. Neither the sink nor a
     /// record is to blame.
     OwnershipLost(Vec<Admitted>),
-    /// The write has not begun: when its turn came, the sink had turned slow, or a stop had too
-    /// little time left.
-    TooLarge(Vec<Admitted>),
+    /// The write has not begun: when its turn came, the sink had turned slow, a stop had too little
+    /// time left, or an earlier batch had left a key claimed.
+    Withdrawn(Vec<Admitted>),
+}
+
+/// When a write may begin.
+pub(super) struct Admittance<'a> {
+    /// The end of the earlier batches. The sink can encode its records meanwhile.
+    pub(super) turn: Turn,
+    /// The number of those batches. The timeout grows with it.
+    pub(super) batches_ahead: u32,
+    /// The write begins whatever [`SinkWriter::max_write`] says.
+    pub(super) is_required: bool,
+    /// The write is withdrawn unless this order is clear at its turn.
+    pub(super) unchecked_order: Option<&'a KeyOrder>,
+}
+
+impl Admittance<'_> {
+    pub(super) const fn now() -> Self {
+        Self {
+            turn: Turn::now(),
+            batches_ahead: 0,
+            is_required: false,
+            unchecked_order: None,
+        }
+    }
 }
 
 /// Calls the sink. The loop and its rounds share it.
@@ -114,6 +138,11 @@ impl SinkWriter {
         self.sink.limits()
     }
 
+    /// `delivery.write_timeout`.
+    pub(super) const fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
     pub(super) fn pacer(&self) -> &Pacer {
         &self.pacer
     }
@@ -135,16 +164,12 @@ impl SinkWriter {
         }
     }
 
-    /// Writes the records as one batch, and returns the result of each. The sink first awaits
-    /// `turn`, the end of the `batches_ahead`, so the timeout grows with their number. A write that
-    /// `is_required` begins whatever [`max_write`](Self::max_write) says.
+    /// Writes the records as one batch, and returns the result of each.
     pub(super) async fn write(
         &self,
         records: Vec<Admitted>,
-        turn: Turn,
-        batches_ahead: u32,
+        admittance: Admittance<'_>,
         isolation: Isolation,
-        is_required: bool,
     ) -> WriteEnd {
         let timeout = if self.ownership.is_some() {
             OWNED_WRITE_TIMEOUT
@@ -157,12 +182,12 @@ impl SinkWriter {
             Some(WRITE_TIME_SLICE),
             isolation,
         ));
-        let total_timeout = timeout.saturating_mul(batches_ahead.saturating_add(1));
+        let total_timeout = timeout.saturating_mul(admittance.batches_ahead.saturating_add(1));
         let messages = records.len();
         // The speed of the sink can change, and a stop can begin, while a batch awaits its turn.
         let (turn_of_sink, guard) = Turn::guarded();
         let mut timed = None;
-        let mut is_too_large = false;
+        let mut is_withdrawn = false;
         let mut has_lost_ownership = false;
         let end = async {
             tokio::select! {
@@ -173,8 +198,8 @@ impl SinkWriter {
                     Fault::Deferred
                 }
                 reason = pacing.write_deadline(total_timeout) => Fault::aborted(&reason),
-                () = self.relay_turn(turn, guard, messages, is_required, &mut timed) => {
-                    is_too_large = true;
+                () = self.relay_turn(admittance, guard, messages, &mut timed) => {
+                    is_withdrawn = true;
                     Fault::Deferred
                 }
             }
@@ -190,10 +215,10 @@ impl SinkWriter {
             Arc::clone(&pacing),
         )
         .await;
-        if is_too_large {
+        if is_withdrawn {
             self.timer.withdrawn();
             let records = written.failed.into_iter().map(|(record, _)| record);
-            return WriteEnd::TooLarge(records.collect());
+            return WriteEnd::Withdrawn(records.collect());
         }
         if let Some(timed) = timed {
             self.note_write_time(&written, timed.began);
@@ -223,18 +248,18 @@ impl SinkWriter {
     }
 
     /// Awaits the turn of a batch, passes the turn to the sink by dropping the guard, and starts to
-    /// time the write. Returns only if the batch is too large for the sink by then.
+    /// time the write. Returns only if the write must be withdrawn by then.
     async fn relay_turn(
         &self,
-        turn: Turn,
+        admittance: Admittance<'_>,
         guard: TurnOver,
         messages: usize,
-        is_required: bool,
         timed: &mut Option<TimedWrite>,
     ) {
-        turn.wait().await;
+        admittance.turn.wait().await;
         let now = Instant::now();
-        if messages > self.max_write(now) && !is_required {
+        let is_too_large = messages > self.max_write(now) && !admittance.is_required;
+        if is_too_large || (admittance.unchecked_order).is_some_and(|order| !order.is_clear()) {
             return;
         }
         *timed = Some(self.large_batches.begin_write(messages, now));

@@ -11,7 +11,7 @@ use super::document::TIME_FIELD;
 use super::error::RequestError;
 use super::mapping::Mapping;
 use super::settings::Search;
-use super::{ElasticsearchSettings, index_name, payload_text};
+use super::{ElasticsearchSettings, index_name, payload_text, plain_mapping};
 use crate::message::record::RecordContent;
 
 /// The fields of a full record that hold one short text or several.
@@ -114,7 +114,7 @@ fn decide(
     siblings: &[Mapping],
 ) -> Option<Mapping> {
     if settings.record != RecordContent::Full {
-        return None;
+        return (role == Role::Plain && mapping.is_empty()).then(plain_mapping::new);
     }
     let siblings_allow_full_mapping = siblings.iter().any(Mapping::is_created_by_jetsink)
         || siblings.iter().all(Mapping::has_only_defaults);
@@ -196,7 +196,7 @@ fn declared_properties(settings: &ElasticsearchSettings) -> Properties {
         .collect()
 }
 
-fn property(kind: &str) -> Value {
+pub(super) fn property(kind: &str) -> Value {
     if kind == "keyword" {
         json!({ "type": kind, "ignore_above": MAX_KEYWORD_CHARACTERS })
     } else {

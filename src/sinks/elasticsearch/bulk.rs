@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::document::{self, DocumentEncoder};
 use super::settings::Deletes;
-use super::{ElasticsearchSettings, index_name, payload_text};
+use super::{ElasticsearchSettings, index_name, mongo_id, payload_text};
 use crate::base::json;
 use crate::disposition::{Destination, Refusal};
 use crate::message::envelope::Origin;
@@ -115,6 +115,9 @@ impl Bulk {
             Some(Deletes::Mark) => self.encoder.write_tombstone(settings.record, record, out),
             Some(Deletes::Remove) => {}
         }
+        if let Some(key) = &key {
+            mongo_id::remove_if_key(key, out, document_start);
+        }
         Ok(document_start)
     }
 
@@ -168,10 +171,14 @@ impl Bulk {
         index.map_or("", |index| &index.name)
     }
 
-    /// A document of a request that was sent.
     pub(super) fn document_at(&self, position: usize) -> &[u8] {
         let action = self.actions.get(position);
-        let document = action.and_then(|action| self.body.get(action.document.clone()));
+        let lines: &[u8] = if self.lines.is_empty() {
+            &self.body
+        } else {
+            &self.lines
+        };
+        let document = action.and_then(|action| lines.get(action.document.clone()));
         document.unwrap_or_default()
     }
 }

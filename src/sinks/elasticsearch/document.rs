@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::field::Field;
-use super::{ElasticsearchSettings, mapping, time};
+use super::{ElasticsearchSettings, mapping, mongo_id, time};
 use crate::base::clock::Timestamp;
 use crate::base::json;
 use crate::disposition::Refusal;
@@ -252,10 +252,11 @@ fn short_text(key: &str, expression: &Expression, record: &Record) -> Result<Str
             "the message has no value for {key}, {expression}"
         )));
     };
+    let value = mongo_id::unwrapped(&value);
     if value.starts_with(['{', '[']) {
         return Err(Refusal::by_sink(format!("{key} is an object or an array")));
     }
-    let text = json::string(&value).map_or_else(|| value.to_string(), Cow::into_owned);
+    let text = json::string(value).map_or_else(|| value.to_owned(), Cow::into_owned);
     if text.is_empty() || text.len() > MAX_ID_BYTES {
         return Err(Refusal::by_sink(format!(
             "{key} has {} bytes, and must have 1 to {MAX_ID_BYTES}",

@@ -2,6 +2,7 @@
 //! the index that takes them. Otherwise the cluster would guess the types from the first document.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -14,10 +15,11 @@ use tracing::warn;
 use super::additions::{self, Role};
 use super::cluster::Cluster;
 use super::error::{CREATION_FORBIDDEN, RequestError};
+use super::large_integers::LargeIntegers;
 use super::mapping::Mapping;
 use super::members::{self, Member};
 use super::settings::Search;
-use super::{ElasticsearchSettings, index_name};
+use super::{ElasticsearchSettings, index_name, plain_mapping};
 use crate::delivery::{SinkNotice, SinkNotices};
 use crate::message::record::RecordContent;
 
@@ -39,6 +41,8 @@ pub(super) struct Prepared {
     pub(super) members: Vec<Member>,
     /// Whether documents get the field `payload_text`.
     pub(super) has_payload_text: bool,
+    /// `None` unless the index has jetsink's mapping for plain documents.
+    pub(super) large_integers: Option<Arc<LargeIntegers>>,
 }
 
 #[derive(Clone)]
@@ -54,6 +58,7 @@ struct CacheEntry {
 struct WriteIndex {
     member: Member,
     has_payload_text: bool,
+    large_integers: Option<Arc<LargeIntegers>>,
     /// False if the cluster has refused an addition to the mapping.
     is_complete: bool,
 }
@@ -64,6 +69,7 @@ impl CacheEntry {
         Prepared {
             members,
             has_payload_text: index.is_some_and(|index| index.has_payload_text),
+            large_integers: index.and_then(|index| index.large_integers.clone()),
         }
     }
 }
@@ -99,7 +105,7 @@ impl Indices {
         let Some(member) = members::write_index(cluster, name, &members).await? else {
             return Ok(Prepared {
                 members,
-                has_payload_text: false,
+                ..Prepared::default()
             });
         };
         let target = Target {
@@ -189,6 +195,7 @@ impl Target<'_> {
         let mut index = WriteIndex {
             member: self.member.clone(),
             has_payload_text: false,
+            large_integers: None,
             is_complete: true,
         };
         if !is_plain && self.settings.record == RecordContent::Payload {
@@ -203,19 +210,24 @@ impl Target<'_> {
             mapping => mapping?,
         };
         self.warn_of_mapping(&mapping, visit);
-        let mut has_payload_text = mapping.has_payload_text();
-        match self.add_to(&mapping).await {
-            Ok(added) => has_payload_text |= added.is_some_and(|added| added.has_payload_text()),
+        let added = match self.add_to(&mapping).await {
+            Ok(added) => added,
             Err(error) if is_plain && (mapping.is_empty() || mapping.is_created_by_jetsink()) => {
                 return Err(explain_refused_mapping(error));
             }
             Err(error) if error.is_refusal() => {
                 self.warn_of_refusal(&error, visit);
                 index.is_complete = false;
+                None
             }
             Err(error) => return Err(error),
+        };
+        let has = |part: fn(&Mapping) -> bool| part(&mapping) || added.as_ref().is_some_and(part);
+        index.has_payload_text =
+            has(Mapping::has_payload_text) && self.settings.search == Search::Payload;
+        if has(plain_mapping::is_in) && self.settings.record == RecordContent::Payload {
+            index.large_integers = Some(Arc::default());
         }
-        index.has_payload_text = has_payload_text && self.settings.search == Search::Payload;
         Ok(index)
     }
 
@@ -278,8 +290,7 @@ impl Target<'_> {
             );
         }
         let content = self.settings.record;
-        let gets_mapping = mapping.is_empty() && content == RecordContent::Full;
-        if visit == Visit::AfterDeletion && !gets_mapping && mapping.is_dynamic(content) {
+        if visit == Visit::AfterDeletion && !mapping.is_empty() && mapping.is_dynamic(content) {
             warn!(
                 index = self.shown_name(),
                 "the index was deleted, and the new one has a dynamic mapping"

@@ -15,12 +15,15 @@ mod error;
 mod field;
 mod index_name;
 mod indices;
+mod large_integers;
 mod lookup;
 mod mapping;
 mod members;
+mod mongo_id;
 mod nodes;
 mod own_indices;
 mod payload_text;
+mod plain_mapping;
 mod read_back;
 mod response;
 mod settings;
@@ -142,7 +145,9 @@ impl Sink for ElasticsearchSink {
     }
 
     fn take_notices(&self) -> Vec<SinkNotice> {
-        self.indices.notices.take()
+        let mut notices = self.indices.notices.take();
+        notices.extend(self.diverted.dropped.take_notice());
+        notices
     }
 
     fn close(&self, _deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {

@@ -1,6 +1,7 @@
 //! The response to a bulk request. Its status is 200 even if every item has failed.
 
-use parking_lot::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use serde::Deserialize;
 use tracing::warn;
 
@@ -9,6 +10,7 @@ use super::{index_name, mapping};
 use crate::base::log_throttle::LogThrottle;
 use crate::disposition::{Fault, Refusal};
 use crate::message::record::Template;
+use crate::sinks::kit::discarded::DiscardedMessages;
 
 #[derive(Deserialize)]
 struct Response<'a> {
@@ -92,33 +94,26 @@ impl Item<'_> {
 
 /// Counts the documents that the cluster confirms without putting them into their index.
 #[derive(Default)]
-pub(super) struct DivertedDocuments(Mutex<Totals>);
-
-#[derive(Default)]
-struct Totals {
-    dropped: usize,
-    in_failure_store: usize,
+pub(super) struct DivertedDocuments {
+    /// Those that an ingest pipeline has dropped, which is its purpose.
+    pub(super) dropped: DiscardedMessages,
+    in_failure_store: AtomicUsize,
     log_throttle: LogThrottle<60>,
 }
 
 impl DivertedDocuments {
     pub(super) fn count(&self, items: &[Item<'_>]) {
-        let (mut dropped, mut in_failure_store) = (0, 0);
+        let (mut dropped, mut failed) = (0, 0);
         for item in items {
             dropped += usize::from(item.result == Some("noop"));
-            in_failure_store += usize::from(item.failure_store == Some("used"));
+            failed += usize::from(item.failure_store == Some("used"));
         }
-        if dropped + in_failure_store == 0 {
-            return;
-        }
-        let mut totals = self.0.lock();
-        totals.dropped += dropped;
-        totals.in_failure_store += in_failure_store;
-        if totals.log_throttle.is_due() {
+        self.dropped.add(dropped);
+        let earlier = self.in_failure_store.fetch_add(failed, Ordering::Relaxed);
+        if failed > 0 && self.log_throttle.is_due() {
             warn!(
-                dropped_by_ingest_pipeline = totals.dropped,
-                in_failure_store = totals.in_failure_store,
-                "since the start, the cluster has confirmed documents that are not in their index; their messages are acknowledged"
+                in_failure_store = earlier + failed,
+                "since the start, the cluster has confirmed documents that are in its failure store; their messages are acknowledged"
             );
         }
     }

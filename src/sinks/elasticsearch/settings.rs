@@ -16,7 +16,8 @@ use crate::delivery::{BoxFuture, Order, Sink};
 use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames, bucket_of};
 use crate::message::expression::{Expression, Operand};
-use crate::message::record::{PayloadMode, Record, RecordContent, Template};
+use crate::message::record::{FieldPath, PayloadMode, Record, RecordContent, Template};
+use crate::sinks::deletes::BucketDeletes;
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::kit::web;
@@ -230,9 +231,7 @@ impl ElasticsearchSettings {
             (RecordContent::Payload, Some(_)) if self.deletes == Deletes::Mark => {
                 Some(match self.delete_when {
                     None => {
-                        "The cluster maps a number by its first value, so after a price of 10, it searches and sums 4.99 as 4. For such \
-                    fields, create the index with your own mapping.\n\
-                    If some messages are deletes, name them with a flag like the first. A delete leaves a document with \
+                        "If some messages are deletes, name them with a flag like the first. A delete leaves a document with \
                     \"deleted\": true; the second flag (deletes = \"remove\") removes it instead. Both apply to new messages:\n  \
                     --set 'sink.elasticsearch.delete_when=has(payload.op) && payload.op == \"delete\"' --set sink.elasticsearch.deletes=remove"
                     }
@@ -275,6 +274,22 @@ impl ElasticsearchSettings {
             && !self.id.as_ref().is_some_and(Expression::reads_body)
             && !self.routing.as_ref().is_some_and(Expression::reads_body)
             && !self.index.reads_body()
+    }
+
+    pub(in crate::sinks) fn bucket_deletes(&self) -> BucketDeletes {
+        let Some(id) = &self.id else {
+            return BucketDeletes::Stored;
+        };
+        let needs_more = |value: &Expression| !value.paths().all(FieldPath::follows_from_subject);
+        if id.paths().any(FieldPath::identifies_message) {
+            BucketDeletes::Stored
+        } else if needs_more(id) {
+            BucketDeletes::Lost("id")
+        } else if self.routing.as_ref().is_some_and(needs_more) {
+            BucketDeletes::Lost("routing")
+        } else {
+            BucketDeletes::by_templates(&[("index", &self.index)])
+        }
     }
 
     fn check_address(&self, checks: &mut Checks<'_>) {

@@ -1,6 +1,6 @@
 //! `--to elasticsearch://USER@HOST/INDEX`.
 
-use url::Url;
+use url::{Host, Url};
 
 use crate::base::value::InvalidValue;
 use crate::sinks::{Address, Destination, Shorthand};
@@ -11,8 +11,10 @@ pub(super) const SHORTHAND: Shorthand = Shorthand {
     form: "elasticsearch://USER@HOST/INDEX (elasticsearch+https:// for TLS)",
     schemes: &[
         "elasticsearch",
+        "elasticsearch+http",
         "elasticsearch+https",
         "opensearch",
+        "opensearch+http",
         "opensearch+https",
     ],
     read,
@@ -31,14 +33,25 @@ fn read(address: &Address<'_>) -> Result<Destination, InvalidValue> {
         url.host_str().unwrap_or_default(),
         url.port_or_known_default().unwrap_or_default(),
     );
-    let destination = Destination::new(identity)
+    let mut destination = Destination::new(identity)
         .with("url", url.as_str())
         .with("index", index)
         .with("search", "payload");
+    let scheme = address.text.split(':').next();
+    let scheme = scheme.filter(|scheme| !scheme.contains('+') && !is_on_this_machine(&url));
+    destination.implicitly_plain = scheme.map(str::to_owned);
     if url.password().is_some() && url.set_password(None).is_ok() {
         return Ok(destination.with_password_in("ELASTICSEARCH_PASSWORD", url.into()));
     }
     Ok(destination)
+}
+
+fn is_on_this_machine(url: &Url) -> bool {
+    url.host().is_some_and(|host| match host {
+        Host::Domain(name) => name == "localhost",
+        Host::Ipv4(address) => address.is_loopback(),
+        Host::Ipv6(address) => address.is_loopback(),
+    })
 }
 
 /// The index is taken as it is written, since a template is no valid path of a URL.

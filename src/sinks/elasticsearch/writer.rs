@@ -95,7 +95,7 @@ impl<'a> BulkWriter<'a> {
         let mut messages = Vec::with_capacity(call.positions().len());
         let preparations: Vec<_> = bulk
             .indices()
-            .map(|(name, positions)| self.prepare(name, positions, call))
+            .map(|(name, positions)| self.prepare(bulk, name, positions, call))
             .collect();
         let mut prepared = stream::iter(preparations).buffer_unordered(CONCURRENT_INDICES);
         while let Some(unsent) = prepared.next().await {
@@ -108,11 +108,12 @@ impl<'a> BulkWriter<'a> {
     /// As [`messages_to_send`](Self::messages_to_send), for the messages of one index.
     async fn prepare(
         &self,
+        bulk: &Bulk,
         name: &str,
         positions: &[usize],
         call: &Call<'_>,
     ) -> Result<Vec<Unsent>, Fault> {
-        let fault = match self.try_prepare(name, positions, call).await {
+        let fault = match self.try_prepare(bulk, name, positions, call).await {
             Ok(unsent) => return Ok(unsent),
             Err(error) => error.into_fault(&self.sink.settings.index, name),
         };
@@ -127,6 +128,7 @@ impl<'a> BulkWriter<'a> {
 
     async fn try_prepare(
         &self,
+        bulk: &Bulk,
         name: &str,
         positions: &[usize],
         call: &Call<'_>,
@@ -135,6 +137,13 @@ impl<'a> BulkWriter<'a> {
             settings, indices, ..
         } = self.sink;
         let prepared = indices.prepare(&self.cluster, settings, name).await?;
+        if let Some(large_integers) = &prepared.large_integers {
+            let document = |position: &usize| bulk.document_at(*position);
+            let documents: Vec<_> = positions.iter().map(document).collect();
+            large_integers
+                .map_new_fields(&self.cluster, name, &documents)
+                .await?;
+        }
         let stored = self.find_stored(&prepared.members, positions, call).await?;
         let mut unsent = Vec::with_capacity(positions.len());
         for &position in positions {

@@ -186,9 +186,15 @@ impl SinkSettings for ExecSettings {
         Some(super::shorthand::SHORTHAND)
     }
 
+    /// Only the command knows what it does, so it may overwrite.
+    fn overwrites_destinations(&self) -> bool {
+        self.each_message
+    }
+
     fn partial_outages(&self) -> PartialOutages {
         PartialOutages {
             looks_like_bad_messages: true,
+            has_subjects_as_keys: true,
             ..PartialOutages::default()
         }
     }

@@ -1,7 +1,7 @@
 //! `--to 'exec:PROGRAM ARGUMENT…'` for a plug-in, and `--to 'command:PROGRAM ARGUMENT…'` for a
 //! command that runs once for each message.
 
-use super::shell_syntax::ShellSyntax;
+use super::shell_syntax::doubt;
 use crate::base::value::InvalidValue;
 use crate::sinks::{Address, Destination, Shorthand};
 
@@ -34,11 +34,12 @@ fn read(address: &Address<'_>) -> Result<Destination, InvalidValue> {
             "write it like 'command:./handle.sh', or for a plug-in like 'exec:python3 plugin.py'",
         ));
     }
-    let shell_syntax = ShellSyntax::find(&command);
+    let warning = doubt(&command);
     let mut destination = Destination::new(command.join("\n")).with_value("command", command);
     if is_for_each_message {
-        destination = destination.with_value("each_message", true);
-        destination.shell_syntax = shell_syntax;
+        destination = destination
+            .with_value("each_message", true)
+            .with_warning(warning);
     }
     Ok(destination)
 }

@@ -108,6 +108,6 @@ fn log_restart(error: &PluginError) {
 
 async fn stop(process: &mut Process, grace: Duration) {
     if let Err(error) = process.stop(grace).await {
-        warn!("the plug-in did not stop gracefully, which loses no message: {error}");
+        tracing::debug!("the plug-in did not stop gracefully, which loses no message: {error}");
     }
 }

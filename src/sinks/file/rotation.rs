@@ -61,7 +61,7 @@ fn seal(segment: &Segment, base_dir: &Arc<DirectoryHandle>, state_dir: &Arc<Dire
         restore_if_removed(base_dir, state_dir, &closed, &files.data, segment.ends.data);
     }
     if let Err(failure) = segment.write_close(state_dir) {
-        tracing::warn!(%failure, segment = segment.stem, "jetsink cannot mark a segment as closed, so the next start checks it. Nothing is lost");
+        tracing::debug!(%failure, segment = segment.stem, "jetsink cannot mark a segment as closed, so the next start checks it. Nothing is lost");
     }
 }
 

@@ -9,6 +9,7 @@
 mod dedup;
 mod read_back;
 mod settings;
+mod staging;
 mod store;
 
 #[cfg(test)]

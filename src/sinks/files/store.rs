@@ -1,22 +1,25 @@
 //! Writes the files of the files sink, one for each message. All functions block.
 //!
-//! A batch arrives as one [`EncodedPartition`] for each partition (subdirectory). Each record is
-//! written to a temporary file, synced, and renamed. The directory is then synced once, before its
-//! records are reported as stored. So a file with a final name is complete.
+//! A batch arrives as one [`EncodedPartition`] for each partition (subdirectory). A group of records
+//! is written and synced, and the files then get their names in order. The names are synced before
+//! the records are reported as stored. So a file with a final name is complete.
 
+use std::fs::File;
 use std::os::unix::fs::FileExt as _;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 
 use super::dedup::{DedupIndex, if_readable};
 use super::settings::FilesSettings;
+use super::staging::{PendingFile, StagedFile, Staging};
 use crate::sinks::kit::disk::{
-    CommitResults, DirectoryHandle, EncodedBatch, EncodedPartition, EncodedRecord, FailureProbe,
-    FileFailure, FileJob, FsyncPool, Lock, LockedDirectory, Partition, parallel_map,
-    temporary_name,
+    CommitResults, DirectoryHandle, EncodedBatch, EncodedPartition, FailureProbe, FileFailure,
+    FileJob, FsyncPool, Lock, LockedDirectory, Partition, parallel_map,
 };
 
 /// Threads that write and sync files in parallel.
 const THREADS: usize = 8;
+/// An unnamed file stays open until it has its name, so this limits the open files.
+const FILES_PER_GROUP: usize = 128;
 
 /// The only writer of the sink's directory.
 #[derive(Debug)]
@@ -81,7 +84,7 @@ impl FilesStore {
         for part in batch.parts {
             let probe = FailureProbe::of(std::slice::from_ref(&part), &self.partition);
             let partition = Arc::clone(&part.partition);
-            let records: Vec<usize> = part.lines.iter().map(|line| line.record).collect();
+            let mut records: Vec<usize> = part.lines.iter().map(|line| line.record).collect();
             match self.open_partition(&part.partition) {
                 Err(failure) => {
                     outcome.fail(
@@ -92,7 +95,8 @@ impl FilesStore {
                 }
                 Ok(directory) => match self.commit_part(&part, &directory) {
                     Ok(()) => outcome.commit(records),
-                    Err(failure) => {
+                    Err(PartFailure { stored, failure }) => {
+                        outcome.commit(records.drain(..stored));
                         outcome.fail(
                             records,
                             &failure.fault_in_partition(&self.partition, &partition),
@@ -128,25 +132,32 @@ impl FilesStore {
         if_readable(self.base_dir.partition(&legacy_dir))
     }
 
-    /// Writes the files of one partition into its directory. An error applies to all of them.
+    /// Writes the files of one partition into its directory.
     fn commit_part(
         &mut self,
         part: &EncodedPartition,
         directory: &Arc<DirectoryHandle>,
-    ) -> Result<(), FileFailure> {
-        let files = self.missing_files(part, directory)?;
-        if files.is_empty() {
-            return Ok(());
-        }
-        // A rename works only within one file system, so the temporary files must be on the same
-        // one as their final directory.
-        let staging_dir = Arc::clone(if directory.is_on_same_file_system(&self.state_dir)? {
+    ) -> Result<(), PartFailure> {
+        let after = |stored| move |failure| PartFailure { stored, failure };
+        let files = self.missing_files(part, directory).map_err(after(0))?;
+        let is_beside_state = directory.is_on_same_file_system(&self.state_dir);
+        let temporary_dir = if is_beside_state.map_err(after(0))? {
             &self.state_dir
         } else {
             directory
+        };
+        let staging = Arc::new(Staging {
+            data: Arc::clone(&part.data),
+            directory: Arc::clone(directory),
+            temporary_dir: Arc::clone(temporary_dir),
         });
-        self.write_temporary_files(&files, &part.data, &staging_dir)?;
-        self.move_into_place(files, &staging_dir, directory)
+        for group in files.chunks(FILES_PER_GROUP) {
+            let stored = group.first().map_or(0, |file| file.position);
+            self.write_files(group, &staging)
+                .and_then(|staged| self.move_into_place(group, staged, &staging))
+                .map_err(after(stored))?;
+        }
+        Ok(())
     }
 
     /// The files to write: those of the records in `part` that are not durably stored yet.
@@ -158,7 +169,7 @@ impl FilesStore {
         let legacy_dir = self.legacy_directory(&part.partition)?;
         let mut files = Vec::new();
         let mut start = 0;
-        for line in &part.lines {
+        for (position, line) in part.lines.iter().enumerate() {
             self.dedup.insert(line.identity);
             let name = self.dedup.name(line.identity);
             let record = part.data.get(start..line.end).unwrap_or_default();
@@ -171,8 +182,8 @@ impl FilesStore {
             {
                 files.push(PendingFile {
                     name,
-                    start,
-                    line: *line,
+                    position,
+                    content: start..line.end,
                 });
             }
             start = line.end;
@@ -180,56 +191,42 @@ impl FilesStore {
         Ok(files)
     }
 
-    /// Writes and syncs the files in parallel, under temporary names. Removes them after a failure.
-    fn write_temporary_files(
+    /// Writes and syncs the files in parallel, without their names. A failure leaves none behind.
+    fn write_files(
         &mut self,
         files: &[PendingFile],
-        data: &Arc<Vec<u8>>,
-        staging_dir: &Arc<DirectoryHandle>,
-    ) -> Result<(), FileFailure> {
-        let files_per_job = files.len().div_ceil(THREADS + 1);
-        let jobs: Vec<FileJob> = files
-            .chunks(files_per_job)
-            .map(|files| {
-                let files = files.to_vec();
-                let data = Arc::clone(data);
-                let staging_dir = Arc::clone(staging_dir);
-                let job: FileJob = Box::new(move || {
-                    files
-                        .iter()
-                        .try_for_each(|file| file.write(&data, &staging_dir))
-                });
-                job
-            })
-            .collect();
-        if let Some(failure) = self.fsync_pool.run(jobs).into_iter().find_map(Result::err) {
+        staging: &Arc<Staging>,
+    ) -> Result<Vec<StagedFile>, FileFailure> {
+        let shared = Arc::clone(staging);
+        let staged = self.in_parallel(files.to_vec(), move |file| shared.write(&file));
+        if staged.is_err() {
             for file in files {
-                staging_dir.remove(&temporary_name(&file.name))?;
+                staging.remove_temporary(file)?;
             }
-            return Err(failure);
         }
-        Ok(())
+        staged
     }
 
-    /// Gives the temporary files their final names in `directory`, and syncs the names.
+    /// Gives the files their final names, and syncs the names.
     fn move_into_place(
         &mut self,
-        files: Vec<PendingFile>,
-        staging_dir: &DirectoryHandle,
-        directory: &DirectoryHandle,
+        files: &[PendingFile],
+        staged: Vec<StagedFile>,
+        staging: &Staging,
     ) -> Result<(), FileFailure> {
         #[cfg(feature = "testing")]
         crate::base::failpoint::hit("file.before_rename");
-        let mut renamed = files.iter().try_for_each(|file| {
-            staging_dir.rename(&temporary_name(&file.name), directory, &file.name)
-        });
-        if renamed.is_ok() {
-            renamed = directory.sync();
-        }
-        if let Err(failure) = renamed {
+        let directory = &staging.directory;
+        let moved = files
+            .iter()
+            .zip(staged)
+            .filter_map(|(file, staged)| staging.publish(file, staged).transpose())
+            .collect::<Result<Vec<File>, _>>()
+            .and_then(|linked| self.sync_names(linked, directory));
+        if let Err(failure) = moved {
             for file in files {
                 // If this fails too, the next write of the message or the next start removes it.
-                let _removed = staging_dir.remove(&temporary_name(&file.name));
+                let _removed = staging.remove_temporary(file);
                 // If jetsink cannot remove the file either, `unsynced_names` says that the file is
                 // perhaps not on the disk.
                 if directory.remove(&file.name).is_err() {
@@ -238,14 +235,55 @@ impl FilesStore {
                         "jetsink cannot sync the directory of this file, so the file may be lost in a power failure: jetsink will write it again"
                     );
                 }
-                self.dedup.unsynced_names.insert(file.name);
+                self.dedup.unsynced_names.insert(file.name.clone());
             }
             return Err(failure);
         }
-        for file in &files {
+        for file in files {
             self.dedup.unsynced_names.remove(&file.name);
         }
         Ok(())
+    }
+
+    fn sync_names(
+        &mut self,
+        linked: Vec<File>,
+        directory: &DirectoryHandle,
+    ) -> Result<(), FileFailure> {
+        let path = directory.path().to_owned();
+        self.in_parallel(linked, move |file| {
+            file.sync_all()
+                .map_err(|cause| FileFailure::new("sync a file in", &path, cause))
+        })?;
+        directory.sync()
+    }
+
+    /// Calls `work` for the items on the threads of the pool. Returns the results in order.
+    fn in_parallel<Item: Send + 'static, Done: Send + 'static>(
+        &mut self,
+        mut items: Vec<Item>,
+        work: impl Fn(Item) -> Result<Done, FileFailure> + Clone + Send + 'static,
+    ) -> Result<Vec<Done>, FileFailure> {
+        let items_per_job = items.len().div_ceil(THREADS + 1);
+        let mut jobs: Vec<FileJob> = Vec::new();
+        let mut results = Vec::new();
+        while !items.is_empty() {
+            let share: Vec<_> = items.drain(..items_per_job.min(items.len())).collect();
+            let (sender, receiver) = mpsc::sync_channel(1);
+            let work = work.clone();
+            jobs.push(Box::new(move || {
+                let done: Vec<_> = share.into_iter().map(work).collect::<Result<_, _>>()?;
+                // The receiver outlives the job.
+                drop(sender.send(done));
+                Ok(())
+            }));
+            results.push(receiver);
+        }
+        self.fsync_pool
+            .run(jobs)
+            .into_iter()
+            .collect::<Result<(), _>>()?;
+        Ok(results.into_iter().flatten().flatten().collect())
     }
 
     /// Checks with a test write whether the operation that failed last would work now.
@@ -272,34 +310,11 @@ fn recover_partition(
     directory.sync()
 }
 
-/// One file to write.
-#[derive(Clone, Debug)]
-struct PendingFile {
-    name: String,
-    /// The offset of the record in the data of its part. `line` has the end.
-    start: usize,
-    line: EncodedRecord,
-}
-
-impl PendingFile {
-    fn write(&self, data: &[u8], staging_dir: &DirectoryHandle) -> Result<(), FileFailure> {
-        #[cfg(feature = "testing")]
-        crate::base::failpoint::hit("file.before_write");
-        let name = temporary_name(&self.name);
-        let path = staging_dir.path().join(&name);
-        staging_dir.remove(&name)?;
-        let file = staging_dir.create(&name)?;
-        let bytes = data.get(self.start..self.line.end).unwrap_or_default();
-        file.write_all_at(bytes, 0)
-            .map_err(|cause| FileFailure::new("write", &path, cause))?;
-        #[cfg(feature = "testing")]
-        crate::base::failpoint::hit("file.between_write_and_sync");
-        file.sync_data()
-            .map_err(|cause| FileFailure::new("sync", &path, cause))?;
-        #[cfg(feature = "testing")]
-        crate::base::failpoint::hit("file.after_data_sync");
-        Ok(())
-    }
+/// The failure of a partition's write.
+struct PartFailure {
+    /// So many records are stored all the same, from the first one on.
+    stored: usize,
+    failure: FileFailure,
 }
 
 /// Whether the message is stored: the file exists and is not only the beginning of the record. A

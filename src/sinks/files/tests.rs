@@ -121,6 +121,47 @@ async fn a_failed_rename_leaves_no_temporary_files() {
 }
 
 #[tokio::test]
+async fn a_failure_late_in_a_large_batch_keeps_the_files_that_are_reported_as_stored() {
+    let directory = TempDir::new().unwrap();
+    let sink = open(&settings(directory.path()));
+    let name = format!("ORDERS-{:020}-{}.json", 200, message(200).stored_at.0);
+    let obstacle = directory.path().join(name);
+    fs::create_dir(&obstacle).unwrap();
+    let failed = write_now(&sink, messages(1..=200)).await;
+    fs::remove_dir(obstacle).unwrap();
+    let first_failed = failed[0].0;
+    assert!(first_failed > 1);
+    assert_eq!(failed.last().unwrap().0, 200);
+    assert_eq!(sequences(directory.path()), Vec::from_iter(1..first_failed));
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn no_other_name_than_the_final_one_ever_appears() {
+    use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
+
+    let directory = TempDir::new().unwrap();
+    let sink = open(&settings(directory.path()));
+    let watcher = inotify::init(CreateFlags::NONBLOCK).unwrap();
+    for path in [directory.path(), &directory.path().join(".jetsink")] {
+        inotify::add_watch(&watcher, path, WatchFlags::CREATE).unwrap();
+    }
+    write_ok(&sink, messages(1..=300)).await;
+    assert_eq!(sink.probe().await, Ok(()));
+
+    let mut buffer = [std::mem::MaybeUninit::uninit(); 4096];
+    let mut events = inotify::Reader::new(&watcher, &mut buffer);
+    let mut names = Vec::new();
+    while let Ok(event) = events.next() {
+        names.push(event.file_name().unwrap().to_str().unwrap().to_owned());
+    }
+    assert_eq!(
+        names,
+        Vec::from_iter(contents(directory.path()).into_keys())
+    );
+}
+
+#[tokio::test]
 async fn a_planted_link_is_no_commit() {
     let directory = TempDir::new().unwrap();
     let target = TempDir::new().unwrap();

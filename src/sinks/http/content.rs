@@ -92,7 +92,7 @@ fn is_kind_of_json(media_type: &HeaderValue) -> bool {
     name_of(media_type) == "application/json" || has_json_suffix(media_type)
 }
 
-pub(super) fn has_json_suffix(media_type: &HeaderValue) -> bool {
+fn has_json_suffix(media_type: &HeaderValue) -> bool {
     name_of(media_type).ends_with("+json")
 }
 

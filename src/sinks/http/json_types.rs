@@ -1,14 +1,12 @@
 //! Falls back to `application/json` at servers that do not know a publisher's type of JSON.
 
 use std::collections::HashSet;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use reqwest::StatusCode;
 use reqwest::header::{CONTENT_TYPE, HeaderValue};
-use tracing::warn;
 
-use super::content::{JSON, has_json_suffix};
+use super::content::JSON;
 use super::request::Request;
 use crate::disposition::Fault;
 use crate::sinks::kit::web_client::{Auth, Exchange, WebClient};
@@ -21,7 +19,6 @@ const MAX_TYPE_BYTES: usize = 256;
 pub(super) struct JsonTypes {
     /// The servers that have refused a type, and accepted the same body as `application/json`.
     unsupported: Mutex<HashSet<(String, HeaderValue)>>,
-    has_warned: AtomicBool,
 }
 
 impl JsonTypes {
@@ -36,7 +33,6 @@ impl JsonTypes {
         let Some(stated) = request.publisher_json_type.take() else {
             return Ok(client.send(request.build(client), auth, None).await?);
         };
-        self.warn_once(&stated);
         let key = (request.url.origin().ascii_serialization(), stated.clone());
         let is_unsupported = self.unsupported.lock().contains(&key);
         let (first, second) = if is_unsupported {
@@ -63,15 +59,5 @@ impl JsonTypes {
             }
         }
         Ok(exchange)
-    }
-
-    fn warn_once(&self, media_type: &HeaderValue) {
-        if has_json_suffix(media_type) && !self.has_warned.swap(true, Ordering::Relaxed) {
-            warn!(
-                "jetsink forwards a publisher's Content-Type that ends in +json. Some servers, such as \
-                 Express with its defaults, ignore such a body and still respond with success. To choose \
-                 the type, set sink.http.headers = {{ Content-Type = 'application/json' }}"
-            );
-        }
     }
 }

@@ -4,12 +4,12 @@
 
 mod body_rule;
 mod content;
+mod deletes;
 mod echo;
 mod error;
 mod json_types;
 mod probe;
 mod request;
-mod route_check;
 mod secrets;
 mod settings;
 mod shorthand;
@@ -28,15 +28,15 @@ pub use settings::{Batching, HttpSettings};
 use self::error::Classifier;
 use self::json_types::JsonTypes;
 use self::request::{Draft, Request, destination, destination_name};
-use self::route_check::RouteCheck;
 use self::secrets::Secrets;
 use self::url::UrlTemplate;
 use crate::base::secret::names_credential;
 use crate::delivery::{
-    BoxFuture, Guarantee, Sink, SinkLimits, SinkNotice, Turn, WriteBatch, WriteReport,
+    BoxFuture, Guarantee, NewerWrites, Sink, SinkLimits, Turn, WriteBatch, WriteReport,
 };
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::record::Record;
+use crate::sinks::deletes::BucketDeletes;
 use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
 use crate::sinks::kit::oauth::AccessTokenCache;
 use crate::sinks::kit::web_client::{Auth, Exchange, Protocol, WebClient};
@@ -50,7 +50,6 @@ struct HttpSink {
     /// The URL when the sink was opened, so that a rotated secret in it changes no order key.
     first_url: Arc<UrlTemplate>,
     json_types: Arc<JsonTypes>,
-    route_check: Arc<RouteCheck>,
 }
 
 /// The sink with the URL and the secrets for one batch. jetsink reads them each time, so new ones need no restart.
@@ -60,6 +59,8 @@ struct Sender<'a> {
     secrets: Secrets,
     /// `delivery.strict`.
     is_strict: bool,
+    /// Whether a delete can wait without being overtaken by newer messages of its URL.
+    keeps_key_order: bool,
 }
 
 impl HttpSink {
@@ -77,18 +78,17 @@ impl HttpSink {
             settings: Arc::new(settings.clone()),
             first_url: Arc::new(settings.url_template()?),
             json_types: Arc::default(),
-            route_check: Arc::default(),
         };
         sink.sender()?;
         Ok(sink)
     }
 
-    /// Sends a request, whose first message has this `sequence`, and returns what its response means.
+    /// Sends a request, and returns what its response means.
     async fn exchange(
         &self,
         request: Request,
         has_url_per_message: bool,
-        sequence: u64,
+        doubts_absence: bool,
         call: &Call<'_>,
     ) -> Result<(), Fault> {
         let is_delete = request.method == Method::DELETE;
@@ -107,7 +107,6 @@ impl HttpSink {
             .await?;
         credentials.extend(authorization);
         let status = response.status();
-        self.route_check.note_response(status);
         let classifier = Classifier {
             settings: &self.settings,
             has_url_per_message,
@@ -116,10 +115,17 @@ impl HttpSink {
         };
         classifier.classify(response, call).await?;
         if is_delete
+            && doubts_absence
             && status == StatusCode::NOT_FOUND
             && !self.settings.statuses.contains_key(status.as_str())
         {
-            Box::pin(self.verify_route(sequence)).await?;
+            call.note_absent(match self.settings.method {
+                settings::Method::Put => NewerWrites::Replace,
+                settings::Method::Post | settings::Method::Patch => NewerWrites::Merge,
+            });
+            return Err(Fault::Refused(Refusal::by_sink(
+                "the endpoint responds to DELETE with status 404, as a gateway without a route does too",
+            )));
         }
         Ok(())
     }
@@ -132,6 +138,7 @@ impl HttpSink {
             url: self.settings.url_template()?,
             secrets,
             is_strict: false,
+            keeps_key_order: false,
         })
     }
 }
@@ -190,11 +197,10 @@ impl Writer for Sender<'_> {
                 .await?;
             let sink = self.sink.clone();
             let has_url_per_message = self.url.is_per_message();
-            let first = call.messages().first();
-            let sequence = first.map_or(0, |message| message.stream_sequence);
+            let doubts_absence = self.keeps_key_order;
             call.continue_with(|call| async move {
                 let result = sink
-                    .exchange(request, has_url_per_message, sequence, &call)
+                    .exchange(request, has_url_per_message, doubts_absence, &call)
                     .await;
                 (call, result)
             });
@@ -221,14 +227,14 @@ impl Sink for HttpSink {
         Guarantee::AtLeastOnce
     }
 
-    fn take_notices(&self) -> Vec<SinkNotice> {
-        self.route_check.notices.take()
+    fn takes_markers(&self) -> bool {
+        self.settings.bucket_deletes_at(&self.first_url) == BucketDeletes::Applied
     }
 
     fn order_key(&self, record: &Record) -> Option<u64> {
-        destination(&self.settings, &self.first_url, record)
-            .ok()?
-            .as_order_key()
+        let destination = destination(&self.settings, &self.first_url, record).ok()?;
+        // All messages for a fixed URL have the same key.
+        Some(destination.as_order_key().unwrap_or_default())
     }
 
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {
@@ -236,6 +242,7 @@ impl Sink for HttpSink {
             match self.sender() {
                 Ok(mut sender) => {
                     sender.is_strict = batch.stops_at_first_failure();
+                    sender.keeps_key_order = batch.keeps_key_order();
                     driver::write(&sender, batch, turn).await
                 }
                 Err(fault) => WriteReport::all(batch, &fault),

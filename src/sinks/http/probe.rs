@@ -36,10 +36,7 @@ impl HttpSink {
             .send_once(request, &self.auth, Some(TIMEOUT))
             .await
         {
-            Ok(exchange) => {
-                self.route_check.note_probe(exchange.response.status());
-                Ok(Some(exchange))
-            }
+            Ok(exchange) => Ok(Some(exchange)),
             Err(SendError::Transport(Fault::Transient { .. })) => Ok(None),
             Err(error) => Err(error.into()),
         }

@@ -122,11 +122,7 @@ impl Draft {
         record: &Record,
     ) -> Result<Destination, Refusal> {
         let address = url.of(record)?;
-        if let Some(condition) = &settings.delete_when {
-            self.is_delete = condition.holds(record).map_err(|failure| {
-                Refusal::by_sink(format!("sink.http.delete_when: {}", failure.in_condition()))
-            })?;
-        }
+        self.is_delete = settings.is_delete(url, record)?;
         let mut headers = HeaderMap::new();
         if !self.is_delete {
             let content = self.write_body(settings, record)?;

@@ -21,6 +21,7 @@ use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::expression::Expression;
 use crate::message::record::{PayloadMode, Record, RecordContent, Template};
+use crate::sinks::deletes::BucketDeletes;
 use crate::sinks::kit::oauth::OAuth2Settings;
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
@@ -40,11 +41,11 @@ pub struct HttpSettings {
     pub url: Url,
     #[serde(flatten)]
     pub(super) url_source: UrlSource,
-    /// The request method. PUT and PATCH to a URL template keep the order of each URL, unless
-    /// `delivery.order` is set.
+    /// The request method. PUT and PATCH keep the order of each URL, unless you write
+    /// `delivery.order = "any"`.
     pub method: Method,
-    /// If this condition is true, the request is a DELETE without a body. `delivery.strict` is then
-    /// on by default.
+    /// If this condition is true, the request is a DELETE without a body. Each URL then keeps its
+    /// order. A key-value bucket needs none beside PUT or PATCH; `"false"` turns its DELETEs off.
     /// Example: `'payload.op == "remove"'`.
     pub(in crate::sinks) delete_when: Option<Expression>,
     /// An expression whose result is sent instead of the payload, also within a batch: as JSON, or
@@ -93,6 +94,9 @@ pub struct HttpSettings {
     pub proxy: Option<Url>,
     #[serde(flatten)]
     pub(super) tls: TlsFiles,
+    /// Whether the source is a key-value bucket.
+    #[serde(skip)]
+    pub(in crate::sinks) is_of_bucket: bool,
 }
 
 secret_setting! {
@@ -170,6 +174,7 @@ impl Default for HttpSettings {
             response: BodyRule::default(),
             proxy: None,
             tls: TlsFiles::default(),
+            is_of_bucket: false,
         }
     }
 }
@@ -233,9 +238,18 @@ impl HttpSettings {
             .map_err(|error| Fault::sink_down(format!("sink.http.url {error}")))
     }
 
-    /// A URL in a secret can be unreadable now. If it is no template, its messages get no keys.
-    fn may_have_url_template(&self) -> bool {
-        !matches!(self.url_template(), Ok(UrlTemplate::Fixed(_)))
+    /// The URL, if it is a template and can be read.
+    pub(in crate::sinks) fn url_of_messages(&self) -> Option<Template> {
+        match self.url_template().ok()? {
+            UrlTemplate::Fixed(_) => None,
+            UrlTemplate::PerMessage(template) => Some(template),
+        }
+    }
+
+    /// Why braces around a field would stay in the URL, and the remedy.
+    pub(in crate::sinks) fn literal_field_in_url(&self) -> Option<(String, String)> {
+        let error = UrlTemplate::mistaken_for_text(self.current_url().ok()?.expose())?;
+        Some((error.to_string(), error.remedy()))
     }
 }
 
@@ -250,12 +264,6 @@ impl UrlSettings for HttpSettings {
     fn check_url(&self, url: &Url, checks: &mut Checks<'_>) {
         if let Err(error) = UrlTemplate::parse(url.expose()) {
             return checks.refuse("url", error.to_string(), error.remedy());
-        }
-        if let Some(error) = UrlTemplate::mistaken_for_text(url.expose()) {
-            checks.warn(format!(
-                "sink.http.url has braces that name a field, but they are sent as text because the URL {error}; {}",
-                error.remedy()
-            ));
         }
         self.tls.check_scheme(
             url.expose().starts_with("https://"),
@@ -282,7 +290,7 @@ impl SinkSettings for HttpSettings {
             "use only letters, digits and -",
         );
         checks.require(
-            self.batch == Batching::None || self.delete_when.is_none(),
+            self.batch == Batching::None || self.delete_condition().is_none(),
             &["delete_when", "batch"],
             "applies to one message, but a batch request contains several messages",
             "remove it, or set sink.http.batch = \"none\"",
@@ -317,12 +325,6 @@ impl SinkSettings for HttpSettings {
     /// With one message in a request, jetsink sends many requests at the same time.
     fn batch_defaults(&self) -> BatchDefaults {
         match self.batch {
-            // A delete must not overtake the request that creates its resource.
-            Batching::None if self.delete_when.is_some() => BatchDefaults {
-                strict: Some(true),
-                batch_size: Some(100),
-                ..BatchDefaults::default()
-            },
             Batching::None => BatchDefaults {
                 batch_size: Some(100),
                 order: Some(Order::Any),
@@ -335,8 +337,7 @@ impl SinkSettings for HttpSettings {
     /// Single requests have small batches, so that a slow endpoint leaves the backlog to other
     /// daemons. Where requests keep an order, the next request waits for the acknowledgement.
     fn backlog_strategy(&self) -> BacklogStrategy {
-        let is_ordered = self.delete_when.is_some() || self.overwrites_destinations();
-        if self.batch == Batching::None && !is_ordered {
+        if self.batch == Batching::None && !self.overwrites_destinations() {
             BacklogStrategy::EarlyPulls
         } else {
             BacklogStrategy::Ordinary
@@ -358,22 +359,17 @@ impl SinkSettings for HttpSettings {
         PartialOutages {
             has_template,
             batches_by_destination: has_template && self.batch != Batching::None,
-            waits_for_routes: self.delete_when.is_some(),
             looks_like_bad_messages: true,
             ..PartialOutages::default()
         }
     }
 
     fn overwrites_destinations(&self) -> bool {
-        self.method != Method::Post && self.delete_when.is_none() && self.may_have_url_template()
-    }
-
-    fn deletes_destinations(&self) -> bool {
-        self.delete_when.is_some() && self.may_have_url_template()
+        self.method != Method::Post || self.delete_condition().is_some()
     }
 
     fn last_write_wins(&self) -> Option<Box<dyn LastWriteWins>> {
-        if self.method == Method::Post && self.delete_when.is_none() {
+        if !self.overwrites_destinations() {
             return None;
         }
         let url = self.url_template().ok();
@@ -395,6 +391,10 @@ impl SinkSettings for HttpSettings {
             is_partial: self.method == Method::Patch,
             follows_from_subject,
         }))
+    }
+
+    fn takes_markers(&self, _stream: &str) -> bool {
+        self.bucket_deletes() == BucketDeletes::Applied
     }
 
     fn max_requests_in_flight(&self) -> Option<usize> {

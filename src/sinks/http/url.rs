@@ -42,7 +42,9 @@ impl UrlError {
             Self::Template(error) => {
                 format!("{}. Write %7B and %7D for literal braces", error.remedy())
             }
-            Self::DoubleBraces => "write single braces without spaces, as in {subject}".into(),
+            Self::DoubleBraces => {
+                "write single braces without spaces, as in {subject}, or %7B and %7D for literal ones".into()
+            }
             Self::ValueInHost => "use template values only in the path or the query".into(),
         }
     }
@@ -76,16 +78,16 @@ impl UrlTemplate {
         Ok(Self::PerMessage(template))
     }
 
-    /// Why a fixed URL is no template, if its braces name a field of the message.
+    /// Why braces that name a field of the message would be sent as text.
     pub(super) fn mistaken_for_text(text: &str) -> Option<UrlError> {
-        if Self::parse(text).ok()?.is_per_message() || !has_field_in_braces(text) {
-            return None;
-        }
-        Some(
-            Template::parse(text)
-                .err()
-                .map_or(UrlError::DoubleBraces, UrlError::Template),
-        )
+        let is_mistaken = match Self::parse(text).ok()? {
+            Self::Fixed(_) => has_field_in_braces(text),
+            Self::PerMessage(template) => template.has_literal_path(),
+        };
+        is_mistaken.then(|| {
+            let error = Template::parse(text).err();
+            error.map_or(UrlError::DoubleBraces, UrlError::Template)
+        })
     }
 
     pub(super) const fn is_per_message(&self) -> bool {
@@ -222,12 +224,16 @@ mod tests {
     }
 
     #[test]
-    fn braces_with_a_field_are_filled_in_or_get_a_warning() {
+    fn braces_with_a_field_are_filled_in_or_refused() {
         assert_eq!(
             url(r#"https://h/{"order-" + payload.id}"#, "7").unwrap(),
             "https://h/order-7"
         );
-        for (braces, warns) in [
+        for (braces, is_mistaken) in [
+            ("{{payload.id}}", true),
+            ("{subject}/{{payload.id}}", true),
+            (r#"{subject}?q={{"subject":1}}"#, false),
+            ("%7Bsubject%7D", false),
             ("{ payload.id }", true),
             ("{ tokens[1] }", true),
             ("{{ .subject }}", true),
@@ -241,8 +247,8 @@ mod tests {
             ("{1 + payload.id}", false),
             ("{}", false),
         ] {
-            let warning = UrlTemplate::mistaken_for_text(&format!("https://h/{braces}"));
-            assert_eq!(warning.is_some(), warns, "{braces}");
+            let mistake = UrlTemplate::mistaken_for_text(&format!("https://h/{braces}"));
+            assert_eq!(mistake.is_some(), is_mistaken, "{braces}");
         }
     }
 

@@ -18,7 +18,7 @@ use super::producer::Producer;
 use super::settings::{KafkaSettings, RecordTimestamp};
 use crate::diagnostics::{Code, Finding};
 use crate::jetstream::preflight::DestinationHistory;
-use crate::message::envelope::{SourceNames, bucket_of};
+use crate::message::envelope::SourceNames;
 use crate::sinks::DestinationCheck;
 
 /// How long the check waits for a producer id, or for its refusal.
@@ -33,7 +33,6 @@ pub(super) async fn destination(
     settings.properties.remove("allow.auto.create.topics");
     let clients = Arc::new(Clients::new(&settings));
     let inspection = Inspection {
-        is_of_bucket: bucket_of(&source.stream).is_some(),
         journal: JournalTopic::new(&settings, source),
         clients: Arc::clone(&clients),
         settings,
@@ -53,8 +52,6 @@ pub(super) async fn destination(
 /// Its methods block.
 struct Inspection {
     settings: KafkaSettings,
-    /// Whether the source is a key-value bucket.
-    is_of_bucket: bool,
     journal: JournalTopic,
     clients: Arc<Clients>,
     check: DestinationCheck,
@@ -200,21 +197,6 @@ impl Inspection {
                 format!("topic {topic} is compacted, and so refuses every record without a key"),
                 "set sink.kafka.key, such as \"{subject}\"",
             ));
-        }
-        if config.is_compacted() && self.settings.key.is_some() && !self.settings.transactional {
-            self.warn(
-                format!(
-                    "topic {topic} is compacted, so a message that is repeated after a crash can replace the \
-                     newest value of its key"
-                ),
-                "set sink.kafka.transactional = true, and delivery.strict = true or a pinned durable",
-            );
-        }
-        if config.is_compacted() && self.is_of_bucket && !self.settings.tombstones {
-            self.warn(
-                format!("topic {topic} is compacted, but keeps the keys that the bucket deletes"),
-                "set sink.kafka.tombstones = true",
-            );
         }
         if config.is_compacted() && self.settings.optional_key {
             self.warn(

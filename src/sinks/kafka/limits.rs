@@ -76,6 +76,7 @@ impl TopicConfig {
         Limits {
             batch_bytes: bytes.and_then(|bytes| bytes.try_into().ok()),
             age: age.filter(|_| checks_timestamps).map(Duration::from_millis),
+            only_appends: self.0.contains_key("cleanup.policy") && !self.is_compacted(),
         }
     }
 }
@@ -87,6 +88,8 @@ pub(super) struct Limits {
     pub(super) batch_bytes: Option<usize>,
     /// How far a timestamp may lie in the past.
     pub(super) age: Option<Duration>,
+    /// The topic is known to have no compaction, so its readers may not expect null values.
+    pub(super) only_appends: bool,
 }
 
 /// The limits of the topics that the sink has written to.

@@ -55,6 +55,7 @@ use crate::delivery::{
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::envelope::{Identity, SourceNames};
 use crate::message::record::Record;
+use crate::sinks::SinkSettings as _;
 use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
 
 struct KafkaSink {
@@ -64,6 +65,7 @@ struct KafkaSink {
     /// Produces the records instead where their order must survive a failure.
     gapless_producer: SharedProducer,
     transactions: Option<Transactions>,
+    takes_markers: bool,
     /// Whether the only topic was unusable since jetsink last checked that it has records.
     may_be_new: AtomicBool,
     notices: Arc<SinkNotices>,
@@ -79,6 +81,7 @@ impl KafkaSink {
             transactions: settings.transactional.then(|| {
                 Transactions::new(settings, source, Arc::clone(&clients), Arc::clone(&notices))
             }),
+            takes_markers: settings.takes_markers(&source.stream),
             may_be_new: AtomicBool::new(true),
             notices,
             shared: Shared {
@@ -240,7 +243,7 @@ impl Sink for KafkaSink {
     }
 
     fn takes_markers(&self) -> bool {
-        self.shared.clients.settings().has_tombstones_for_markers()
+        self.takes_markers
     }
 
     fn order_key(&self, record: &Record) -> Option<u64> {

@@ -17,6 +17,7 @@ use crate::disposition::{Fault, Refusal};
 use crate::message::envelope::Envelope;
 use crate::message::record::time_text::TimeText;
 use crate::message::record::{BrokerRecord, FillError, Record, Template};
+use crate::sinks::deletes::BucketDeletes;
 use crate::sinks::kit::forwarding::{Forwarding, MESSAGE_ID, SEQUENCE, STREAM, TIMESTAMP};
 
 const SUBJECT: &str = "Jetsink-Subject";
@@ -44,6 +45,7 @@ pub(super) struct Encoder {
     forwarding: Forwarding,
     timestamp: RecordTimestamp,
     tombstones: bool,
+    bucket_deletes: BucketDeletes,
     pub(super) content: BrokerRecord,
 }
 
@@ -65,6 +67,7 @@ impl Encoder {
                 .with_kept_headers(&settings.keep_headers),
             timestamp: settings.timestamp,
             tombstones: settings.tombstones,
+            bucket_deletes: settings.bucket_deletes(),
             content: settings.record,
         }
     }
@@ -153,10 +156,12 @@ impl Encoder {
         &self,
         envelope: &'a Envelope,
         route: &'a Route,
+        limits: Limits,
         ticket: Box<Ticket>,
         scratch: &mut Scratch,
     ) -> Outgoing<'a> {
-        let is_tombstone = self.tombstones && route.key.is_some() && envelope.payload.is_empty();
+        let is_tombstone = (self.tombstones && route.key.is_some() && envelope.payload.is_empty())
+            || (self.bucket_deletes.applies(envelope) && !limits.only_appends);
         Outgoing {
             topic: &route.topic,
             partition: None,

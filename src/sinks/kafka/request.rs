@@ -231,7 +231,9 @@ impl<'a> Request<'a> {
             return false;
         };
         let message = self.shared.encoder.content.message(message);
-        producer.send(self.shared.encoder.record(&message, route, ticket, scratch))
+        let limits = self.limits.get(&route.topic).copied().unwrap_or_default();
+        let encoder = &self.shared.encoder;
+        producer.send(encoder.record(&message, route, limits, ticket, scratch))
     }
 
     /// Queues the records of these positions.

@@ -18,6 +18,7 @@ use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{BrokerRecord, FieldPath, Record, Template};
+use crate::sinks::deletes::BucketDeletes;
 use crate::sinks::kit::oauth::OAuth2Settings;
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::{
@@ -49,7 +50,8 @@ pub struct KafkaSettings {
     /// Write a message that lacks a value of `key` without a key. Otherwise it gets a dead letter.
     pub(super) optional_key: bool,
     /// Write an empty payload as a null value, which deletes its key from a compacted topic. If `key`
-    /// is `{subject}` or `{kv_key}`, the marker of an expired message also becomes a null value.
+    /// is `{subject}` or `{kv_key}`, the marker of an expired message also becomes a null value. A
+    /// key-value bucket in a compacted topic needs no such setting.
     pub(in crate::sinks) tombstones: bool,
     /// The timestamp of a record: when jetsink sent it, or when the stream stored the message.
     /// Kafka's retention counts from this time.
@@ -188,19 +190,21 @@ impl KafkaSettings {
         milliseconds.map_or(TRANSACTION_TIMEOUT, Duration::from_millis)
     }
 
+    /// What a compacted topic gets.
+    pub(in crate::sinks) fn bucket_deletes(&self) -> BucketDeletes {
+        self.key.as_ref().map_or(BucketDeletes::Stored, |key| {
+            BucketDeletes::by_templates(&[("key", key), ("topic", &self.topic)])
+        })
+    }
+
     /// Whether a deletion marker can become a tombstone. It has only a subject, and must not delete
     /// a key that other subjects share.
     pub(super) fn has_tombstones_for_markers(&self) -> bool {
         let Some(key) = self.key.as_ref().filter(|_| self.tombstones) else {
             return false;
         };
-        let follows_from_subject = |template: &Template| {
-            template.paths().all(FieldPath::follows_from_subject)
-                && !template.to_string().contains("{timestamp")
-        };
         key.bare_paths().any(FieldPath::identifies_subject)
-            && follows_from_subject(key)
-            && follows_from_subject(&self.topic)
+            && self.bucket_deletes() == BucketDeletes::Applied
     }
 
     fn check_oauth(&self, checks: &mut Checks<'_>) {
@@ -366,16 +370,21 @@ impl SinkSettings for KafkaSettings {
         }
     }
 
+    fn overwrites_destinations(&self) -> bool {
+        self.key.is_some()
+    }
+
     fn partial_outages(&self) -> PartialOutages {
         PartialOutages {
             has_template: !self.topic.is_fixed(),
-            needs_key_order: self.key.is_some(),
+            needs_whole_history: self.key.is_some(),
             ..PartialOutages::default()
         }
     }
 
-    fn takes_markers(&self, _stream: &str) -> bool {
+    fn takes_markers(&self, stream: &str) -> bool {
         self.has_tombstones_for_markers()
+            || self.bucket_deletes().for_stream(stream) == BucketDeletes::Applied
     }
 
     fn last_write_wins(&self) -> Option<Box<dyn LastWriteWins>> {

@@ -10,6 +10,8 @@ use object_store::aws::AmazonS3Builder;
 #[cfg(feature = "object_store")]
 use object_store::{azure::MicrosoftAzureBuilder, gcp::GoogleCloudStorageBuilder};
 
+#[cfg(feature = "object_store")]
+use crate::base::value::Checks;
 use crate::base::variable;
 
 /// Parts of the names of variables that hold a URL.
@@ -102,6 +104,17 @@ fn is_web_url(text: &str) -> bool {
     let uri = text.parse::<axum::http::Uri>();
     url::Url::parse(text).is_ok()
         && uri.is_ok_and(|uri| matches!(uri.scheme_str(), Some("http" | "https")))
+}
+
+/// Refuses a plain endpoint of S3, which the setting `key` can name, if `AWS_ALLOW_HTTP` forbids one.
+#[cfg(feature = "object_store")]
+pub(in crate::sinks) fn check_aws_allows_http(key: &str, endpoint: &str, checks: &mut Checks<'_>) {
+    let value = variable::read("AWS_ALLOW_HTTP");
+    let forbids_http = value.is_some_and(|value| value.eq_ignore_ascii_case("false"));
+    if forbids_http && endpoint.starts_with("http://") {
+        let remedy = "write the endpoint with https://";
+        checks.refuse_plain_endpoint(key, "AWS_ALLOW_HTTP=false", remedy);
+    }
 }
 
 #[cfg(test)]

@@ -1,11 +1,7 @@
 //! Selects the headers that a sink forwards to a broker, and names the headers in which the sink
 //! adds the message's identity.
 
-use std::collections::HashSet;
-
 use bytes::Bytes;
-use parking_lot::Mutex;
-use tracing::info;
 
 use crate::message::envelope::{Envelope, is_command};
 use crate::message::record::HeaderFilter;
@@ -15,17 +11,11 @@ pub(in crate::sinks) const SEQUENCE: &str = "Jetsink-Stream-Sequence";
 pub(in crate::sinks) const TIMESTAMP: &str = "Jetsink-Timestamp";
 pub(in crate::sinks) const MESSAGE_ID: &str = "Jetsink-Message-Id";
 
-/// Limits the header names that are logged, because publishers can invent any number of them.
-const MAX_LOGGED_NAMES: usize = 32;
-const MAX_LOGGED_NAME_CHARS: usize = 64;
-
 /// The settings `forward_headers`, `omit_headers` and `keep_headers`.
 pub(in crate::sinks) struct Forwarding {
     is_enabled: bool,
     omitted: Vec<String>,
     credentials: HeaderFilter,
-    /// The headers whose omission as a credential has been logged, in lower case.
-    logged: Mutex<HashSet<String>>,
 }
 
 impl Forwarding {
@@ -37,7 +27,6 @@ impl Forwarding {
             is_enabled,
             omitted: [omitted, &reserved].concat(),
             credentials: HeaderFilter::keeping(&[]),
-            logged: Mutex::default(),
         }
     }
 
@@ -62,28 +51,8 @@ impl Forwarding {
     ) -> impl Iterator<Item = (&'a str, &'a Bytes)> {
         envelope.headers.iter().filter(|(name, _)| {
             self.is_enabled
-                && !(is_command(name) || self.is_omitted(name) || self.is_credential(name))
+                && !(is_command(name) || self.is_omitted(name) || self.credentials.omits(name))
         })
-    }
-
-    /// Whether to omit a header as a credential. Its name is only a hint, so each omission is
-    /// logged once.
-    fn is_credential(&self, name: &str) -> bool {
-        if !self.credentials.omits(name) {
-            return false;
-        }
-        let mut logged = self.logged.lock();
-        if logged.len() < MAX_LOGGED_NAMES {
-            let header: String = name.chars().take(MAX_LOGGED_NAME_CHARS).collect();
-            if logged.insert(header.to_ascii_lowercase()) {
-                info!(
-                    header,
-                    "this header looks like a credential and is not forwarded; list it in the \
-                     sink's keep_headers to forward it, or in omit_headers to end this notice"
-                );
-            }
-        }
-        true
     }
 
     fn is_omitted(&self, name: &str) -> bool {
@@ -111,9 +80,5 @@ mod tests {
             .map(|(name, _)| name)
             .collect();
         assert_eq!(names, ["Token-Count", "Tag"]);
-        assert_eq!(
-            *forwarding.logged.lock(),
-            HashSet::from(["auth-token".to_owned()])
-        );
     }
 }

@@ -25,6 +25,8 @@ pub(super) mod aws_signature;
 pub(super) mod bucket;
 #[cfg(any(feature = "elasticsearch", feature = "object_store"))]
 pub(super) mod cloud_variables;
+#[cfg(any(feature = "elasticsearch", feature = "mqtt"))]
+pub(super) mod discarded;
 pub(super) mod disk;
 pub(super) mod driver;
 pub(super) mod format;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use reqwest::{Client, Proxy, Response, redirect};
 
 use super::tls::{TlsFiles, VerifyMode};
+use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::value::{Checks, Url};
 use crate::disposition::Fault;
 
@@ -125,19 +126,30 @@ pub(in crate::sinks) fn no_response(error: reqwest::Error) -> Fault {
 
 /// Returns the wait that the header `Retry-After` asks for, in seconds or as a date.
 pub(in crate::sinks) fn retry_after(headers: &reqwest::header::HeaderMap) -> Option<Duration> {
-    use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-
     let text = headers.get(reqwest::header::RETRY_AFTER)?.to_str().ok()?;
-    if let Ok(seconds) = text.parse() {
-        return Some(Duration::from_secs(seconds));
+    wait_asked_by(text, SystemClock.now())
+}
+
+fn wait_asked_by(text: &str, Timestamp(now): Timestamp) -> Option<Duration> {
+    // RFC 9110 has only whole seconds, but servers also send `8.0` or `0.25`.
+    if text
+        .bytes()
+        .all(|byte| byte.is_ascii_digit() || byte == b'.')
+    {
+        let seconds = text.parse().ok()?;
+        return Some(Duration::from_secs_f64(f64::min(
+            seconds,
+            f64::from(u32::MAX),
+        )));
     }
-    let retry_at = jiff::fmt::rfc2822::parse(text)
-        .ok()?
-        .timestamp()
-        .as_nanosecond();
-    let Timestamp(now) = SystemClock.now();
+    let retry_at = match httpdate::parse_http_date(text) {
+        Ok(time) => jiff::Timestamp::try_from(time).ok()?,
+        // Some servers write the date of an email, such as one with `+0000` for `GMT`.
+        Err(_) => jiff::fmt::rfc2822::parse(text).ok()?.timestamp(),
+    };
+    let nanoseconds = retry_at.as_nanosecond().saturating_sub(now.into()).max(0);
     Some(Duration::from_nanos(
-        u64::try_from(retry_at.saturating_sub(now.into())).unwrap_or(0),
+        u64::try_from(nanoseconds).unwrap_or(u64::MAX),
     ))
 }
 
@@ -162,4 +174,33 @@ pub(in crate::sinks) async fn body_up_to(
         body.extend_from_slice(&chunk);
     }
     Ok(body)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wait_is_understood_with_a_fraction_and_in_each_form_of_date() {
+        // 1994-11-06 08:49:30 UTC
+        let now = Timestamp(784_111_770_000_000_000);
+        for (text, milliseconds) in [
+            ("120", Some(120_000)),
+            ("8.0", Some(8000)),
+            ("0.25", Some(250)),
+            ("Sun, 06 Nov 1994 08:49:37 GMT", Some(7000)),
+            ("Sunday, 06-Nov-94 08:49:37 GMT", Some(7000)),
+            ("Sun Nov  6 08:49:37 1994", Some(7000)),
+            ("Sun, 6 Nov 1994 09:49:37 +0100", Some(7000)),
+            ("Sun, 06 Nov 1994 08:49:00 GMT", Some(0)),
+            ("-1", None),
+            ("NaN", None),
+            ("1.2.3", None),
+            ("", None),
+        ] {
+            let expected = milliseconds.map(Duration::from_millis);
+            assert_eq!(wait_asked_by(text, now), expected, "{text}");
+        }
+        assert!(wait_asked_by(&"9".repeat(400), now) > Some(Duration::from_secs(86_400)));
+    }
 }

@@ -20,7 +20,6 @@ mod shorthand;
 mod suspects;
 mod topic;
 mod transport;
-mod unrouted;
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -37,17 +36,23 @@ use self::connector::Connector;
 use self::publishing::Publishing;
 use self::session::{BrokerFacts, Session};
 use self::topic::{Target, Topics};
-use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
+use crate::delivery::{
+    BoxFuture, Guarantee, Sink, SinkLimits, SinkNotice, Turn, WriteBatch, WriteReport,
+};
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::envelope::{Envelope, Headers, SourceNames};
 use crate::message::record::{BrokerRecord, Record};
+use crate::sinks::SinkSettings as _;
+use crate::sinks::kit::discarded::DiscardedMessages;
 use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
 
 struct MqttSink {
     topics: Topics,
     record: BrokerRecord,
+    takes_markers: bool,
     session: Arc<Mutex<Session>>,
     facts: watch::Receiver<BrokerFacts>,
+    discarded: Arc<DiscardedMessages>,
     keep_alive: AbortOnDropHandle<()>,
 }
 
@@ -61,6 +66,7 @@ impl MqttSink {
         let mut session = Session::new(Connector::new(settings, source));
         session.probe().await?;
         let facts = session.facts();
+        let discarded = Arc::clone(&session.discarded);
         let session = Arc::new(Mutex::new(session));
         let keep_alive = AbortOnDropHandle::new(tokio::spawn(keep_alive(
             Arc::clone(&session),
@@ -69,8 +75,10 @@ impl MqttSink {
         Ok(Self {
             topics,
             record: settings.record,
+            takes_markers: settings.takes_markers(&source.stream),
             session,
             facts,
+            discarded,
             keep_alive,
         })
     }
@@ -148,9 +156,13 @@ impl Writer for MqttSink {
     ) -> BoxFuture<'a, Result<(), Fault>> {
         Box::pin(async move {
             let session = &mut *self.session.lock().await;
-            let copies = session
-                .copies
-                .select_for_write(call.messages(), &session.suspects);
+            // The copy of an old message could replace a newer retained value.
+            let copies = if session.retains() {
+                Vec::new()
+            } else {
+                let copies = &mut session.copies;
+                copies.select_for_write(call.messages(), &session.suspects)
+            };
             let targets = targets.get(call.positions()).unwrap_or_default();
             let records = call.messages().iter().zip(targets);
             let envelopes: Vec<_> = records
@@ -176,6 +188,14 @@ impl Sink for MqttSink {
         Guarantee::AtLeastOnce
     }
 
+    fn order_key(&self, record: &Record) -> Option<u64> {
+        Destination::named(&self.topics.target_of(record).ok()?.topic).as_order_key()
+    }
+
+    fn takes_markers(&self) -> bool {
+        self.takes_markers
+    }
+
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {
         Box::pin(driver::write(self, batch, turn))
     }
@@ -188,6 +208,10 @@ impl Sink for MqttSink {
                 probed => probed,
             }
         })
+    }
+
+    fn take_notices(&self) -> Vec<SinkNotice> {
+        Vec::from_iter(self.discarded.take_notice())
     }
 
     fn close(&self, _deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {

@@ -50,6 +50,9 @@ pub(super) struct Publishing<'a> {
     copies: VecDeque<usize>,
     /// The broker closed the connection because these topics are forbidden.
     forbidden_topics: HashSet<&'a str>,
+    /// For retained topics: the first message that has failed or was set aside. The later messages of
+    /// its topic get no result, so that they are sent after it.
+    held_topics: HashMap<&'a str, usize>,
     /// The messages that this call has proven to close the connection.
     culprits: HashMap<Identity, Refusal>,
     hang_ups_in_a_row: usize,
@@ -126,6 +129,7 @@ impl<'a> Publishing<'a> {
             set_aside: VecDeque::new(),
             copies: (first_copy..first_copy + copies.len()).collect(),
             forbidden_topics: HashSet::new(),
+            held_topics: HashMap::new(),
             culprits: HashMap::new(),
             hang_ups_in_a_row: 0,
             throttled_in_a_row: 0,
@@ -160,7 +164,6 @@ impl<'a> Publishing<'a> {
                 ))),
             );
         }
-        self.session.unrouted.warn_if_due();
         sent?;
         self.session.restore_status().await;
         if self.reported == self.call.messages().len() {
@@ -183,6 +186,23 @@ impl<'a> Publishing<'a> {
                 self.queue.push_back(index);
             }
         }
+        for index in self.untried_suspects.clone() {
+            self.hold_topic(index);
+        }
+    }
+
+    /// Keeps the later messages of a retained topic behind this message, which is not stored yet.
+    fn hold_topic(&mut self, index: usize) {
+        let Some(message) = self.message(index).filter(|_| self.session.retains()) else {
+            return;
+        };
+        let first = self.held_topics.entry(message.topic).or_insert(index);
+        *first = index.min(*first);
+        let messages = &self.messages;
+        self.queue.retain(|other| {
+            let topic = messages.get(*other).map(|other| other.topic);
+            *other < index || topic != Some(message.topic)
+        });
     }
 
     async fn send_all(&mut self) -> Result<(), Fault> {
@@ -373,7 +393,7 @@ impl<'a> Publishing<'a> {
             return self.report_failure(index, envelope, response);
         }
         if response.reason == Reason::NO_SUBSCRIBERS && !self.session.retains() {
-            self.session.unrouted.note(envelope);
+            self.session.discarded.add(1);
         }
         self.session.gap = self.session.gap.saturating_sub(1);
         self.hang_ups_in_a_row = 0;
@@ -472,6 +492,7 @@ impl<'a> Publishing<'a> {
         if self.is_copy(index) {
             self.copies.push_back(index);
         } else {
+            self.hold_topic(index);
             self.set_aside.push_back((index, error));
         }
     }
@@ -540,6 +561,13 @@ impl<'a> Publishing<'a> {
             }
             return;
         };
+        let first_held = self.held_topics.get(message.topic);
+        match &result {
+            // The broker has this value, but the older message is about to replace it.
+            Ok(()) if first_held.is_some_and(|first| *first < index) => return,
+            Ok(()) | Err(Fault::Refused(_) | Fault::Deferred) => {}
+            Err(_) => self.hold_topic(index),
+        }
         let decided = match message.key.field {
             Some(_) => self.field_results.note(position, result),
             None => Some(result),

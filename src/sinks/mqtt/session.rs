@@ -1,6 +1,7 @@
 //! One client of the broker over all its connections: it connects, and decides what a lost connection means.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -16,8 +17,8 @@ use super::reason::{Cause, Reason};
 use super::reconnects::Reconnects;
 use super::settings::MqttVersion;
 use super::suspects::Suspects;
-use super::unrouted::Unrouted;
 use crate::disposition::{Destination, Fault};
+use crate::sinks::kit::discarded::DiscardedMessages;
 use crate::sinks::kit::url::UrlSettings as _;
 
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
@@ -56,7 +57,8 @@ pub(super) struct Session {
     pub(super) copies: Copies,
     /// Messages to store before suspects are tried again.
     pub(super) gap: usize,
-    pub(super) unrouted: Unrouted,
+    /// The messages that the broker has confirmed with "no matching subscribers".
+    pub(super) discarded: Arc<DiscardedMessages>,
 }
 
 impl Session {
@@ -77,7 +79,7 @@ impl Session {
             suspects: Suspects::default(),
             copies: Copies::default(),
             gap: 0,
-            unrouted: Unrouted::default(),
+            discarded: Arc::default(),
         }
     }
 
@@ -280,7 +282,6 @@ impl Session {
 
     /// Tests the connection, and connects again if it is lost.
     pub(super) async fn probe(&mut self) -> Result<(), Fault> {
-        self.unrouted.warn_if_due();
         self.copies.drop_expired();
         if let Some(mut link) = self.take_link()? {
             match timeout(PING_TIMEOUT, link.ping())
@@ -312,7 +313,6 @@ impl Session {
 
     /// Ends the connection. With a status topic the broker must publish the will, so there jetsink sends no DISCONNECT.
     pub(super) async fn close(&mut self) {
-        self.unrouted.warn();
         if let Some(link) = self.idle_link.take()
             && self.connector.settings().status_topic.is_none()
         {

@@ -20,6 +20,7 @@ use crate::diagnostics::{Code, Finding};
 use crate::disposition::{PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{BrokerRecord, Record, Template};
+use crate::sinks::deletes::BucketDeletes;
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::last_write::TemplateTargets;
@@ -54,7 +55,7 @@ pub struct MqttSettings {
     /// Have the broker keep the last message of each topic for new subscribers.
     pub retain: bool,
     /// With `retain`, let an empty payload delete the retained message of its topic. Otherwise such a
-    /// message is rejected.
+    /// message is rejected, unless it is the delete of a key-value bucket.
     pub delete_retained: bool,
     /// How long the broker keeps a message for subscribers that are offline. MQTT 5 only.
     /// Example: `"1h"`.
@@ -227,6 +228,20 @@ impl MqttSettings {
         }
     }
 
+    pub(in crate::sinks) fn bucket_deletes(&self) -> BucketDeletes {
+        let topic = Vec::from_iter(self.topic.iter().map(|topic| ("topic", topic)));
+        match BucketDeletes::by_templates(&topic) {
+            _ if !self.retain => BucketDeletes::Stored,
+            // Only the payload names the fields.
+            BucketDeletes::Applied if self.topic_per_field => {
+                BucketDeletes::Lost("topic_per_field")
+            }
+            deletes @ (BucketDeletes::Stored | BucketDeletes::Applied | BucketDeletes::Lost(_)) => {
+                deletes
+            }
+        }
+    }
+
     /// These settings with another client id, since the same id would end the connection of the running sink.
     pub(super) fn for_check(&self, suffix: &str) -> Self {
         Self {
@@ -333,6 +348,10 @@ impl SinkSettings for MqttSettings {
         ))
     }
 
+    fn overwrites_destinations(&self) -> bool {
+        self.last_write_wins().is_some()
+    }
+
     fn partial_outages(&self) -> PartialOutages {
         let has_template = self.topic.as_ref().is_some_and(|topic| !topic.is_fixed());
         PartialOutages::of_template(has_template || self.topic_per_field)
@@ -355,6 +374,10 @@ impl SinkSettings for MqttSettings {
                 .as_ref()
                 .is_none_or(Template::follows_from_subject),
         }))
+    }
+
+    fn takes_markers(&self, stream: &str) -> bool {
+        self.bucket_deletes().for_stream(stream) == BucketDeletes::Applied
     }
 
     fn keys_reading_body(&self) -> Vec<String> {

@@ -6,6 +6,7 @@ use crate::base::reason::ReasonCode;
 use crate::disposition::{Destination, Refusal};
 use crate::message::envelope::subject_to_topic;
 use crate::message::record::{BrokerRecord, Record, Template};
+use crate::sinks::deletes::BucketDeletes;
 
 /// Bytes of a topic: its length on the wire has two bytes.
 const MAX_TOPIC_BYTES: usize = 65_535;
@@ -34,6 +35,7 @@ pub(super) struct Topics {
     may_begin_with_dollar: bool,
     /// An empty body would delete a retained message, and the operator has not allowed it.
     needs_body: bool,
+    bucket_deletes: BucketDeletes,
     /// The template gives each message a topic of its own.
     are_unique: bool,
     are_per_field: bool,
@@ -49,6 +51,7 @@ impl Topics {
                 .as_ref()
                 .is_some_and(|topic| topic.prefix().starts_with('$')),
             needs_body: settings.retain && !settings.delete_retained,
+            bucket_deletes: settings.bucket_deletes(),
             are_unique: settings.topic.as_ref().is_some_and(Template::is_unique),
             are_per_field: settings.topic_per_field,
             record: settings.record,
@@ -66,7 +69,9 @@ impl Topics {
 
     pub(super) fn target_of(&self, record: &Record) -> Result<Target, Refusal> {
         if !self.are_per_field {
-            self.check_deletion("the payload", &self.record.message(record).payload)?;
+            if !self.bucket_deletes.applies(record) {
+                self.check_deletion("the payload", &self.record.message(record).payload)?;
+            }
             return Ok(Target {
                 topic: self.topic_of(record)?,
                 fields: Vec::new(),

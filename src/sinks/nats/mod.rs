@@ -288,6 +288,12 @@ impl Sink for NatsSink {
         Guarantee::EffectivelyOnce
     }
 
+    fn order_key(&self, record: &Record) -> Option<u64> {
+        let mut subject = String::new();
+        self.subject.fill(record, &mut subject).ok()?;
+        Destination::named(&subject).as_order_key()
+    }
+
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {
         Box::pin(async move { driver::write(&Publisher(self), batch, turn).await })
     }

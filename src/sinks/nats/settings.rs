@@ -245,6 +245,10 @@ impl SinkSettings for NatsSettings {
         ]
     }
 
+    fn overwrites_destinations(&self) -> bool {
+        self.last_write_wins().is_some()
+    }
+
     fn last_write_wins(&self) -> Option<Box<dyn LastWriteWins>> {
         if bucket_of(&self.stream).is_none() || self.subject.is_unique() {
             return None;

@@ -4,13 +4,10 @@
 use std::sync::Arc;
 
 use parquet::errors::Result;
-use tracing::warn;
 
 use super::settings::ObjectStoreSettings;
 use super::value_column::Column;
-use crate::base::log_throttle::LogThrottle;
 use crate::disposition::Refusal;
-use crate::message::envelope::Body;
 use crate::message::record::Record;
 use crate::sinks::RowValue;
 use crate::sinks::kit::parquet::{
@@ -22,7 +19,6 @@ use crate::sinks::kit::parquet::{
 pub(super) struct ObjectEncoder {
     encoder: ParquetEncoder,
     value_columns: Vec<(String, Column)>,
-    log_throttle: LogThrottle<60>,
 }
 
 impl ObjectEncoder {
@@ -39,7 +35,6 @@ impl ObjectEncoder {
         Self {
             encoder,
             value_columns: settings.columns.clone().into_iter().collect(),
-            log_throttle: LogThrottle::default(),
         }
     }
 
@@ -64,54 +59,6 @@ impl ObjectEncoder {
         self.read(record, &mut row)?;
         Ok(self.encoder.show(&row))
     }
-
-    /// Warns if the payload leaves the `value` columns NULL. A `from` column would refuse the
-    /// message instead.
-    pub(super) fn warn_of_unreadable_payload(&self, record: &Record) {
-        let Some((column, problem)) = self.unreadable_payload(record) else {
-            return;
-        };
-        if !self.log_throttle.is_due() {
-            return;
-        }
-        let cause = match problem {
-            UnreadablePayload::NotJson => {
-                format!("it is not JSON: {}", record.json_body().why_not_json())
-            }
-            UnreadablePayload::Array => "it is an array".to_owned(),
-        };
-        warn!(
-            stream_sequence = record.stream_sequence,
-            column,
-            cause,
-            "a column cannot read the payload of a message, so that column is NULL; the row still \
-             contains the whole payload. To reject such messages, declare the column with `from` \
-             instead of `value`"
-        );
-    }
-
-    /// The first column with `value` that can read nothing of this payload.
-    pub(super) fn unreadable_payload(&self, record: &Record) -> Option<(&str, UnreadablePayload)> {
-        let columns = self.value_columns.iter();
-        let mut payload_columns = columns.filter(|(_, column)| column.value.is_within_payload());
-        let (first, _) = payload_columns.clone().next()?;
-        if record.body != Body::Present || record.is_delete() || record.ends_key() {
-            return None;
-        }
-        if !record.json_body().is_json() {
-            return Some((first.as_str(), UnreadablePayload::NotJson));
-        }
-        let is_array = record.payload.trim_ascii_start().starts_with(b"[");
-        (is_array && payload_columns.all(|(_, column)| column.value.needs_object()))
-            .then_some((first.as_str(), UnreadablePayload::Array))
-    }
-}
-
-/// Why no column can take a field from a payload.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum UnreadablePayload {
-    NotJson,
-    Array,
 }
 
 /// The columns of an object that is being made.

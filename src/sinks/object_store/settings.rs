@@ -26,6 +26,7 @@ use crate::jetstream::preflight::DestinationHistory;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{PayloadMode, Record, RecordContent};
 use crate::sinks::kit::bucket::{AccessKey, AccessKeyId, SecretAccessKey};
+use crate::sinks::kit::cloud_variables;
 use crate::sinks::kit::disk::{Owner, check_directory_for};
 use crate::sinks::kit::parquet::BUILTIN_COLUMNS;
 use crate::sinks::kit::tls::TlsFiles;
@@ -246,26 +247,20 @@ impl ObjectStoreSettings {
         }
     }
 
-    /// Warns of TLS settings without effect. They are not errors: the endpoint can come from a
-    /// variable, and requests carry only signatures, never the secret key.
-    fn warn_of_unused_tls_settings(&self, provider: Provider, checks: &mut Checks<'_>) {
+    /// Refuses a demand for TLS beside a plain endpoint, and warns of TLS settings without effect.
+    fn check_tls(&self, provider: Provider, checks: &mut Checks<'_>) {
         if self.tls.has_half_certificate() {
             checks.warn(
                 "sink.object_store sets only one of certificate_file and key_file, so jetsink \
                  presents no client certificate; set both files",
             );
         }
-        let forbids_http = variable::read("AWS_ALLOW_HTTP")
-            .is_some_and(|value| value.eq_ignore_ascii_case("false"));
-        let is_plain_http = provider
-            .endpoint(self)
-            .is_some_and(|endpoint| endpoint.starts_with("http://"));
-        if is_plain_http && (self.tls.is_set() || forbids_http) {
-            checks.warn(
-                "the TLS files of sink.object_store, or AWS_ALLOW_HTTP=false, ask for TLS, but the \
-                 endpoint of the store uses http://, so messages are sent unencrypted; write the \
-                 endpoint with https://",
-            );
+        let endpoint = provider.endpoint(self).unwrap_or_default();
+        if endpoint.starts_with("http://") && self.tls.is_set() {
+            let demand = "a TLS file of sink.object_store";
+            checks.refuse_plain_endpoint("endpoint", demand, "write the endpoint with https://");
+        } else if provider == Provider::S3 {
+            cloud_variables::check_aws_allows_http("endpoint", &endpoint, checks);
         }
         if provider == Provider::S3
             && self.tls.ca_file.is_none()
@@ -383,7 +378,7 @@ impl UrlSettings for ObjectStoreSettings {
             let remedy = "remove it, and configure this store with its environment variables";
             checks.refuse(key, "applies only to s3:// URLs", remedy);
         }
-        self.warn_of_unused_tls_settings(provider, checks);
+        self.check_tls(provider, checks);
         if provider == Provider::S3 {
             self.warn_of_other_destination(bucket, checks);
         }

@@ -5,7 +5,7 @@ use object_store::memory::InMemory;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt as _};
 
-use super::parquet::{ObjectEncoder, UnreadablePayload};
+use super::parquet::ObjectEncoder;
 use super::stored_types::changed_types_in;
 use super::*;
 use crate::base::reason::ReasonCode;
@@ -535,20 +535,14 @@ fn a_column_that_mixes_both_kinds_is_refused() {
 }
 
 #[test]
-fn a_column_with_value_stores_a_body_that_it_cannot_read_and_notices_it() {
+fn a_column_with_value_is_null_for_a_body_that_it_cannot_read() {
     let text = "format = 'parquet'\ncolumns.n.value = 'payload.n'";
     let settings: ObjectStoreSettings = toml::from_str(text).unwrap();
     let encoder = ObjectEncoder::new(&settings);
-    for (body, expected) in [
-        (r#"{"n":NaN}"#, Some(UnreadablePayload::NotJson)),
-        (r#"{"n":1,"n":2}"#, Some(UnreadablePayload::NotJson)),
-        (r#" [{"n":1}]"#, Some(UnreadablePayload::Array)),
-        ("{}", None),
-    ] {
-        let record = with_body(body);
-        assert_eq!(settings.refuses_record(&record), None);
-        let unread = encoder.unreadable_payload(&record);
-        assert_eq!(unread, expected.map(|unread| ("n", unread)), "{body}");
+    for body in [r#"{"n":NaN}"#, r#"{"n":1,"n":2}"#, r#" [{"n":1}]"#, "{}"] {
+        let row = encoder.preview(&with_body(body)).unwrap();
+        let cell = row.iter().find(|cell| cell.column == "n").unwrap();
+        assert_eq!(cell.value, None, "{body}");
     }
 }
 

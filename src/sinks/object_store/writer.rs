@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::Bucket;
 use super::dedup::{Match, ObjectSummary, WantedMessage};
-use super::format::{Encoding, Object};
+use super::format::Object;
 use super::name::Name;
 use super::settings::ObjectStoreSettings;
 use super::text_index;
@@ -207,9 +207,6 @@ impl Writer for BatchWriter<'_> {
     fn encode(&self, upload: &mut Upload, record: &Record) -> Result<Destination, Refusal> {
         if let Some(object) = &mut upload.object {
             object.add(record)?;
-        }
-        if let Encoding::Parquet(encoder) = &self.bucket.encoding {
-            encoder.warn_of_unreadable_payload(record);
         }
         Ok(upload.destination)
     }

@@ -56,6 +56,7 @@ impl UrlSettings for PostgresSettings {
     fn check_url(&self, url: &Url, checks: &mut Checks<'_>) {
         match Server::parse(url, &self.tls, &Variables::of_process()) {
             Ok(Server {
+                config,
                 tls,
                 files,
                 warnings,
@@ -69,6 +70,13 @@ impl UrlSettings for PostgresSettings {
                     "write sslmode=verify-full in the URL",
                     checks,
                 );
+                if tls.is_none() && super::ssl_mode::has_tls_options(&config) {
+                    checks.refuse_plain_endpoint(
+                        "url",
+                        "sslnegotiation=direct or channel_binding=require",
+                        "write sslmode=verify-full and a host that is not a socket",
+                    );
+                }
                 warnings
                     .into_iter()
                     .for_each(|warning| checks.warn(warning));

@@ -91,13 +91,6 @@ pub(super) fn choose(
              and key_file, and the options of the URL"
         )
     }));
-    if mode == Mode::Disable && has_tls_options(config) {
-        warnings.push(
-            "the URL of the postgres sink has sslnegotiation=direct or channel_binding=require, but the connection has no TLS; \
-             write sslmode=verify-full and a host that is not a socket"
-                .into(),
-        );
-    }
     let verify_mode = match mode {
         Mode::Disable => None,
         Mode::Require if files.ca_file.is_none() => Some(VerifyMode::Nothing),
@@ -128,7 +121,8 @@ fn default_mode(config: &Config, files: &TlsFiles, in_variable: Option<Mode>) ->
     in_variable.unwrap_or(Mode::Disable)
 }
 
-fn has_tls_options(config: &Config) -> bool {
+/// Whether the URL has an option that works only with TLS.
+pub(super) fn has_tls_options(config: &Config) -> bool {
     config.get_ssl_negotiation() == SslNegotiation::Direct
         || config.get_channel_binding() == ChannelBinding::Require
 }
@@ -221,7 +215,6 @@ mod tests {
                 "localhost/app?channel_binding=require",
                 (Some(VerifyMode::Host), 0),
             ),
-            ("db/app?sslnegotiation=direct&sslmode=disable", (None, 1)),
         ] {
             assert_eq!(choice(url, &TlsFiles::default(), None), expected, "{url}");
         }

@@ -1,36 +1,46 @@
 //! The stdout sink: one line for each record, for pipes and tests by hand.
 //!
-//! A record counts as stored when its line was written to the pipe. jetsink cannot know what the
-//! reader does with it.
+//! A record counts as stored when its line is *handed over*: read from a pipe, synced in a file, or
+//! written to anything else. jetsink cannot know what a reader then does with it.
+//!
+//! `writer` reports the results of a write, `printer` paces its `lines`, and `outlet` makes the
+//! system calls.
 
+mod lines;
+mod outlet;
+mod printer;
 mod settings;
 mod shorthand;
+#[cfg(test)]
+mod tests;
+mod writer;
 
 use std::fmt;
 use std::fs::File;
-use std::io::{self, Write};
+use std::io;
 use std::os::fd::AsFd as _;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 pub use settings::StdoutSettings;
-use tokio::sync::{Mutex, oneshot};
+use tokio::sync::{Mutex, OwnedMutexGuard};
 
+use self::outlet::Outlet;
+use self::printer::Printer;
+use self::writer::{LineWriter, fault};
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
-use crate::disposition::{Destination, Fault, Refusal};
-use crate::message::record::{Record, RecordEncoder};
-use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
+use crate::disposition::Fault;
+use crate::sinks::kit::driver;
+
+const STALLED: &str = "standard output takes no lines: its reader does not read, or its disk hangs";
 
 /// Writes lines to standard output.
 pub struct StdoutSink {
     settings: StdoutSettings,
-    output: Arc<Mutex<Output>>,
-}
-
-struct Output {
-    pipe: Box<dyn Write + Send>,
-    /// The last write may have ended within a line. The next write begins with a newline.
-    has_partial_line: bool,
+    printer: Arc<Mutex<Printer>>,
+    /// Whether a write has given up waiting for the printer, and nobody has got the printer since.
+    is_stalled: AtomicBool,
 }
 
 impl StdoutSink {
@@ -41,93 +51,45 @@ impl StdoutSink {
     /// Standard output is closed, or there are too many open files.
     pub fn new(settings: StdoutSettings) -> io::Result<Self> {
         let output = io::stdout().as_fd().try_clone_to_owned()?;
-        Ok(Self::with_output(settings, Box::new(File::from(output))))
+        Self::with_output(settings, File::from(output))
     }
 
-    fn with_output(settings: StdoutSettings, pipe: Box<dyn Write + Send>) -> Self {
-        Self {
+    fn with_output(settings: StdoutSettings, output: File) -> io::Result<Self> {
+        Ok(Self {
             settings,
-            output: Arc::new(Mutex::new(Output {
-                pipe,
-                has_partial_line: false,
-            })),
-        }
+            printer: Arc::new(Mutex::new(Printer::new(Outlet::new(output)?))),
+            is_stalled: AtomicBool::new(false),
+        })
     }
 
-    /// Writes on the blocking pool. A reader that does not read would block a thread of the
-    /// runtime.
-    async fn print(&self, lines: Vec<u8>) -> Result<(), Fault> {
-        let mut output = Arc::clone(&self.output).lock_owned().await;
-        let (sender, receiver) = oneshot::channel();
-        let _writing = tokio::task::spawn_blocking(move || {
-            // The caller may have stopped waiting.
-            drop(sender.send(output.print(&lines)));
-        });
-        match receiver.await {
-            Ok(result) => result.map_err(|error| fault(&error)),
-            Err(_) => Err(Fault::transient("the write thread ended without a result")),
-        }
-    }
-}
-
-impl Output {
-    fn print(&mut self, lines: &[u8]) -> io::Result<()> {
-        if std::mem::replace(&mut self.has_partial_line, true) {
-            self.pipe.write_all(b"\n")?;
-        }
-        self.pipe.write_all(lines)?;
-        self.pipe.flush()?;
-        self.has_partial_line = false;
-        Ok(())
-    }
-}
-
-fn fault(error: &io::Error) -> Fault {
-    let kind = error.kind();
-    if kind == io::ErrorKind::BrokenPipe {
-        Fault::sink_down("standard output is closed: its reader has gone")
-    } else if matches!(
-        kind,
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
-    ) {
-        Fault::sink_down(format!("cannot write to standard output: {error}"))
-    } else if kind == io::ErrorKind::WouldBlock {
-        Fault::throttled("standard output is full: its reader is too slow")
-    } else {
-        Fault::transient(format!("cannot write to standard output: {error}"))
-    }
-}
-
-impl Writer for StdoutSink {
-    type Request = (RecordEncoder, Vec<u8>);
-
-    fn grouping(&self) -> Grouping {
-        Grouping::Batch
-    }
-
-    fn begin(&self, _messages: &[&Record]) -> Self::Request {
-        (
-            RecordEncoder::new(self.settings.record, self.settings.payload_mode),
-            Vec::new(),
-        )
-    }
-
-    fn encode(
+    /// Runs `work` on the blocking pool, since a reader that does not read would block a thread of
+    /// the runtime. If the caller stops waiting, `work` keeps the printer until it ends.
+    async fn with_printer(
         &self,
-        (encoder, lines): &mut Self::Request,
-        record: &Record,
-    ) -> Result<Destination, Refusal> {
-        encoder
-            .write_record(record, lines)
-            .map(|()| Destination::default())
+        work: impl FnOnce(&mut Printer) -> io::Result<()> + Send + 'static,
+    ) -> Result<(OwnedMutexGuard<Printer>, io::Result<()>), Fault> {
+        let mut printer = Arc::clone(&self.printer).lock_owned().await;
+        self.is_stalled.store(false, Ordering::Relaxed);
+        let working = tokio::task::spawn_blocking(move || {
+            let result = work(&mut printer);
+            (printer, result)
+        });
+        working
+            .await
+            .map_err(|_| Fault::transient("the write thread ended without a result"))
     }
 
-    fn store<'a>(
-        &'a self,
-        (_, lines): &'a mut Self::Request,
-        _call: &'a Call<'a>,
-    ) -> BoxFuture<'a, Result<(), Fault>> {
-        Box::pin(self.print(std::mem::take(lines)))
+    fn note_stall(&self) -> Fault {
+        self.is_stalled.store(true, Ordering::Relaxed);
+        Fault::sink_down(STALLED)
+    }
+
+    /// A batch that waited for a stalled printer would overtake the rest of the batch that gave up.
+    fn check_not_stalled(&self) -> Result<(), Fault> {
+        if self.is_stalled.load(Ordering::Relaxed) && self.printer.try_lock().is_err() {
+            return Err(Fault::sink_down(STALLED));
+        }
+        Ok(())
     }
 }
 
@@ -145,16 +107,33 @@ impl Sink for StdoutSink {
     }
 
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {
-        Box::pin(driver::write(self, batch, turn))
+        Box::pin(async move {
+            let pacing = batch.pacing();
+            driver::write(&LineWriter { sink: self, pacing }, batch, turn).await
+        })
     }
 
+    /// Waits for a stalled reader, so that writing continues as soon as it reads again.
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
-        // After a failure the probe writes the missing newline. If this works, the sink works.
-        Box::pin(async move { self.print(Vec::new()).await })
+        Box::pin(async move {
+            let probe = |printer: &mut Printer| {
+                printer.outlet.check_reader()?;
+                printer.outlet.recover()
+            };
+            let (_, result) = self.with_printer(probe).await?;
+            result.map_err(|error| fault(&error))
+        })
     }
 
     fn close(&self, _deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(async move { self.print(Vec::new()).await })
+        Box::pin(async move {
+            let closed = self.with_printer(|printer| printer.outlet.recover());
+            match closed.await?.1 {
+                Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(fault(&error)),
+                // Without a reader, there is nothing to finish.
+                Ok(()) | Err(_) => Ok(()),
+            }
+        })
     }
 }
 
@@ -164,99 +143,5 @@ impl fmt::Debug for StdoutSink {
             .debug_struct("StdoutSink")
             .field("settings", &self.settings)
             .finish_non_exhaustive()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Mutex as StdMutex;
-
-    use super::*;
-    use crate::message::envelope::Envelope;
-    use crate::message::record::{PayloadMode, RecordContent};
-    use crate::testing::conformance::{self, Rig, large_message, message, messages, write_now};
-
-    /// A pipe that takes a number of bytes and then breaks, until the test gives it more room.
-    #[derive(Clone)]
-    struct Pipe(Arc<StdMutex<(Vec<u8>, usize)>>);
-
-    impl Write for Pipe {
-        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            let mut pipe = self.0.lock().unwrap();
-            if pipe.1 == 0 {
-                return Err(io::ErrorKind::BrokenPipe.into());
-            }
-            let taken = bytes.len().min(pipe.1);
-            pipe.1 -= taken;
-            pipe.0.extend_from_slice(&bytes[..taken]);
-            Ok(taken)
-        }
-
-        fn flush(&mut self) -> io::Result<()> {
-            Ok(())
-        }
-    }
-
-    fn pipe(room: usize) -> Pipe {
-        Pipe(Arc::new(StdMutex::new((Vec::new(), room))))
-    }
-
-    fn text(pipe: &Pipe) -> String {
-        String::from_utf8(pipe.0.lock().unwrap().0.clone()).unwrap()
-    }
-
-    #[tokio::test]
-    async fn stdout_conforms() {
-        conformance::run(async || {
-            let pipe = pipe(usize::MAX);
-            let settings = StdoutSettings {
-                record: RecordContent::Full,
-                payload_mode: PayloadMode::JsonOnly,
-            };
-            let sequences = |text: String| {
-                let sequence = |line| {
-                    serde_json::from_str::<serde_json::Value>(line).unwrap()["stream_sequence"]
-                        .as_u64()
-                };
-                text.lines().map(|line| sequence(line).unwrap()).collect()
-            };
-            Rig {
-                sink: Arc::new(StdoutSink::with_output(settings, Box::new(pipe.clone()))),
-                stored: Box::new(move || sequences(text(&pipe))),
-                ordered: true,
-                refused: Some(Envelope {
-                    payload: "{\"n\":3,\"n\":3}".into(),
-                    ..message(3)
-                }),
-                largest: large_message(2, 9 << 20),
-            }
-        })
-        .await;
-    }
-
-    #[tokio::test]
-    async fn a_closed_pipe_is_a_sink_that_is_down_and_a_torn_line_is_ended() {
-        let pipe = pipe(20);
-        let settings = StdoutSettings {
-            record: RecordContent::Payload,
-            ..StdoutSettings::default()
-        };
-        let sink = StdoutSink::with_output(settings, Box::new(pipe.clone()));
-        let failed = write_now(&sink, messages(1..=5)).await;
-        assert_eq!(failed.len(), 5);
-        assert!(
-            failed
-                .iter()
-                .all(|(_, fault)| matches!(fault, Fault::SinkDown { .. }))
-        );
-        assert!(matches!(sink.probe().await, Err(Fault::SinkDown { .. })));
-        pipe.0.lock().unwrap().1 = usize::MAX;
-        assert_eq!(sink.probe().await, Ok(()));
-        assert_eq!(write_now(&sink, messages(1..=5)).await, []);
-        let text = text(&pipe);
-        assert!(
-            text.ends_with("\n{\"n\":1}\n{\"n\":2}\n{\"n\":3}\n{\"n\":4}\n{\"n\":5}\n"),
-            "{text}"
-        );
     }
 }

@@ -45,6 +45,12 @@ impl SinkSettings for StdoutSettings {
             .err()
     }
 
+    /// The lines that a reader has left unread must come before newer ones in the next run. They have
+    /// no key, so none waits within a run.
+    fn overwrites_destinations(&self) -> bool {
+        true
+    }
+
     fn writes_to_stdout(&self) -> bool {
         true
     }

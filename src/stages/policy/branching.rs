@@ -14,11 +14,15 @@
     reason = "numbers of nodes are indices of the list that gave them"
 )]
 
+mod expansion;
+
 use std::collections::HashMap;
 
 use jsonschema::{Uri, uri};
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
+
+pub(super) use self::expansion::{MAX_CHECKS, find_expansion};
 
 /// The values of these keywords are data, not schemas.
 const DATA_KEYWORDS: [&str; 4] = ["const", "enum", "default", "examples"];
@@ -92,23 +96,9 @@ const MULTI_SCHEMA_KEYWORDS: [&str; 6] = [
     "patternProperties",
 ];
 
-/// Whether the search follows a property or a definition whose name is one of [`DATA_KEYWORDS`].
-/// Released versions load a schema that doubles only through such a name, so that is no refusal.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum KeywordLikeNames {
-    #[default]
-    Skip,
-    Follow,
-}
-
 /// The first place in the schema to which two of its own branches lead back, as a JSON pointer.
-pub(super) fn find_doubling(schema: &Value, names: KeywordLikeNames) -> Option<String> {
-    let mut graph = SchemaGraph {
-        keyword_like_names: names,
-        ..SchemaGraph::default()
-    };
-    graph.add(schema, "", uri::from_str(DEFAULT_BASE).ok().as_ref(), false);
-    graph.follow_references();
+pub(super) fn find_doubling(schema: &Value) -> Option<String> {
+    let graph = SchemaGraph::of(schema);
     let components = graph.components();
     let doubles = [Container::Object, Container::Array]
         .map(|container| graph.first_doubling(&components, container));
@@ -131,7 +121,6 @@ struct SchemaNode<'a> {
 
 #[derive(Default)]
 struct SchemaGraph<'a> {
-    keyword_like_names: KeywordLikeNames,
     nodes: Vec<SchemaNode<'a>>,
     by_pointer: HashMap<String, usize>,
     /// The first node with each base URI: the schema that declares it.
@@ -139,6 +128,20 @@ struct SchemaGraph<'a> {
 }
 
 impl<'a> SchemaGraph<'a> {
+    /// The root is the first node.
+    fn of(schema: &'a Value) -> Self {
+        let mut graph = Self::default();
+        graph.add(schema, "", uri::from_str(DEFAULT_BASE).ok().as_ref(), false);
+        graph.follow_references();
+        graph
+    }
+
+    /// The nodes to which the edges of each node lead.
+    fn successors(&self) -> Vec<Vec<usize>> {
+        let of_node = |node: &SchemaNode<'_>| node.edges.iter().map(|(_, other)| *other).collect();
+        self.nodes.iter().map(of_node).collect()
+    }
+
     /// Adds `value` and all objects and arrays within it to the graph. Returns the index of its
     /// node. `has_names` says that `value` belongs to one of the [`NAME_KEYWORDS`].
     fn add(
@@ -166,11 +169,10 @@ impl<'a> SchemaGraph<'a> {
             base: base.clone(),
             edges: Vec::new(),
         });
-        let follows_all = has_names && self.keyword_like_names == KeywordLikeNames::Follow;
         let inner: Vec<(String, &Value)> = match value {
             Value::Object(members) => members
                 .iter()
-                .filter(|(key, _)| follows_all || !DATA_KEYWORDS.contains(&key.as_str()))
+                .filter(|(key, _)| has_names || !DATA_KEYWORDS.contains(&key.as_str()))
                 .map(named)
                 .collect(),
             Value::Array(elements) => elements
@@ -266,11 +268,7 @@ impl<'a> SchemaGraph<'a> {
                 .iter()
                 .for_each(|(_, other)| backwards[*other].push(current));
         }
-        let forwards: Vec<Vec<usize>> = self
-            .nodes
-            .iter()
-            .map(|node| node.edges.iter().map(|(_, other)| *other).collect())
-            .collect();
+        let forwards = self.successors();
         let mut order = Vec::new();
         let mut visited = vec![false; self.nodes.len()];
         for start in 0..self.nodes.len() {
@@ -395,21 +393,12 @@ mod tests {
 
     use super::*;
 
-    /// Returns the result for a schema in which no name looks like a keyword.
-    fn find_doubling(schema: &Value) -> Option<String> {
-        let place = super::find_doubling(schema, KeywordLikeNames::Follow);
-        assert_eq!(place, super::find_doubling(schema, KeywordLikeNames::Skip));
-        place
-    }
-
     #[test]
     fn a_property_can_have_the_name_of_a_keyword_for_data() {
         for name in DATA_KEYWORDS {
             let branch = json!({ "properties": { name: { "$ref": "#" } } });
             let schema = json!({ "anyOf": [branch, branch] });
-            let found = [KeywordLikeNames::Skip, KeywordLikeNames::Follow]
-                .map(|names| super::find_doubling(&schema, names).is_some());
-            assert_eq!(found, [false, true], "{name}");
+            assert!(find_doubling(&schema).is_some(), "{name}");
             assert_eq!(find_doubling(&branch), None);
             let data = json!({ "properties": { "properties": { name: schema } } });
             assert_eq!(find_doubling(&data), None, "{name}");

@@ -15,7 +15,7 @@ use jsonschema::paths::Location;
 use jsonschema::{PatternOptions, ValidationError, Validator};
 use serde_json::Value;
 
-use super::branching::{KeywordLikeNames, find_doubling};
+use super::branching::{MAX_CHECKS, find_doubling, find_expansion};
 use crate::base::input::{Input, InputError, SMALL_FILE, expand_home};
 use crate::base::json;
 use crate::base::position::Position;
@@ -56,6 +56,12 @@ pub enum SchemaError {
          write out the levels that you need"
     )]
     Doubling(String),
+    /// References multiply without recursion.
+    #[error(
+        "at {0} branches (anyOf, oneOf, allOf, if, $ref …) multiply, so that one value could be checked more than {MAX_CHECKS} \
+         times, and a small message could stop the daemon; let only one branch of a definition refer to the next definition"
+    )]
+    Expansion(String),
     /// The schema breaks the rules of its draft, or has a pattern with look-around or back
     /// references.
     #[error(
@@ -111,14 +117,18 @@ impl CompiledJsonSchema {
     fn compile(text: &[u8]) -> Result<Self, SchemaError> {
         json::strict(text).ok_or_else(|| SchemaError::NotStrict(json::why_not_strict(text)))?;
         let schema = serde_json::from_slice(text).map_err(|_| SchemaError::NoJson)?;
+        // Compiling such a schema can be slow too.
+        if let Some(place) = find_expansion(&schema) {
+            return Err(SchemaError::Expansion(shown_place(&place)));
+        }
         let validator = jsonschema::options()
             .offline()
             .with_pattern_options(PatternOptions::regex())
             .should_validate_formats(true)
             .build(&schema)
             .map_err(|error| unusable(&error))?;
-        if let Some(refusal) = doubling(&schema, KeywordLikeNames::Skip) {
-            return Err(refusal);
+        if let Some(place) = find_doubling(&schema) {
+            return Err(SchemaError::Doubling(shown_place(&place)));
         }
         let mut names = BTreeSet::new();
         collect_names(schema, &mut names);
@@ -176,20 +186,12 @@ impl CompiledJsonSchema {
     }
 }
 
-/// Returns the risk of a schema that loads although its time doubles with each level of a payload.
-pub(super) fn tolerated_doubling(path: &Path) -> Option<SchemaError> {
-    let schema = serde_json::from_str(&read_file(path).ok()?).ok()?;
-    let is_refused = doubling(&schema, KeywordLikeNames::Skip).is_some();
-    doubling(&schema, KeywordLikeNames::Follow).filter(|_| !is_refused)
-}
-
-fn doubling(schema: &Value, names: KeywordLikeNames) -> Option<SchemaError> {
-    let place = find_doubling(schema, names)?;
-    Some(SchemaError::Doubling(if place.is_empty() {
-        "the root".into()
+fn shown_place(pointer: &str) -> String {
+    if pointer.is_empty() {
+        "the root".to_owned()
     } else {
-        cut(&place)
-    }))
+        cut(pointer)
+    }
 }
 
 fn read_file(path: &Path) -> Result<String, SchemaError> {
@@ -221,17 +223,9 @@ fn unusable(error: &ValidationError<'_>) -> SchemaError {
             SchemaError::Reference(cut(&reference.to_string()))
         }
         _ => SchemaError::Invalid {
-            at: pointer(error.instance_path()),
+            at: shown_place(error.instance_path().as_str()),
             reason: cut(&error.to_string()),
         },
-    }
-}
-
-fn pointer(location: &Location) -> String {
-    if location.is_empty() {
-        "the root".to_owned()
-    } else {
-        cut(location.as_str())
     }
 }
 
@@ -291,6 +285,22 @@ mod tests {
     fn assert_misfit(text: &str, body: &str, place: &str) {
         let expected = format!("the payload does not fit the schema at {place}");
         assert_eq!(judged(&schema(text), body), Err(expected), "{text} {body}");
+    }
+
+    #[test]
+    fn a_schema_with_exponential_cost_is_refused_and_one_that_only_shares_definitions_is_not() {
+        let chain = |level: &str| {
+            let levels = (0..40).map(|number| {
+                let next = format!(r##"{{"$ref":"#/$defs/d{}"}}"##, number + 1);
+                format!(r#""d{number}":{},"#, level.replace("NEXT", &next))
+            });
+            let levels = String::from_iter(levels);
+            format!(r##"{{"$ref":"#/$defs/d0","$defs":{{{levels}"d40":{{}}}}}}"##)
+        };
+        let compiled = CompiledJsonSchema::compile(chain(r#"{"allOf":[NEXT,NEXT]}"#).as_bytes());
+        assert!(matches!(compiled, Err(SchemaError::Expansion(_))));
+        let shared = schema(&chain(r#"{"properties":{"a":NEXT,"b":NEXT}}"#));
+        assert_eq!(judged(&shared, r#"{"a":{"b":{}},"b":1}"#), Ok(()));
     }
 
     #[test]

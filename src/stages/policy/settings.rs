@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::schema::tolerated_doubling;
 use crate::base::subject::SubjectPattern;
 use crate::base::value::{ByteSize, Checks};
 use crate::stages::UnmatchedSubjectAction;
@@ -18,29 +17,6 @@ pub enum Policy {
     NotRequired,
     /// Messages are checked by these rules.
     Required(PolicySettings),
-}
-
-impl Policy {
-    /// Reads the schemas, and returns a warning for each that a small message can keep busy.
-    pub(crate) fn schema_warnings(&self) -> Vec<String> {
-        let Self::Required(policy) = self else {
-            return Vec::new();
-        };
-        let warning = |(index, rule): (usize, &PolicyRule)| {
-            let path = rule.json_schema.as_ref()?;
-            let risk = tolerated_doubling(path)?;
-            Some(format!(
-                "pre_sink_policy.rules[{index}].json_schema {}: {risk}",
-                path.display()
-            ))
-        };
-        policy
-            .rules
-            .iter()
-            .enumerate()
-            .filter_map(warning)
-            .collect()
-    }
 }
 
 /// The rules of the policy.

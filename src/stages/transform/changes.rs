@@ -10,6 +10,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::decode::DecodeSettings;
+use super::rule::expects_deletes;
 use super::settings::{FieldAssignment, RuleSettings, TransformSettings};
 use crate::base::subject::SubjectPattern;
 use crate::message::envelope::Envelope;
@@ -18,11 +19,6 @@ use crate::message::record::Record;
 
 /// The header with the `op` of a Debezium event, for expressions and for sinks without a key.
 const OPERATION_HEADER: &str = "Debezium-Operation";
-
-/// For a destination that stores a delete like any other message.
-pub(crate) const UNFILTERED_DELETE_WARNING: &str = "a Debezium delete has passed where or keep \
-    although its old values do not match, so the output can have values of excluded rows; \
-    docs/guides/transform.md#deletes-and-filters has a rule that empties such deletes";
 
 /// What happens to a message for which `keep` is false.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
@@ -105,6 +101,12 @@ impl TransformSettings {
     pub(crate) fn makes_deletes(&self) -> bool {
         self.rules.iter().any(RuleSettings::decodes_debezium)
             || self.rules_deleting_skipped().next().is_some()
+    }
+
+    /// Whether a rule can give the delete of a key-value bucket a payload, and so a key.
+    pub(crate) fn gives_deletes_a_payload(&self) -> bool {
+        let mut payloads = self.rules.iter().filter_map(|rule| rule.payload.as_ref());
+        payloads.any(expects_deletes)
     }
 
     /// The indexes of the rules with `otherwise = "delete"`.

@@ -14,6 +14,7 @@ mod filter_hash;
 mod hash;
 mod headers;
 mod hiding;
+mod masking;
 mod outline;
 mod rule;
 mod selection;
@@ -26,9 +27,7 @@ mod trace;
 mod tests;
 
 use std::borrow::Cow;
-use std::sync::atomic::{AtomicBool, Ordering};
 
-pub(crate) use self::changes::UNFILTERED_DELETE_WARNING;
 pub(crate) use self::decode::{DebeziumKind, DebeziumOrigin, NotInSchema, ReplicaEvents};
 pub(crate) use self::filter::WHERE_KEY;
 pub use self::hash::HashKeyError;
@@ -42,6 +41,7 @@ pub(crate) use self::trace::{StepReport, TransformReport};
 use self::filter::WhereFilter;
 use self::hash::HashKey;
 use self::rule::{TransformContext, TransformRule};
+use self::selection::KeptFields;
 use self::trace::StepTrace;
 use super::policy::Permitted;
 use super::watch::MatchReport;
@@ -108,7 +108,7 @@ impl Transform {
                 max_payload_bytes,
                 signature_headers: settings.signature_headers,
                 replica_events: settings.replica_events,
-                has_unfiltered_delete: AtomicBool::new(false),
+                key_of_deletes: settings.key_of_deletes.as_deref().map(KeptFields::of),
             },
         })
     }
@@ -186,12 +186,6 @@ impl Transform {
     pub(super) fn take_lacking_field_count(&self) -> u64 {
         let filter = self.context.filter.as_ref();
         filter.map_or(0, WhereFilter::take_lacking_field_count)
-    }
-
-    pub(super) fn take_unfiltered_delete(&self) -> bool {
-        self.context
-            .has_unfiltered_delete
-            .swap(false, Ordering::Relaxed)
     }
 
     /// The rules for the subject, up to the first one without a condition.

@@ -6,7 +6,7 @@ use super::settings::FieldAssignment;
 use super::target::EditTarget;
 use crate::base::value::{Checks, InvalidValue};
 use crate::message::expression::Outline;
-use crate::message::record::FieldPath;
+use crate::message::record::{FieldPath, PathStep};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct KeptFields {
@@ -41,8 +41,25 @@ impl KeptFields {
         })
     }
 
+    /// Keeps the payload's values at these paths. Of an array, it keeps all items.
+    pub(super) fn of(paths: &[FieldPath]) -> Self {
+        let name = |step: &PathStep| match step {
+            PathStep::Field(name) => Some(EditStep::Field(name.clone())),
+            PathStep::Item(_) => None,
+        };
+        let steps = paths.iter().filter_map(FieldPath::payload_steps);
+        let steps = steps.map(|steps| Vec::from_iter(steps.iter().map_while(name)));
+        Self {
+            paths: paths.iter().map(ToString::to_string).collect(),
+            steps: steps.filter(|steps| !steps.is_empty()).collect(),
+        }
+    }
+
     /// Returns the JSON with only the kept fields.
     pub(super) fn apply(&self, json: &str) -> Result<String, EditError> {
+        if self.steps.is_empty() {
+            return Ok("{}".to_owned());
+        }
         let paths: Vec<_> = self.steps.iter().map(Vec::as_slice).collect();
         edit::only(json, &paths)
     }

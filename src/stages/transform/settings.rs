@@ -147,6 +147,8 @@ pub struct TransformSettings {
     allow_skip_loss: bool,
     /// The events of Debezium that the sink can apply besides ordinary changes.
     pub(crate) replica_events: ReplicaEvents,
+    /// What the sink needs of a delete whose row the filters exclude. `None`: all of it.
+    pub(crate) key_of_deletes: Option<Vec<FieldPath>>,
 }
 
 /// One validated rule. [`RuleTable`] describes the fields.
@@ -244,6 +246,7 @@ impl TransformTable {
             hash_key: self.hash_key.source(),
             allow_skip_loss: self.allow_skip_loss,
             replica_events: ReplicaEvents::default(),
+            key_of_deletes: None,
         };
         settings.warn_of_dropped_masks(checks);
         if settings.hashes() && settings.hash_key.is_none() {

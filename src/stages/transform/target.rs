@@ -54,6 +54,11 @@ impl EditTarget {
         Ok(Self::Header(name.to_ascii_lowercase()))
     }
 
+    /// The field at the end of these names.
+    pub(super) fn of_fields(names: &[String]) -> Self {
+        Self::Body(names.iter().cloned().map(EditStep::Field).collect())
+    }
+
     /// Returns whether the target lies in the body, and has no `..name`.
     pub(super) fn is_at_fixed_depth(&self) -> bool {
         matches!(self, Self::Body(steps) if !steps.iter().any(EditStep::is_at_any_depth))

@@ -4,7 +4,7 @@ use jetsink::delivery::{DeadLettered, PublishReceipt};
 use jetsink::reason::ReasonCode;
 
 fn forge(receipt: PublishReceipt) -> DeadLettered {
-    DeadLettered { handle: unreachable!(), reason: ReasonCode::SinkRefused, receipt } //~ E0451
+    DeadLettered { handle: unreachable!(), reason: ReasonCode::SinkRefused, receipt, key_claim: None } //~ E0451
 }
 
 fn main() {}

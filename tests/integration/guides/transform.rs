@@ -85,8 +85,7 @@ pub(super) async fn outcome_in(folder: &Path, arguments: &str) -> (bool, String)
 #[tokio::test]
 async fn explain_and_test_give_what_the_page_shows() {
     let (before_recipes, _) = PAGE.split_once("\n## Recipes\n").unwrap();
-    let [recipe, all_steps, _of_filtered_deletes, cases] = blocks(before_recipes, "toml")[..]
-    else {
+    let [recipe, all_steps, cases] = blocks(before_recipes, "toml")[..] else {
         panic!("the page has another number of examples");
     };
     let folder = tempfile::tempdir().unwrap();

@@ -209,19 +209,22 @@ fn urls_keep_their_order_only_for_put_and_patch_without_another_choice() {
         ("sink.http.method", "PATCH".into(), true),
         ("sink.http.batch", "ndjson".into(), true),
         ("sink.http.method", "POST".into(), false),
-        ("sink.http.url", "http://127.0.0.1:1/".into(), false),
-        ("sink.http.delete_when", "payload.gone".into(), false),
+        ("sink.http.url", "http://127.0.0.1:1/".into(), true),
+        ("sink.http.delete_when", "payload.gone".into(), true),
         ("delivery.order", "any".into(), false),
-        ("delivery.strict", true.into(), false),
+        ("delivery.order", "stream".into(), true),
         ("delivery.temporary_failure_action", "nak".into(), false),
     ] {
         let file = tempfile::Builder::new().suffix(".toml").tempfile().unwrap();
         std::fs::write(&file, Settings::parse(base).set(key, value.clone()).text()).unwrap();
         let loaded = load(file.path(), &Environment::default()).unwrap();
         assert_eq!(
-            loaded.settings.delivery.keeps_destination_order, expected,
+            loaded.settings.delivery.keeps_key_order, expected,
             "{key} = {value}"
         );
+        let shown = loaded.effective.to_toml();
+        let is_written = shown.contains("\norder = \"any\"");
+        assert_eq!(is_written, value.as_str() == Some("any"), "{shown}");
     }
 }
 

@@ -1,5 +1,5 @@
-//! Responses after which the http sink does more than classify a status: 404 to a DELETE, 415, and
-//! 500 under a retry limit.
+//! Responses after which the http sink does more than classify a status: 415, and 500
+//! under a retry limit.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -57,55 +57,13 @@ async fn a_retry_limit_makes_a_letter_only_if_there_is_a_stream_for_it() {
 }
 
 #[tokio::test]
-async fn a_404_to_a_delete_counts_as_stored_unless_the_probe_has_turned_to_404() {
-    const OK: StatusCode = StatusCode::OK;
-    const MISSING: StatusCode = StatusCode::NOT_FOUND;
-    // The probe before and during the delete, further settings, and the deletes and letters.
-    for (before, during, extra, deleted, letters) in [
-        (OK, OK, "", 0, 0),
-        (MISSING, MISSING, "", 0, 0),
-        (OK, MISSING, "sink.http.statuses.404 = 'stored'", 0, 0),
-        (OK, MISSING, "delivery.retry.limit = 1", 1, 0),
-        (OK, MISSING, "delivery.give_up_after = '1s'", 0, 1),
-        (
-            OK,
-            MISSING,
-            "delivery = { give_up_after = '1s', strict = false }",
-            0,
-            1,
-        ),
-    ] {
-        let (rig, endpoint) = (Rig::start().await, Endpoint::start());
-        endpoint.respond_to_probes(before);
-        let sink = format!("{HOOK}\nsink.http.delete_when = 'payload.gone'\n{extra}");
-        let _daemon = Daemon::start(&settings(&rig, &endpoint, &sink), &[]);
-        rig.client.publish("src.a", r#"{"gone":false}"#).await;
-        rig.drained().await;
-        endpoint.respond_to_probes(during);
-        let failures = respond(&endpoint, |_| MISSING);
-        rig.client.publish("src.a", r#"{"gone":true}"#).await;
-        if deleted > 0 {
-            await_failures(&failures, 3).await;
-            respond(&endpoint, |_| OK);
-        }
-        rig.drained().await;
-        let outcome = (
-            endpoint.accepted().len() - 1,
-            rig.dead_letters().await.len(),
-        );
-        assert_eq!(outcome, (deleted, letters), "{before} {during} {extra}");
-    }
-}
-
-#[tokio::test]
 async fn a_refused_type_of_json_is_replaced_unless_it_is_configured() {
-    for (extra, refusals, stored, warnings) in [
-        ("", 2, 6, 1),
+    for (extra, refusals, stored) in [
+        ("", 2, 6),
         (
             r#"sink.http.headers.content-type = '{headers["Content-Type"]}'"#,
             4,
             2,
-            0,
         ),
     ] {
         let (rig, endpoint) = (Rig::start().await, Endpoint::start());
@@ -143,10 +101,6 @@ async fn a_refused_type_of_json_is_replaced_unless_it_is_configured() {
             accepted[stored - 1].headers["content-type"],
             "application/ld+json"
         );
-        assert_eq!(
-            ran.err.matches("ends in +json").count(),
-            warnings,
-            "{ran:?}"
-        );
+        assert!(!ran.err.contains("+json"), "{ran:?}");
     }
 }

@@ -17,13 +17,13 @@ const SECOND: Duration = Duration::from_secs(1);
 
 fn url_order(delivery: &mut DeliverySettings) {
     delivery.order = Order::Any;
-    delivery.keeps_destination_order = true;
+    delivery.keeps_key_order = true;
     delivery.last_write_wins = true;
 }
 
 fn strict_url_order(delivery: &mut DeliverySettings) {
     delivery.strict = true;
-    delivery.holds_rejected_keys = true;
+    delivery.keeps_key_order = true;
     delivery.last_write_wins = true;
 }
 

@@ -2,6 +2,8 @@
 
 #[cfg(feature = "_full-tests")]
 mod blame;
+#[cfg(feature = "_full-tests")]
+mod blocked_keys;
 mod catch_up;
 #[cfg(feature = "_full-tests")]
 mod crashes;

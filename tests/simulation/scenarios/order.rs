@@ -141,7 +141,8 @@ async fn strict_keeps_the_order_while_a_refused_record_is_searched() {
 
 fn keyed_world(messages: usize) -> World {
     let mut setup = setup(Order::Stream, false);
-    setup.delivery.partial_outages.needs_key_order = true;
+    setup.delivery.keeps_key_order = true;
+    setup.delivery.partial_outages.needs_whole_history = true;
     let world = World::new(setup);
     publish(&world, messages);
     world

@@ -108,7 +108,10 @@ async fn give_up_after_lets_refused_messages_leave_at_full_speed() {
 #[tokio::test(start_paused = true)]
 async fn never_strict_and_the_order_of_keys_keep_the_pause() {
     let changes: [fn(&mut DeliverySettings); 3] = [
-        |delivery| delivery.partial_outages.needs_key_order = true,
+        |delivery| {
+            delivery.keeps_key_order = true;
+            delivery.partial_outages.needs_whole_history = true;
+        },
         |delivery| delivery.give_up_after = Some(GiveUpAfter::Never),
         |delivery| delivery.strict = true,
     ];

@@ -21,7 +21,7 @@ fn world(change: impl FnOnce(&mut Setup)) -> World {
         delivery: DeliverySettings {
             batch_size: 25,
             order: Order::Any,
-            keeps_destination_order: true,
+            keeps_key_order: true,
             ..DeliverySettings::default()
         },
         guarantee: Guarantee::AtLeastOnce,

@@ -23,7 +23,7 @@ pub(super) fn save(
     flags: &PipelineFlags,
     draft: &mut Draft,
 ) -> Result<bool, ExitCode> {
-    init::require_payload_choice(draft)?;
+    init::refuse_unfit_flags(draft)?;
     let survey = draft.survey()?.map_err(|error| error.report())?;
     let settings = draft.for_run().load()?.settings;
     ColumnProposer::open(&settings).map_err(refuse)?;

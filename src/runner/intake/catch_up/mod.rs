@@ -6,7 +6,7 @@
 //! arrivals are collected instead of written. When the server counts no unsettled message that is
 //! not in memory, they go to the sink, sorted.
 //!
-//! Where only destinations keep their order, several daemons may share an unpinned durable. A
+//! Where only keys keep their order, several daemons may share an unpinned durable. A
 //! daemon then catches up only at its start, and only until it sees another client.
 //!
 //! This file has the states and the requests. `wait.rs` decides what to pull and when to give up.
@@ -104,10 +104,10 @@ impl CatchUp {
 
     /// Continues with a new binding. A wait goes on if the durable is the same.
     pub(super) fn bind(&mut self, durable: &Durable, crash_limit: u64, output: &mut Output) {
-        let has_destination_order = self.context.settings.keeps_destination_order;
+        let has_key_order = self.context.settings.keeps_key_order;
         // A durable with the ack policy `all` is reset after a gap, which restores the order.
         let keeps_order = (self.strict || durable.is_pinned)
-            && (self.order != Order::Any || has_destination_order)
+            && (self.order != Order::Any || has_key_order)
             && !durable.settles_together;
         let rules = CatchUpRules::new(durable, crash_limit, self.context.unacked.capacity());
         let next = keeps_order.then_some((durable.incarnation, rules));
@@ -116,9 +116,9 @@ impl CatchUp {
             self.forget_durable(output);
         }
         self.durable = next;
-        output.keep_suspects_in_order(keeps_order || has_destination_order);
+        output.keep_suspects_in_order(keeps_order || has_key_order);
         self.note_interruption();
-        if has_destination_order
+        if has_key_order
             && !keeps_order
             && !durable.settles_together
             && durable.left_behind.is_some()
@@ -259,7 +259,7 @@ impl CatchUp {
     ) -> Option<LeftBehind> {
         if self.is_shared_at_startup(&response.facts) {
             warn!(
-                "another client pulls from the durable, so the messages of a URL can overtake each other; run one daemon, or set consumer.priority_group on a new durable"
+                "another client pulls from the durable, so the messages of a key can overtake each other; run one daemon, set consumer.priority_group on a new durable, or set delivery.order = \"any\""
             );
             output.put_back(self.end_wait());
             return None;

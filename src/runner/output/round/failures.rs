@@ -4,6 +4,7 @@
 //! | the record | what follows |
 //! |---|---|
 //! | is *deferred*: the write ended before it was sent | the round writes it next |
+//! | is a delete that has not found its document | it waits until that is credible |
 //! | failed together with an unknown bad record | the round bisects these records |
 //! | is *refused*: the sink can never store it | a dead letter, unless nearly all are refused |
 //! | failed otherwise, or was *held back* by a limit | `FailureAttribution` decides on a retry |
@@ -11,10 +12,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 use super::{Round, RoundPurpose};
 use crate::delivery::{Admitted, Committed, Origin};
 use crate::disposition::backpressure::{DeferReason, Isolation};
-use crate::disposition::{Fault, RetryClass};
+use crate::disposition::{Absence, Fault, RetryClass};
 use crate::runner::retry::{AssessedWrite, FailedRecords, FailureAssessment};
 use crate::runner::work::Work;
 
@@ -37,6 +40,7 @@ impl Round<'_> {
     ) -> UnstoredRecords {
         let executor = self.executor;
         let (mut failed, deferred, held_back) = self.split_unstored(unstored);
+        self.sort_out_absent(&mut failed);
         let mut to_bisect = self.take_refused_together(&mut failed);
         let mut failed = self.sort_out_refusals(committed, failed).await;
         to_bisect.extend(self.take_locked(&mut failed));
@@ -48,6 +52,7 @@ impl Round<'_> {
         let write = AssessedWrite {
             histories: &self.histories,
             is_single,
+            began: self.write_began,
         };
         let assessment = executor
             .attribution
@@ -72,6 +77,7 @@ impl Round<'_> {
     }
 
     fn apply_assessment(&mut self, mut assessment: FailureAssessment) {
+        self.note_failures_of_keys(&assessment.waiting);
         self.committed.append(&mut assessment.already_stored);
         self.given_back
             .extend(assessment.given_back.into_iter().map(Work::from));
@@ -100,6 +106,27 @@ impl Round<'_> {
             }
         }
         (failed, deferred, held_back)
+    }
+
+    /// Takes the deletes that have not found their documents. They are done, or wait for evidence.
+    fn sort_out_absent(&mut self, failed: &mut FailedRecords) {
+        let is_absent = |(record, _): &mut (Admitted, Fault)| {
+            matches!(record.failure_origin(), Origin::Absent(_))
+        };
+        for (record, fault) in failed.extract_if(.., is_absent) {
+            let history = self.histories.get(&record.identity());
+            let since = match history.and_then(|history| history.absence) {
+                Some(Absence::Credible) => {
+                    self.committed.extend(record.accept_absence());
+                    continue;
+                }
+                Some(Absence::Doubted(since) | Absence::Repeated(since)) => since,
+                None => Instant::now(),
+            };
+            let attribution = &self.executor.attribution;
+            let waiting = attribution.doubt_absence(record, fault.detail(), since);
+            self.outcome.retries.push(waiting.into());
+        }
     }
 
     /// Returns how long a row may wait for a missing parent row, or `None` without a limit. A
@@ -157,7 +184,7 @@ impl Round<'_> {
     /// so that the sink can keep them from delaying the other records.
     pub(super) fn isolation(&self, group: &[Admitted]) -> Isolation {
         let purpose = self.outcome.purpose;
-        let keeps_destination_order = self.keeps_destination_order();
+        let keeps_key_order = self.keeps_key_order();
         let write_stats = self.executor.attribution.write_stats.lock();
         let retry_class = |record: &Admitted| {
             let history = self.histories.get(&record.identity());
@@ -179,9 +206,10 @@ impl Round<'_> {
             retry_classes: with_history.iter().map(retry_class).collect(),
             failing: (!failing.is_empty()).then(|| Arc::clone(failing)),
             may_hold_back: !self.executor.strict && purpose != RoundPurpose::Replay,
-            may_leave_requests: matches!(purpose, RoundPurpose::Store | RoundPurpose::Retry),
+            may_leave_requests: matches!(purpose, RoundPurpose::Store | RoundPurpose::Retry)
+                && !self.has_blocker(group),
             may_leave_batches: self.executor.overtakes_slow_batches,
-            keeps_destination_order,
+            keeps_key_order,
         }
     }
 }

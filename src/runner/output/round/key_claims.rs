@@ -4,13 +4,22 @@
 //! decides when the records of a round make and end their claims. If the sink has no ordered keys,
 //! the round has no `key_order`, and nothing is claimed.
 
-use super::Round;
+use super::{Round, RoundPurpose};
 use crate::delivery::{Admitted, Origin, Turn};
 use crate::disposition::Fault;
 use crate::runner::output::admit::Admission;
 use crate::runner::queues::{FirstTry, KeyOrder, OrderingRule};
+use crate::runner::work::PendingRetry;
 
 impl Round<'_> {
+    /// Returns whether the keys decide which records the round may write. Otherwise the sink can
+    /// encode them while it stores the earlier batches.
+    pub(super) fn needs_turn_before_encoding(&self) -> bool {
+        let is_trial = self.outcome.purpose == RoundPurpose::Trial;
+        self.key_order
+            .is_some_and(|key_order| is_trial || !key_order.is_clear())
+    }
+
     /// Waits for the batch's turn, and then queues its records for writing. The wait comes first,
     /// because the claims of the earlier batches decide which records may be sent.
     pub(super) async fn queue_in_key_order(
@@ -38,12 +47,25 @@ impl Round<'_> {
         }
     }
 
-    /// Prolongs the claims of concurrently sent records until the round has settled them. Otherwise
-    /// a crash before the ack could redeliver a record after a newer record of its key was stored.
+    /// Prolongs the claims of these records until the round has settled them. Otherwise a crash
+    /// before the ack could redeliver a record after a newer record of its key was stored.
     pub(super) fn keep_claims_until_settled(&mut self, group: &[Admitted]) {
-        if self.claims_before_sending() {
+        if self.key_order.is_some() {
             self.claim_guards
                 .extend(group.iter().filter_map(Admitted::claim_guard));
+        }
+    }
+
+    /// Acknowledges stored records that have claimed their keys, so that the next write can have
+    /// newer records of those keys. Concurrent requests leave that to the end of their round.
+    pub(super) async fn end_claims_of_stored(&mut self) {
+        if let Some(key_order) = self.key_order
+            && !self.claim_guards.is_empty()
+            && !self.claims_before_sending()
+        {
+            key_order.note_stored(&self.committed);
+            self.acknowledge().await;
+            self.claim_guards.clear();
         }
     }
 
@@ -55,24 +77,47 @@ impl Round<'_> {
         };
         let is_written_next = matches!(fault, Fault::Deferred | Fault::RefusedSomewhere(_))
             && !matches!(record.failure_origin(), Origin::HeldBack(_));
-        if key_order.survives_failures() || self.is_late || is_written_next {
+        // A newer message of the key may bring the missing row.
+        let waits_for_row = fault.is_missing_reference() && record.failed_individually();
+        if (key_order.survives_failures() || self.is_late || is_written_next) && !waits_for_row {
             key_order.claim(record);
         } else {
             record.release_key();
         }
     }
 
+    /// Reports the records whose own try in the latest write has failed.
+    pub(super) fn note_failures_of_keys(&self, waiting: &[PendingRetry]) {
+        let Some(key_order) = self.key_order else {
+            return;
+        };
+        let has_just_failed =
+            |retry: &&PendingRetry| retry.history.has_failed_since(self.write_began);
+        for retry in waiting.iter().filter(has_just_failed) {
+            key_order.note_failure(retry);
+        }
+    }
+
     /// Returns whether the next write must send no record behind an unstored record of its
     /// destination.
-    pub(super) fn keeps_destination_order(&self) -> bool {
+    pub(super) fn keeps_key_order(&self) -> bool {
         // In strict order, only a newer record in the same write can show that a sink which refuses
         // nearly everything works. The pipeline would otherwise wait forever.
         let needs_witness = self.executor.strict && self.executor.refusals.may_be_overtaken();
         self.key_order.is_some_and(KeyOrder::survives_failures) && !needs_witness
     }
 
+    /// Claims the key of a record that waits, unless it waits for a missing row.
     pub(super) fn claim_key(&self, record: &mut Admitted) {
-        if let Some(key_order) = self.key_order {
+        let Some(key_order) = self.key_order else {
+            return;
+        };
+        let history = self.histories.get(&record.identity());
+        if history
+            .is_some_and(|history| history.parent_wait.is_some() && history.has_failed_alone())
+        {
+            record.release_key();
+        } else {
             key_order.claim(record);
         }
     }

@@ -32,6 +32,7 @@ impl RoundExecutor {
     ) -> RoundOutcome {
         let mut round = Round::new(self, RoundPurpose::Store);
         round.is_late = true;
+        round.write_began = request.write_began;
         round.histories = histories;
         // The keys stay claimed until the records are acknowledged.
         round.claim_guards.extend(

@@ -11,11 +11,13 @@
 //! | `failures.rs` | a write leaves records unstored |
 //! | `bisection.rs` | the sink does not say which record made a write fail |
 //! | `key_claims.rs` | the records of each key must keep their order |
+//! | `bypass.rs` | a record has blocked its key for too long |
 //! | `trial.rs` | the round tests whether a failing sink works again |
 //! | `late_request.rs` | a request outlasts its write |
 //! | `replay.rs` | a command stores messages that no durable has delivered |
 
 mod bisection;
+mod bypass;
 mod failures;
 mod groups;
 mod key_claims;
@@ -29,9 +31,9 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::time::Instant;
 
-pub(super) use self::outcome::{RoundOutcome, RoundPurpose};
+pub(super) use self::outcome::{Bypass, HeldAck, RoundOutcome, RoundPurpose};
 use super::admit::{CheckThreads, Checker};
-use crate::delivery::{Admitted, BacklogStrategy, Committed, KeyClaim, Turn, WriteOutcome};
+use crate::delivery::{Admitted, BacklogStrategy, Committed, KeyClaim, WriteOutcome};
 use crate::disposition::RetryHistory;
 use crate::message::envelope::Identity;
 use crate::runner::context::RunnerContext;
@@ -41,7 +43,7 @@ use crate::runner::retry::{FailureAttribution, ParentWaits, Refusals, RoundRefus
 use crate::runner::settings::TemporaryFailureAction;
 use crate::runner::settlement::{Redelivery, Settler};
 use crate::runner::work::Work;
-use crate::runner::writer::{SinkWriter, WriteEnd};
+use crate::runner::writer::{Admittance, SinkWriter, WriteEnd};
 
 /// Runs the rounds of one runner, several at once.
 pub(in crate::runner) struct RoundExecutor {
@@ -69,11 +71,15 @@ struct Round<'a> {
     executor: &'a RoundExecutor,
     /// The claims on keys. `None` unless each key keeps its order; a replay has no order to keep.
     key_order: Option<&'a KeyOrder>,
-    /// Prolongs the key claims of concurrently written records until the round has settled them.
+    /// Prolongs the key claims of written records until the round has settled them.
     claim_guards: Vec<KeyClaim>,
+    /// The messages to try if a certain record fails again.
+    bypass: Option<Bypass>,
     /// Whether the round only takes the response to a request of an earlier round.
     is_late: bool,
     began: Instant,
+    /// When the latest write began.
+    write_began: Instant,
     /// The earlier failures of the records. New messages have no entry.
     histories: HashMap<Identity, RetryHistory>,
     /// The records of the next writes.
@@ -119,7 +125,12 @@ impl RoundExecutor {
     }
 
     /// Checks a batch, writes it, and acknowledges the stored messages. Returns the remaining work.
-    pub(super) async fn run(&self, batch: ReadyBatch, purpose: RoundPurpose) -> RoundOutcome {
+    pub(super) async fn run(
+        &self,
+        batch: ReadyBatch,
+        purpose: RoundPurpose,
+        bypass: Option<Bypass>,
+    ) -> RoundOutcome {
         let ReadyBatch {
             work,
             turn,
@@ -134,22 +145,33 @@ impl RoundExecutor {
         // The batch's turn comes when the earlier batches of its queue have been written.
         // Usually the sink awaits the turn in the first write, after it has encoded the records.
         let mut round = Round::new(self, purpose);
-        let mut pending_turn = None;
-        if round.key_order.is_some() {
+        round.bypass = bypass;
+        let mut first_write = None;
+        if round.needs_turn_before_encoding() {
             round
                 .queue_in_key_order(admission, turn, &mut first_try)
                 .await;
         } else {
             round.queue(admission);
-            pending_turn = Some((turn, first_try.batches_ahead));
+            first_write = Some(Admittance {
+                turn,
+                batches_ahead: first_try.batches_ahead,
+                is_required: false,
+                unchecked_order: round.key_order,
+            });
         }
 
         // Write the records.
         while let Some(group) = round.next_group().await {
-            let (turn, batches_ahead) = pending_turn.take().unwrap_or((Turn::now(), 0));
-            round.write(group, turn, batches_ahead).await;
+            let admittance = first_write.take().unwrap_or_else(Admittance::now);
+            let has_blocker = round.has_blocker(&group);
+            round.write(group, admittance).await;
+            if has_blocker {
+                Box::pin(round.bypass_blocker()).await;
+            }
         }
-        if let Some((turn, _)) = pending_turn {
+        round.cancel_bypass();
+        if let Some(Admittance { turn, .. }) = first_write {
             // Nothing was written, but the next batch must still wait for the earlier batches.
             turn.wait().await;
             return round.outcome;
@@ -188,8 +210,10 @@ impl<'a> Round<'a> {
             executor,
             key_order,
             claim_guards: Vec::new(),
+            bypass: None,
             is_late: false,
             began: Instant::now(),
+            write_began: Instant::now(),
             groups: VecDeque::new(),
             postponed: Vec::new(),
             histories: HashMap::new(),
@@ -207,23 +231,21 @@ impl<'a> Round<'a> {
     }
 
     /// Writes one group to the sink, and handles the result of each record.
-    async fn write(&mut self, group: Vec<Admitted>, turn: Turn, batches_ahead: u32) {
+    async fn write(&mut self, group: Vec<Admitted>, mut admittance: Admittance<'_>) {
+        self.write_began = Instant::now();
         let is_single = group.len() == 1;
         let isolation = self.isolation(&group);
         self.keep_claims_until_settled(&group);
         let writer = &self.executor.writer;
-        let is_required = writer.max_write(Instant::now()) == 0 && !self.can_go_back(&group);
-        match writer
-            .write(group, turn, batches_ahead, isolation, is_required)
-            .await
-        {
+        admittance.is_required = writer.max_write(Instant::now()) == 0 && !self.can_go_back(&group);
+        match writer.write(group, admittance, isolation).await {
             WriteEnd::Reported(written, in_flight) => {
                 for request in in_flight {
                     self.leave_in_flight(request);
                 }
                 self.handle_result(written, is_single).await;
             }
-            WriteEnd::TooLarge(records) => self.groups.push_front(records),
+            WriteEnd::Withdrawn(records) => self.groups.push_front(records),
             // Only a new round checks which messages this daemon still owns.
             WriteEnd::OwnershipLost(records) => {
                 self.return_untried(records.into_iter());
@@ -247,12 +269,17 @@ impl<'a> Round<'a> {
         let has_more = !unstored.deferred.is_empty() || !self.postponed.is_empty();
         self.requeue(unstored);
         self.outcome.is_cut_short = has_more && self.executor.is_out_of_time();
+        if self.outcome.is_cut_short {
+            // The batches that await their turn would overtake the rest of this one.
+            self.executor.writer.stop_deadline().end_writing();
+        }
         if self.must_end(has_failed, has_more) {
             self.return_unwritten();
         } else if has_more {
             // The rest of the batch can take long, so the stored records do not wait for it.
             self.acknowledge().await;
         }
+        self.end_claims_of_stored().await;
     }
 
     /// Ends the round: gives failed records back to the server if the settings ask for that, and

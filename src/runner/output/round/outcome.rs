@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use crate::delivery::{Committed, InFlight, Skipped};
+use crate::delivery::{Committed, InFlight, KeyClaim, Skipped};
 use crate::disposition::RetryHistory;
 use crate::message::envelope::Identity;
 use crate::runner::queues::FirstTry;
@@ -24,6 +24,21 @@ pub(in crate::runner) enum RoundPurpose {
     Replay,
 }
 
+/// A record that blocks its key, and the messages that the round tries if the record fails again.
+#[derive(Debug)]
+pub(in crate::runner) struct Bypass {
+    pub(in crate::runner) blocker: Identity,
+    pub(in crate::runner) followers: Vec<Work>,
+}
+
+/// A stored message that is acknowledged only when all older messages of its key are settled. After
+/// a crash it then comes again with them, and is the last write once more.
+#[derive(Debug)]
+pub(in crate::runner) struct HeldAck {
+    pub(in crate::runner) committed: Committed,
+    pub(in crate::runner) claim: KeyClaim,
+}
+
 /// The result of a round, and the work that it leaves to the event loop.
 #[derive(Debug, Default)]
 pub(in crate::runner) struct RoundOutcome {
@@ -36,6 +51,8 @@ pub(in crate::runner) struct RoundOutcome {
     /// with the ack policy `all`, where an ack must wait for all earlier messages. With early
     /// pulls, the messages of the last write are here too.
     pub(in crate::runner) unacknowledged: Vec<Committed>,
+    /// The message that a bypass has stored.
+    pub(in crate::runner) bypassed_by: Option<HeldAck>,
     /// Messages that the transform has skipped. No round waits for their acknowledgement.
     pub(in crate::runner) skipped: Vec<Skipped>,
     /// Why the sink cannot be reached, if it cannot.

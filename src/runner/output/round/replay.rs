@@ -28,7 +28,7 @@ impl RoundExecutor {
         stop: &CancellationToken,
     ) -> (Vec<Committed>, Vec<PendingRetry>) {
         let batch = ReadyBatch::out_of_turn(records.into_iter().map(Work::untried).collect());
-        let mut round = std::pin::pin!(self.run(batch, RoundPurpose::Replay));
+        let mut round = std::pin::pin!(self.run(batch, RoundPurpose::Replay, None));
         let outcome = tokio::select! {
             biased;
             () = stop.cancelled() => {

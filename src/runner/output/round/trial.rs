@@ -21,9 +21,10 @@ impl Round<'_> {
         if self.outcome.purpose != RoundPurpose::Trial || !key_order.survives_failures() {
             return;
         }
+        self.histories.clone_from(&admission.histories);
         let records = &mut admission.records;
         for record in records.iter_mut() {
-            key_order.claim(record);
+            self.claim_key(record);
         }
         let mut candidates = records
             .iter()
@@ -33,7 +34,6 @@ impl Round<'_> {
         let width = trial_width(admission.histories.values());
         let chosen: Vec<_> = candidates.rev().take(width).chain(first).collect();
         let others = records.extract_if(.., |record| !chosen.contains(&record.identity()));
-        self.histories.clone_from(&admission.histories);
         self.return_untried(others);
         // No other round runs beside this trial, so none can overtake the unchecked messages.
         let postponed = std::mem::take(&mut admission.postponed);

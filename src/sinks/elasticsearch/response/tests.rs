@@ -159,3 +159,14 @@ fn each_status_of_a_whole_request_has_its_fault() {
         assert_eq!(fault.retry_after(), retry_after.filter(|_| is_retried));
     }
 }
+
+#[test]
+fn documents_that_an_ingest_pipeline_drops_are_counted_once() {
+    let item = |result| json!({ "create": { "status": 200, "result": result } });
+    let body = json!({ "items": [item("noop"), item("created"), item("noop")] }).to_string();
+    let diverted = DivertedDocuments::default();
+    diverted.count(&items(body.as_bytes(), 3).unwrap());
+    let notice = crate::delivery::SinkNotice::Discarded { messages: 2 };
+    assert_eq!(diverted.dropped.take_notice(), Some(notice));
+    assert_eq!(diverted.dropped.take_notice(), None);
+}

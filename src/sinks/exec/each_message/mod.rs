@@ -116,6 +116,10 @@ impl Sink for CommandSink {
         Guarantee::AtLeastOnce
     }
 
+    fn order_key(&self, record: &Record) -> Option<u64> {
+        Destination::named(&record.subject).as_order_key()
+    }
+
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {
         Box::pin(driver::write(self, batch, turn))
     }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::value::{Checks, Url};
 use crate::sinks::kit::bucket::{AccessKey, AccessKeyId, SecretAccessKey};
-use crate::sinks::kit::web;
+use crate::sinks::kit::{cloud_variables, web};
 
 /// How jetsink reaches the bucket of the table. These settings override what the catalog says.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -62,6 +62,7 @@ impl StorageSettings {
                 "http://127.0.0.1:9000",
                 checks,
             );
+            cloud_variables::check_aws_allows_http("storage.endpoint", endpoint.expose(), checks);
         }
         self.access_key().check("storage.", checks);
     }

@@ -111,7 +111,11 @@ pub(in crate::sinks) fn looks_writable(base_dir: &DirectoryHandle) -> bool {
 /// Creates a file, writes and syncs `bytes` bytes, and removes the file again.
 fn try_write(directory: &DirectoryHandle, name: &str, bytes: u64) -> Result<(), FileFailure> {
     directory.remove(name)?;
-    let file = directory.create(name)?;
+    // A program that collects files would take a named one.
+    let file = match directory.create_unnamed(name)? {
+        Some(file) => file,
+        None => directory.create(name)?,
+    };
     let path = directory.path().join(name);
     // Random bytes, since some file systems need no room for zeros.
     let mut random = Rng::seeded(bytes);

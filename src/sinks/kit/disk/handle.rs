@@ -14,6 +14,7 @@ use rustix::fs::{self, AtFlags, Dir, FileType, FlockOperation, Mode, OFlags, Ren
 use rustix::io::Errno;
 
 use super::error::FileFailure;
+use super::unnamed;
 
 const FILE_MODE: Mode = Mode::from_raw_mode(0o640);
 const DIRECTORY_MODE: Mode = Mode::from_raw_mode(0o750);
@@ -221,6 +222,21 @@ impl DirectoryHandle {
         fs::openat(&self.fd, name, flags, FILE_MODE)
             .map(File::from)
             .map_err(|errno| self.failure("create", name, errno))
+    }
+
+    /// Creates a file that nobody can see until it is [linked](Self::link) as `name`. Returns `None`
+    /// if the system has no such files.
+    pub(in crate::sinks) fn create_unnamed(&self, name: &str) -> Result<Option<File>, FileFailure> {
+        match unnamed::create(&self.fd, FILE_MODE) {
+            Ok(file) => Ok(Some(file)),
+            Err(Errno::OPNOTSUPP | Errno::ISDIR | Errno::INVAL) => Ok(None),
+            Err(errno) => Err(self.failure("create", name, errno)),
+        }
+    }
+
+    /// Gives an unnamed file a name. Fails if the name exists.
+    pub(in crate::sinks) fn link(&self, file: &File, name: &str) -> Result<(), FileFailure> {
+        unnamed::link(file, &self.fd, name).map_err(|errno| self.failure("create", name, errno))
     }
 
     /// Opens a regular file to read and write.

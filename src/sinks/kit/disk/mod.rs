@@ -23,6 +23,7 @@ mod partition;
 pub(in crate::sinks) mod segment_names;
 mod sink;
 mod state_times;
+mod unnamed;
 pub(in crate::sinks) mod walk;
 
 use std::path::PathBuf;
@@ -30,7 +31,7 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub(in crate::sinks) use encode::{EncodedBatch, EncodedPartition, EncodedRecord};
+pub(in crate::sinks) use encode::{EncodedBatch, EncodedPartition};
 pub(in crate::sinks) use error::FileFailure;
 pub(in crate::sinks) use failure_probe::FailureProbe;
 pub(in crate::sinks) use fsync_pool::{FileJob, FsyncPool, parallel_map};

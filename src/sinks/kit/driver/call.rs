@@ -4,12 +4,12 @@
 //! The driver (the write loop that all sinks share) encodes messages into a request, and calls the
 //! sink for a range of them. A message's *position* is its index in the request.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use parking_lot::Mutex;
 
-use crate::delivery::{BoxFuture, FaultContext, Origin};
+use crate::delivery::{BoxFuture, FaultContext, NewerWrites, Origin};
 use crate::disposition::{Fault, Quote};
 use crate::message::record::Record;
 
@@ -37,8 +37,8 @@ pub(super) struct CallResults {
     pub(super) quotes: BTreeMap<usize, Quote>,
     /// Whether the call failed because of a lock at the destination.
     pub(super) has_lock_conflict: bool,
-    /// The positions of the messages whose refusal has [`Origin::MissingRow`].
-    without_row: BTreeSet<usize>,
+    /// The origins of the refusals that say nothing about the destination, by position.
+    origins: BTreeMap<usize, Origin>,
     pub(super) continuation: Option<Continuation>,
 }
 
@@ -81,11 +81,7 @@ impl CallResults {
                 FaultContext {
                     is_individual,
                     quote,
-                    origin: if self.without_row.contains(&position) {
-                        Origin::MissingRow
-                    } else {
-                        origin
-                    },
+                    origin: self.origins.remove(&position).unwrap_or(origin),
                 },
             )
         })
@@ -152,7 +148,17 @@ impl<'a> Call<'a> {
     /// Notes that the message at this position is refused only because its row is missing, which says
     /// nothing about the destination.
     pub(in crate::sinks) fn note_missing_row(&self, position: usize) {
-        self.results.lock().without_row.insert(position);
+        self.results
+            .lock()
+            .origins
+            .insert(position, Origin::MissingRow);
+    }
+
+    /// Notes that the call's message is refused only because it is a delete that has not found its
+    /// document. The runner decides when that counts as done.
+    pub(in crate::sinks) fn note_absent(&self, newer_writes: NewerWrites) {
+        let origins = &mut self.results.lock().origins;
+        origins.insert(self.positions.start, Origin::Absent(newer_writes));
     }
 
     /// Hands the rest of this call to a future, which the driver can move to the background if it

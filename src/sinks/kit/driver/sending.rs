@@ -74,7 +74,7 @@ impl<'a> RequestSender<'a> {
     pub(super) fn new(writer: &impl Writer, batch: &'a WriteBatch, report: WriteReport) -> Self {
         let pacing = batch.pacing();
         let started_at = Instant::now();
-        let unstored = (pacing.isolation.keeps_destination_order && batch.keeps_order())
+        let unstored = (batch.keeps_key_order() && batch.keeps_order())
             .then(|| UnstoredByDestination::after_encoding(writer, batch, &report));
         Self {
             grouping: writer.grouping(),
@@ -137,6 +137,8 @@ impl<'a> RequestSender<'a> {
     async fn send_request(&self, request: &mut EncodedRequest<'_>) {
         let is_pipeline = self.grouping == Grouping::Pipeline;
         let is_ordered = is_pipeline && self.is_pipeline_ordered;
+        // A later piece of the pipeline could have the key of a failed message.
+        let halts_at_failure = is_ordered || (is_pipeline && self.batch.keeps_key_order());
         // A stack of the ranges that remain. An entry with a fault is a message that aborted a
         // call. Its fault is recorded after the messages before it have been sent again.
         let mut pending: Vec<(Range<usize>, Option<Fault>)> =
@@ -199,7 +201,7 @@ impl<'a> RequestSender<'a> {
                     });
                     let is_complete = summary.stored == indexes.len();
                     self.halt_if_needed(summary, destination);
-                    if is_ordered && !is_complete {
+                    if halts_at_failure && !is_complete {
                         self.halt();
                     }
                 }
@@ -207,7 +209,7 @@ impl<'a> RequestSender<'a> {
                     let fault = timed_out(self.pacing.request_timeout);
                     let summary = self.record_results(indexes, positions, results, Err(fault));
                     self.halt_if_needed(summary, destination);
-                    if is_ordered {
+                    if halts_at_failure {
                         self.halt();
                     }
                 }

@@ -196,18 +196,21 @@ async fn no_request_overtakes_an_unstored_message_of_its_destination() {
         ..Model::new(Grouping::Message, |_| None)
     };
     // Messages 2 and 5 have the same subject.
-    for (order, has_destinations, expected) in [
-        (BatchOrder::Strict, true, vec![1, 3, 4]),
-        (BatchOrder::Kept, true, vec![1, 3, 4, 6]),
-        (BatchOrder::Strict, false, vec![1, 3, 4, 5, 6]),
+    for (order, has_destinations, after_refused, after_unencodable) in [
+        (BatchOrder::Strict, true, vec![1, 3, 4], vec![1, 3, 4]),
+        (BatchOrder::Kept, true, vec![1, 3, 4, 6], vec![1, 3, 4, 6]),
+        (BatchOrder::Kept, false, vec![1], vec![1, 3, 4, 5, 6]),
     ] {
-        for model in [refused(), unencodable()] {
+        for (model, expected) in [
+            (refused(), after_refused),
+            (unencodable(), after_unencodable),
+        ] {
             let model = Model {
                 has_destinations,
                 ..model
             };
             let mut pacing = sliced(None, TIMEOUT);
-            pacing.isolation.keeps_destination_order = true;
+            pacing.isolation.keeps_key_order = true;
             let outcome = model.write(6, order, pacing).await;
             assert_eq!(*model.stored.lock(), expected, "{order:?}");
             let mut unsent = outcome.failed.iter().skip(1);

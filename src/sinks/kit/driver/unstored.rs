@@ -21,7 +21,11 @@ impl UnstoredByDestination {
         let mut unstored = Self::default();
         for (index, record) in batch.records().enumerate() {
             if report.has_failed(index) {
-                unstored.insert(writer.destination_of_refused(record), index);
+                // The default would name every other message of a sink with a single destination.
+                let destination = writer.destination_of_refused(record);
+                if destination != Destination::default() {
+                    unstored.insert(destination, index);
+                }
             }
         }
         unstored
@@ -43,10 +47,7 @@ impl UnstoredByDestination {
     }
 
     fn insert(&mut self, destination: Destination, index: usize) {
-        // A sink with a single destination has no order per destination.
-        if destination != Destination::default() {
-            let first = self.0.entry(destination).or_insert(index);
-            *first = index.min(*first);
-        }
+        let first = self.0.entry(destination).or_insert(index);
+        *first = index.min(*first);
     }
 }

@@ -36,6 +36,8 @@ pub(in crate::sinks) struct BatchRows {
     pub(super) may_be_stored: bool,
     /// The messages must be stored in order.
     pub(super) is_strict: bool,
+    /// Whether only a message that lacks its row may be overtaken by newer ones of its subject.
+    pub(super) keeps_key_order: bool,
     /// The rows that come from events of Debezium, in their order.
     debezium: Vec<(usize, DebeziumRow)>,
     /// The rows with fields that the setting `known_fields` lacks.
@@ -125,6 +127,7 @@ impl BatchRows {
             has_items: layout.has_items(),
             may_be_stored: false,
             is_strict: false,
+            keeps_key_order: false,
             debezium: Vec::new(),
             new_fields: BTreeMap::new(),
             new_field_bytes: 0,
@@ -216,10 +219,8 @@ impl BatchRows {
 
     /// Returns whether a transaction may go on without a message that has this fault.
     pub(in crate::sinks) const fn can_leave_out(&self, fault: &Fault) -> bool {
-        let waits_alone = matches!(
-            fault,
-            Fault::MissingReference { .. } | Fault::PlaceDown { .. }
-        );
+        let waits_alone = fault.is_missing_reference()
+            || (matches!(fault, Fault::PlaceDown { .. }) && !self.keeps_key_order);
         matches!(fault, Fault::Refused(_)) || (waits_alone && !self.is_strict)
     }
 
@@ -409,6 +410,7 @@ impl BatchRows {
             has_items: self.has_items,
             may_be_stored: self.may_be_stored,
             is_strict: self.is_strict,
+            keeps_key_order: self.keeps_key_order,
             debezium: Vec::new(),
             new_fields: BTreeMap::new(),
             new_field_bytes: 0,

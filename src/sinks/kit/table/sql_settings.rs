@@ -140,6 +140,12 @@ fn each_parent_table<S: SqlSettings + Clone>(settings: &S, source: &SourceNames)
     tables.filter_map(of_parents).collect()
 }
 
+/// Returns whether the user's statements can undo the changes of newer messages.
+fn can_set_rows_back(settings: &impl SqlSettings) -> bool {
+    let ledger = settings.dialect().ledger;
+    ledger.is_some_and(|ledger| settings.table().can_set_rows_back(ledger.grammar))
+}
+
 #[diagnostic::do_not_recommend]
 impl<S: SqlSettings + Clone> SinkSettings for S {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
@@ -180,8 +186,7 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
             has_delete_condition: self.table().mapping.delete_when.is_some(),
             adds_columns: self.table().add_columns,
             has_statements: self.table().has_sql(),
-            can_set_rows_back: (self.dialect().ledger)
-                .is_some_and(|ledger| self.table().can_set_rows_back(ledger.grammar)),
+            can_set_rows_back: can_set_rows_back(self),
             has_row_choice: self.table().mapping.ledger.existing_row.is_some(),
             has_merge_key: self.table().has_merge_key(),
             has_several_tables: !self.table().mapping.tables.is_empty(),
@@ -189,6 +194,7 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
             rows: self.table().mapping.rows.clone(),
             supports_rows: self.table().ledger().is_none(),
             key: self.table().key.clone(),
+            merge_key: self.table().mapping.ledger.merge_key.clone(),
             limits: self.profile().column_limits,
             reserved: Vec::new(),
             keep_headers: self.table().mapping.keep_headers.clone(),
@@ -204,8 +210,14 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
         format!("into table {}", self.shown_table())
     }
 
+    /// With `key`, the ledger recognizes a late message.
+    fn overwrites_destinations(&self) -> bool {
+        self.table().key.is_empty() && can_set_rows_back(self)
+    }
+
     fn partial_outages(&self) -> PartialOutages {
         PartialOutages {
+            has_subjects_as_keys: true,
             requires_matches: self.table().requires_matches(),
             ..PartialOutages::of_template(self.table().table_names().len() > 1)
         }

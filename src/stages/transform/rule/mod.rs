@@ -8,6 +8,7 @@
 //! both kinds, because dropping a delete would leave its row in the sink.
 
 mod decoding;
+mod excluded;
 mod redaction;
 mod rejection;
 mod reshaping;
@@ -15,12 +16,11 @@ mod reshaping;
 use std::borrow::Cow;
 use std::fmt::Display;
 use std::sync::Once;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 
 pub(super) use self::rejection::expression_rejection;
-use self::reshaping::expects_deletes;
+pub(super) use self::reshaping::expects_deletes;
 use super::TransformError;
 use super::changes::{self, Otherwise};
 use super::counters::RuleCounters;
@@ -28,6 +28,7 @@ use super::decode::{PayloadDecoder, ReplicaEvents};
 use super::edit::{self, CaseExceptions, EditError};
 use super::filter::WhereFilter;
 use super::hash::HashKey;
+use super::selection::KeptFields;
 use super::settings::{FieldAssignment, RuleSettings};
 use super::trace::StepTrace;
 use crate::base::subject::SubjectPattern;
@@ -46,8 +47,8 @@ pub(super) struct TransformContext {
     pub(super) max_payload_bytes: usize,
     pub(super) signature_headers: Vec<String>,
     pub(super) replica_events: ReplicaEvents,
-    /// A delete has left the transform with values that `where` or `keep` would have skipped.
-    pub(super) has_unfiltered_delete: AtomicBool,
+    /// What stays of a delete whose row `where` or `keep` excludes. `None`: everything.
+    pub(super) key_of_deletes: Option<KeptFields>,
 }
 
 #[derive(Debug)]
@@ -153,7 +154,6 @@ impl TransformRule {
         }
         // Decoding a Debezium event adds a header with its operation.
         let has_new_headers = run.change.is_some();
-        let is_unfiltered_delete = run.is_unfiltered_delete(&draft.record);
         if !run.keep(&draft.record)? {
             if self.settings.otherwise != Some(Otherwise::Delete) {
                 return Ok(Effect::Skipped);
@@ -161,12 +161,18 @@ impl TransformRule {
             run.turn_into_delete();
         }
         let is_delete = draft.record.is_delete();
+        let is_excluded = run.is_delete_of_excluded_row(&draft.record);
         run.payload(&mut draft)?;
 
         let record = &*draft.record;
         let edited = run.set(record)?;
         let edited = run.only(record, edited)?;
-        let edited = run.redact_body(record, edited)?;
+        let mut edited = run.redact_body(record, edited)?;
+        if is_excluded {
+            run.keep_only_key(&mut draft, edited.take().as_deref());
+        }
+
+        let record = &*draft.record;
         let is_json = edited.is_some() && !run.has_added_nesting;
         let payload = edited
             .map(into_bytes)
@@ -174,11 +180,6 @@ impl TransformRule {
         let headers = run.write_headers(record, payload.is_some())?;
         let headers = run.redact_headers(headers, payload.is_some(), is_delete);
         let headers = headers.or_else(|| has_new_headers.then(|| record.headers.clone()));
-        if is_unfiltered_delete && payload.as_ref().is_some_and(|body| *body != "{}") {
-            run.context
-                .has_unfiltered_delete
-                .store(true, Ordering::Relaxed);
-        }
         if payload.is_none() && headers.is_none() && run.change.is_none() {
             return Ok(Effect::Unchanged);
         }
@@ -231,14 +232,6 @@ impl RuleRun<'_> {
         self.change
             .as_ref()
             .is_some_and(|change| change.is_delete())
-    }
-
-    /// Whether the decoded message is a delete whose own values do not satisfy `where` and `keep`.
-    fn is_unfiltered_delete(&self, record: &Record) -> bool {
-        let filter = self.context.filter.iter().map(WhereFilter::condition);
-        let mut conditions = filter.chain(&self.rule.settings.keep);
-        self.has_made_delete()
-            && conditions.any(|condition| !condition.holds(record).unwrap_or(false))
     }
 
     fn turn_into_delete(&mut self) {

@@ -77,7 +77,7 @@ impl RuleRun<'_> {
 
 /// Whether a `payload` expression applies to deletes too: it ignores the payload, compares it with
 /// `""`, or names a header that marks deletes. Any other would mistake the empty payload for data.
-pub(super) fn expects_deletes(expression: &Expression) -> bool {
+pub(in crate::stages::transform) fn expects_deletes(expression: &Expression) -> bool {
     let text = expression.to_string();
     let comparisons = expression.outline().comparisons;
     let asks_if_empty = comparisons.iter().any(|comparison| {

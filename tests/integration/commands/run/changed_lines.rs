@@ -3,8 +3,6 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-use serde_json::{Value, json};
-
 use crate::support::shell::{Shell, assert_ended, durable};
 use crate::support::{Endpoint, ServerKind};
 
@@ -14,10 +12,6 @@ async fn shell_with_orders() -> Shell {
     let shell = Shell::new(ServerKind::New).await;
     shell.publish("orders.new", 3).await;
     shell
-}
-
-async fn durables(shell: &Shell) -> Value {
-    shell.client.stream_info("ORDERS").await["state"]["consumer_count"].clone()
 }
 
 #[tokio::test]
@@ -63,60 +57,6 @@ async fn a_user_who_may_not_list_consumers_runs_as_before() {
         assert_ended(&ran, 0, "complete: 3 stored");
         assert!(!ran.err.contains("Warning"), "{}", ran.err);
     }
-}
-
-#[tokio::test]
-async fn shell_syntax_is_refused_for_a_new_durable_and_its_advice_keeps_an_old_position() {
-    let shell = shell_with_orders().await;
-    for command in [
-        "true && touch b",
-        "TOKEN=hunter2 true",
-        "touch $MESSAGE_SEQUENCE",
-    ] {
-        for verb in [
-            RUN,
-            "jetsink init --stream ORDERS",
-            "jetsink check --connect --stream ORDERS",
-        ] {
-            let ran = shell.run(&format!("{verb} --to 'command:{command}'")).await;
-            assert_ended(&ran, 78, "'command:sh handle.sh'");
-            assert!(!ran.combined().contains("hunter2"), "{}", ran.err);
-        }
-    }
-    assert_eq!(durables(&shell).await, 0);
-
-    let old = json!({ "durable_name": "old", "ack_policy": "explicit" });
-    shell.client.create_consumer("ORDERS", &old).await;
-    let secret =
-        "jetsink check --connect --stream ORDERS --durable old --to 'command:TOKEN=hunter2 true'";
-    let said = shell.run(secret).await.combined();
-    assert!(
-        said.contains("TOKEN=…") && !said.contains("hunter2"),
-        "{said}"
-    );
-    let ran = shell
-        .run(&format!(
-            "{RUN} --durable old --to 'command:true && touch b'"
-        ))
-        .await;
-    assert_ended(&ran, 0, "complete: 3 stored");
-
-    shell.publish("orders.new", 1).await;
-    fs::write(shell.path("handle.sh"), "true && touch b\n").unwrap();
-    let advice = ran
-        .err
-        .split_once("and use ")
-        .unwrap()
-        .1
-        .split_once(',')
-        .unwrap()
-        .0;
-    assert_ended(
-        &shell.run(&format!("{RUN} {advice}")).await,
-        0,
-        "complete: 1 stored",
-    );
-    assert!(shell.path("b").exists());
 }
 
 #[tokio::test]

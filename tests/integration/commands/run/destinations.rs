@@ -88,7 +88,8 @@ async fn a_durable_is_named_by_its_destination_and_not_by_credentials() {
         (
             "elasticsearch-a9b231cccfc3",
             &[
-                "elasticsearch://a:hunter2@db/orders",
+                "elasticsearch://db/orders",
+                "elasticsearch+http://a:hunter2@db/orders",
                 "opensearch+https://db:9200",
             ],
         ),

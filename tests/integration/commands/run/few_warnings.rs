@@ -189,5 +189,8 @@ async fn a_table_that_refuses_everything_warns_of_the_refusal_and_of_the_wait() 
         ensure(log.contains("the message waits"), log.clone()).map(|()| log)
     })
     .await;
-    assert_eq!(warnings_in(&log).len(), 2, "{log}");
+    // The refusal is logged again if the first sixteen take more than a second.
+    let mut warnings = warnings_in(&log);
+    warnings.retain(|line| !line.contains("refuses the message") || line.contains("sequence=1 "));
+    assert_eq!(warnings.len(), 2, "{log}");
 }

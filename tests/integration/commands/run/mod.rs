@@ -15,6 +15,7 @@ mod flags;
 mod losses;
 mod missing_dead_letters;
 mod near_misses;
+mod pipes;
 mod proposal_trials;
 mod proposals;
 mod quiet;

@@ -89,10 +89,11 @@ async fn braces_in_the_table_are_a_template_only_with_tables() {
     let folder = tempfile::tempdir().unwrap();
     let routed = recipe("tables = ");
     let (literal, _) = routed.split_once("tables = ").unwrap();
-    for (recipe, warns) in [(routed, false), (literal, true)] {
+    for (recipe, is_literal) in [(routed, false), (literal, true)] {
         let text = format!("{SOURCE}[sink]\ntype = 'postgres'\n{recipe}");
         std::fs::write(folder.path().join("jetsink.toml"), text).unwrap();
         let (is_valid, report) = outcome_in(folder.path(), "check").await;
-        assert!(is_valid && report.contains("braces") == warns, "{report}");
+        assert_eq!(is_valid, !is_literal, "{report}");
+        assert_eq!(report.contains("braces"), is_literal, "{report}");
     }
 }

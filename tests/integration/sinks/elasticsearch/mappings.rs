@@ -110,7 +110,8 @@ pub(super) async fn a_wide_document_in_a_dynamic_mapping(api: &Api) {
     let victim = with_body(6, wide("c", 10));
     let batch = vec![
         with_body(4, wide("a", 200)),
-        with_body(5, wide("b", 95)),
+        // Each number has a subfield, so these nearly fill the mapping.
+        with_body(5, wide("b", 45)),
         victim.clone(),
     ];
     let expected = [

@@ -12,6 +12,7 @@ mod kills;
 mod mappings;
 mod network;
 mod nightly;
+mod plain_documents;
 mod settings;
 mod types;
 
@@ -131,6 +132,9 @@ async fn run_all_parts(mut server: SearchServer, api: &Api) {
         mappings::no_document_extends_the_mapping_of_jetsink(api),
         mappings::a_mapping_of_the_user_refuses_single_documents(api),
         mappings::a_wide_document_in_a_dynamic_mapping(api),
+        plain_documents::keep_their_values_in_a_new_index(api),
+        plain_documents::leave_an_existing_mapping_alone(api),
+        plain_documents::can_have_the_id_of_mongodb(api),
         indices::names_come_from_messages(api),
         indices::an_index_that_takes_nothing_holds_its_messages(api),
         indices::only_a_new_index_without_a_template_gets_a_notice(api),

@@ -7,7 +7,7 @@ use crate::support::shell::{Shell, assert_ended, durable};
 use crate::support::{Daemon, Rig, RigPlan, ServerKind, Settings, ensure, eventually, small};
 
 /// Settings that run this script in the folder of the rig.
-fn with_script(rig: &Rig, script: &str) -> Settings {
+pub(in crate::sinks) fn with_script(rig: &Rig, script: &str) -> Settings {
     let path = rig.folder().join("handle.sh");
     fs::write(&path, format!("cd \"${{0%/*}}\"\n{script}")).unwrap();
     let mut settings = settings(rig, vec!["sh".into(), path.display().to_string()]);

@@ -1,6 +1,6 @@
 //! The exec sink with the example plug-in of deploy/plugins, and with faults in it.
 
-mod command_sink;
+pub(super) mod command_sink;
 mod commands;
 mod conformance;
 mod each_message;

@@ -64,6 +64,8 @@ pub(crate) async fn with_a_broker() {
         let list = super::networked::kafka::run(&mut kafka, transactional);
         parts.run(name, list).await;
     }
+    let mirror = order::keys_end_in_the_last_state(&kafka);
+    parts.run("last state", mirror).await;
     let reused = super::reused_sequences::reach_kafka(client);
     parts.run("reused sequences", reused).await;
     parts.run("kills", kills::run(&mut kafka)).await;

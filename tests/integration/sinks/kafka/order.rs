@@ -10,6 +10,7 @@ use serde_json::json;
 
 use super::{to_topic, with_sink};
 use crate::servers::{Isolation, Kafka, KafkaClient, stream_sequence_of};
+use crate::sinks::mirrors::{self, Mirror, State};
 use crate::support::wait::eventually_every;
 use crate::support::{Daemon, Rig, RigPlan, ensure, eventually, jetsink, number_from_env};
 
@@ -84,6 +85,43 @@ pub(super) async fn a_redrive_keeps_an_old_message_only_for_a_compacted_topic(cl
         let ran = jetsink(&settings, &["dlq", "redrive", "--dry-run"]).await;
         assert!(ran.text().contains(kept), "{ran:?}");
     }
+}
+
+struct Compacted<'a>(&'a Kafka);
+
+const MIRROR: &str = "mirror";
+
+impl Mirror for Compacted<'_> {
+    async fn set_outage(&self, is_out: bool) {
+        if is_out {
+            self.0.proxy.refuse();
+        } else {
+            self.0.proxy.open();
+            self.0.proxy.cut_after(2000);
+        }
+    }
+
+    async fn state(&self) -> State {
+        mirrors::state_after(self.0.plain.sequences(MIRROR, Isolation::Settled))
+    }
+}
+
+pub(super) async fn keys_end_in_the_last_state(kafka: &Kafka) {
+    kafka.plain.create_topic(MIRROR, 3, &[]).await;
+    kafka.plain.set_scram_password(MIRROR, 256, "secret");
+    let file = kafka.file(MIRROR);
+    std::fs::write(&file, "secret").unwrap();
+    let lines = format!(
+        "brokers = '127.0.0.1:{}'\ntopic = '{MIRROR}'\nkey = '{{payload.key}}'\n\
+         user = '{MIRROR}'\npassword_file = {file:?}\nsasl_mechanism = 'SCRAM-SHA-256'",
+        kafka.proxy.port()
+    );
+    let rig = mirrors::rig().await;
+    let mut settings = with_sink(rig.settings_with_usual_limits(), &lines);
+    settings.set("delivery.write_timeout", "5s");
+    kafka.proxy.open();
+    mirrors::ends_in_the_last_state(&rig, settings, &Compacted(kafka), 5).await;
+    kafka.proxy.open();
 }
 
 /// Updates of keys flow into compacted topics while the broker is killed and started again.

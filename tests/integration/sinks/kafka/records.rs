@@ -10,9 +10,10 @@ use rdkafka::message::Headers as _;
 use serde_json::json;
 
 use super::{Parts, check, open, sorted, to_topic};
+use crate::commands::run::changes::buckets::shell_with_bucket;
+use crate::commands::run::changes::support::refused;
 use crate::servers::{Isolation, KafkaClient};
-use crate::support::shell::Shell;
-use crate::support::{ServerKind, ensure, eventually};
+use crate::support::{ensure, eventually};
 
 pub(super) async fn run(client: KafkaClient, parts: &Parts) {
     parts
@@ -21,6 +22,8 @@ pub(super) async fn run(client: KafkaClient, parts: &Parts) {
     parts
         .run("compacted topic", a_compacted_topic_needs_a_key(client))
         .await;
+    let bucket = only_a_compacted_topic_mirrors_a_bucket(client);
+    parts.run("bucket", bucket).await;
     for transactional in [false, true] {
         let missing = a_missing_topic_stops_no_other(client, transactional);
         parts.run("missing topic", missing).await;
@@ -107,35 +110,6 @@ async fn a_compacted_topic_needs_a_key(client: KafkaClient) {
     assert!(has(Level::Warning, "three replicas"), "{findings:?}");
     assert!(format!("{findings:?}").contains("at least once"));
 
-    let keyed = "key = '{subject}'";
-    let safe = format!("{keyed}\ntransactional = true\ntombstones = true");
-    for (lines, stream, expected) in [
-        (keyed, "ORDERS", [true, false]),
-        (keyed, "KV_stock", [true, true]),
-        (&safe, "KV_stock", [false, false]),
-    ] {
-        let shell = Shell::new(ServerKind::New).await;
-        let bucket = json!({ "name": "KV_stock", "subjects": ["$KV.stock.>"] });
-        shell.client.create_stream(&bucket).await;
-        let file = format!(
-            "nats.servers = [{:?}]\nconsumer = {{ stream = '{stream}', durable = 'c' }}\ndead_letter.subject = 'dlq.c'\n\
-             [sink]\ntype = 'kafka'\n[sink.kafka]\n{}",
-            shell.server.url(),
-            to_topic(client, "compacted", lines)
-        );
-        std::fs::write(shell.path("jetsink.toml"), file).unwrap();
-        let report = shell.run("jetsink check --connect").await.combined();
-        let warnings = [
-            "can replace the newest value",
-            "keeps the keys that the bucket deletes",
-        ];
-        assert_eq!(
-            warnings.map(|text| report.contains(text)),
-            expected,
-            "{report}"
-        );
-    }
-
     // The broker would create this topic for any client that allows it.
     let allowed = "properties.'allow.auto.create.topics' = true";
     let findings = check(&to_topic(client, "misspelt", allowed), "c")
@@ -146,6 +120,41 @@ async fn a_compacted_topic_needs_a_key(client: KafkaClient) {
         "{findings:?}"
     );
     assert!(!client.has_topic("misspelt"));
+}
+
+async fn only_a_compacted_topic_mirrors_a_bucket(client: KafkaClient) {
+    for (policy, removed) in [("compact", json!(null)), ("delete", json!(""))] {
+        let (shell, topic) = (shell_with_bucket().await, format!("bucket-{policy}"));
+        client
+            .create_topic(&topic, 1, &[("cleanup.policy", policy)])
+            .await;
+        let run = |key: &str| {
+            format!(
+                "jetsink run --until-end --dlq-init --stream KV_users --to kafka://{}/{topic} \
+                 --set 'sink.kafka.key={key}'",
+                client.brokers()
+            )
+        };
+        if policy == "compact" {
+            refused(&shell, &run("{payload.id}"), "deletes_lost").await;
+        } else {
+            let check =
+                run("{payload.id}").replace("run --until-end --dlq-init", "check --connect");
+            let report = shell.run(&check).await.combined();
+            assert!(
+                report.contains("at least once") && !report.contains("deletes_lost"),
+                "{report}"
+            );
+        }
+        shell.run(&run("{kv_key}")).await.assert_success();
+        let mut last_values = json!({});
+        for record in client.records(&topic, Isolation::Uncommitted) {
+            let key = str::from_utf8(record.key().unwrap()).unwrap();
+            last_values[key] = json!(record.payload().map(String::from_utf8_lossy));
+        }
+        let expected = json!({ "deleted": removed, "expired": removed, "purged": removed, "kept": r#"{"id":"kept"}"# });
+        assert_eq!(last_values, expected, "{policy}");
+    }
 }
 
 async fn a_missing_topic_is_given_up(client: KafkaClient, transactional: bool) {

@@ -14,6 +14,7 @@ mod late_messages;
 mod locks;
 mod lost_commits;
 mod missing_parents;
+mod order;
 mod replica;
 mod restores;
 mod rules;

@@ -3,6 +3,7 @@
 mod blame;
 mod gateway;
 mod hang_ups;
+mod order;
 mod responses;
 mod scripted_broker;
 mod transports;

@@ -208,7 +208,7 @@ async fn a_client_whose_id_is_taken_over_backs_off() {
 }
 
 #[tokio::test]
-async fn messages_without_a_subscriber_give_one_warning() {
+async fn messages_without_a_subscriber_are_counted_without_a_warning() {
     let rig = Rig::start().await;
     let broker = Mosquitto::start(super::OPEN).await;
     let mut daemon = Daemon::start(&daemon_settings(&rig, broker.port()), &[]);
@@ -217,6 +217,11 @@ async fn messages_without_a_subscriber_give_one_warning() {
         rig.client.publish_many("src.a", small(5)).await;
         rig.settled("SRC", &format!("to-{}", broker.port())).await;
     }
-    daemon.logs("has no subscriber").await;
-    assert_eq!(daemon.log().matches("has no subscriber").count(), 1);
+    eventually("the messages are counted", async || {
+        let metrics = daemon.metrics().await?;
+        let count = metrics.sum("jetsink_messages_discarded_total", &[]);
+        ensure(count.to_string() == "15", count.to_string())
+    })
+    .await;
+    assert!(!daemon.log().contains("subscriber"), "{}", daemon.log());
 }

@@ -278,7 +278,7 @@ async fn a_replay_over_archived_objects_names_the_remedy() {
 }
 
 #[tokio::test]
-async fn the_url_comes_from_a_variable_and_tls_settings_without_effect_are_named() {
+async fn the_url_comes_from_a_variable_and_tls_files_beside_a_plain_endpoint_are_refused() {
     let (rig, bucket) = start().await;
     let authority = rig.folder().join("ca.pem");
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
@@ -287,14 +287,10 @@ async fn the_url_comes_from_a_variable_and_tls_settings_without_effect_are_named
     settings
         .unset("sink.object_store.url")
         .set("sink.object_store.url_env", "BUCKET_URL");
-    for key in [
-        "sink.object_store.ca_file",
-        "sink.object_store.certificate_file",
-    ] {
-        settings.set(key, authority.to_str().unwrap());
-    }
-    let daemon = Daemon::start(&settings, &[KEY, ("BUCKET_URL", "s3://events/archive")]);
+    let variables = [KEY, ("BUCKET_URL", "s3://events/archive")];
+    let _daemon = Daemon::start(&settings, &variables);
     stores_messages(&rig, &bucket).await;
-    daemon.logs("the endpoint of the store uses http://").await;
-    daemon.logs("presents no client certificate").await;
+    settings.set("sink.object_store.ca_file", authority.to_str().unwrap());
+    let refusal = Daemon::start(&settings, &variables).refuses().await;
+    assert!(refusal.contains("with https://"), "{refusal}");
 }

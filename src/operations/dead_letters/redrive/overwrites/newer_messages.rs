@@ -101,7 +101,7 @@ impl NewerMessageCheck {
         let delivery = &settings.delivery;
         // With one common target, the stream's order must do. Otherwise only the newest letter would
         // pass, although most letters have different rows.
-        let keeps_order = delivery.keeps_order_of_keys()
+        let keeps_order = delivery.keeps_order_after_failures()
             || (targets.are_all_equal() && !delivery.allows_concurrent_requests());
         let path = match request.route {
             RedriveRoute::ThroughPipeline => WritePath::Direct,

@@ -43,6 +43,8 @@ pub(super) struct TableBatchWriter<'a> {
     restored: HashMap<Identity, Rank>,
     /// The messages must be stored in order.
     is_strict: bool,
+    /// The messages of each subject must be stored in order.
+    keeps_key_order: bool,
     /// The size of the rows so far. `None` if [`MAX_BATCH_BYTES`] does not apply.
     expanded_bytes: Option<AtomicUsize>,
 }
@@ -76,6 +78,7 @@ impl<'a> TableBatchWriter<'a> {
             lost_originals: sink.lost_originals(batch, histories).await?,
             restored: Box::pin(sink.restored_ranks(batch, histories)).await?,
             is_strict: batch.stops_at_first_failure(),
+            keeps_key_order: batch.keeps_key_order(),
             expanded_bytes: sink.layout.can_expand().then(AtomicUsize::default),
         })
     }
@@ -118,6 +121,7 @@ impl<'sink> Writer for TableBatchWriter<'sink> {
         let history = self.histories.get(table)?;
         let mut rows = BatchRows::new(layout);
         rows.is_strict = self.is_strict;
+        rows.keeps_key_order = self.keeps_key_order;
         if let Some(parents) = &mut rows.parents {
             parents.is_strict = self.is_strict;
         }

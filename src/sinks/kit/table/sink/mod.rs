@@ -324,6 +324,10 @@ impl Sink for TableSink {
             .all(|table| table.database.takes_large_batches())
     }
 
+    fn order_key(&self, record: &Record) -> Option<u64> {
+        Destination::named(&record.subject).as_order_key()
+    }
+
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {
         Box::pin(async move {
             let stream = self.stream();

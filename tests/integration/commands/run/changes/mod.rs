@@ -1,5 +1,6 @@
 //! A changed set-up: what is refused, what holds, and what goes on.
 
+pub(crate) mod buckets;
 mod commands;
 mod destinations;
 mod gaps;
@@ -7,6 +8,7 @@ mod harmless;
 mod hazards;
 mod hidden_values;
 mod holds;
+mod misread;
 mod plugins;
 mod privileges;
 mod protection;

@@ -1,0 +1,156 @@
+//! Refuses a line or a file that cannot mean what was typed, and tells how the corrected one keeps the
+//! position. No token accepts these harms. Does no I/O, apart from reading a URL from its secret.
+
+use super::destination::other_destination;
+use super::harm::{Harm, HarmKind};
+use super::losses::of_safeguards;
+use super::record::PipelineRecord;
+use super::review::Review;
+use crate::base::derived_durable::position_advice;
+use crate::base::text::on_one_line;
+use crate::config::Settings;
+use crate::sinks::WrittenIn;
+use crate::sinks::misreading::{Corrected, KeyValue, Misreading};
+use crate::stages::watch::ReachableSubjects;
+
+/// The harms for a caller that knows nothing of the durable. `reach` is `None` if it does not know
+/// the stream either.
+pub(super) fn harms(settings: &Settings, reach: Option<&ReachableSubjects>) -> Vec<Harm> {
+    let mut harms = find(settings, reach);
+    if let Some(last) = harms.last_mut().filter(|_| derives_durable(settings)) {
+        let durable = &settings.consumer.durable;
+        last.remedy.push_str(&position_advice(durable));
+    }
+    harms
+}
+
+impl Review<'_> {
+    /// The last harm names the settings with which the corrected pipeline continues at the position.
+    pub(super) fn misreadings(&self) -> Vec<Harm> {
+        let reach = self.reach();
+        let mut harms = find(self.settings, self.stream.as_ref().map(|_| &reach));
+        if let Some(last) = harms.last_mut()
+            && let Some(settings) = self.settings_that_keep_position()
+        {
+            let advice = format!(". To keep the position, add:\n  {settings}");
+            last.remedy.push_str(&advice);
+        }
+        harms
+    }
+
+    fn settings_that_keep_position(&self) -> Option<String> {
+        let (consumer, location) = (&self.settings.consumer, &self.settings.location);
+        // A refused start creates the durable of an interest stream.
+        let is_interest =
+            (self.stream.as_ref()).is_some_and(|stream| stream.config.retention == "interest");
+        let mut settings = Vec::new();
+        if derives_durable(self.settings) && (self.durable.is_some() || is_interest) {
+            settings.push(location.durable_setting(&consumer.durable));
+        }
+        let harms = self.harms_of_correction();
+        if !harms.is_empty() {
+            let mut tokens = consumer.accept.clone();
+            tokens.extend(harms.iter().map(|harm| harm.token(consumer)));
+            settings.push(location.accept_setting(&tokens));
+        }
+        (!settings.is_empty()).then(|| settings.join(" "))
+    }
+
+    /// What the review of the corrected pipeline will refuse.
+    fn harms_of_correction(&self) -> Vec<Harm> {
+        let settings = self.settings;
+        // If the mistake is new, its correction can be the recorded pipeline.
+        let has_mistake = |recorded: &PipelineRecord| {
+            !recorded.target.has_other_address(&self.current.target)
+                && recorded.sink_settings == self.current.sink_settings
+        };
+        let Some(recorded) = self.recorded().filter(has_mistake) else {
+            return Vec::new();
+        };
+        let mut corrected = self.current.clone();
+        for misreading in misreadings_of_sink(settings) {
+            match misreading.corrects {
+                Corrected::Address => corrected.target.suppose_other_address(),
+                Corrected::Url => corrected.target.suppose_other_url(),
+                Corrected::Setting(setting) => {
+                    corrected.sink_settings.remove(&setting);
+                }
+            }
+        }
+        let mut harms = of_safeguards(&recorded, &corrected, settings, &self.reach(), "", "");
+        // The other losses have nothing to do with the correction, and get their own refusal.
+        let has_lost_setting = corrected.sink_settings != self.current.sink_settings;
+        harms.retain(|harm| has_lost_setting && harm.kind == HarmKind::SettingLost);
+        // The corrected line names its durable. A needless token would accept a later move.
+        let mut named = settings.clone();
+        if let Some(flags) = &mut named.location.flags {
+            flags.derives_durable = false;
+        }
+        harms.extend(other_destination(&recorded, &corrected, &named));
+        harms
+    }
+}
+
+fn derives_durable(settings: &Settings) -> bool {
+    let flags = settings.location.flags.as_deref();
+    flags.is_some_and(|flags| flags.derives_durable)
+}
+
+fn misreadings_of_sink(settings: &Settings) -> Vec<Misreading> {
+    let written_in = match settings.location.flags {
+        Some(_) => WrittenIn::Flags,
+        None => WrittenIn::File,
+    };
+    settings.sink.misreadings(written_in)
+}
+
+fn find(settings: &Settings, reach: Option<&ReachableSubjects>) -> Vec<Harm> {
+    let literal = misreadings_of_sink(settings).into_iter();
+    let literal = literal.map(|Misreading { seen, remedy, .. }| harm(seen, remedy));
+    let values = settings.sink.key_values();
+    let masked = values
+        .iter()
+        .filter_map(|value| masked_key(value, settings, reach));
+    literal.chain(masked).collect()
+}
+
+fn masked_key(
+    KeyValue { setting, path }: &KeyValue,
+    settings: &Settings,
+    reach: Option<&ReachableSubjects>,
+) -> Option<Harm> {
+    let subjects = reach.map_or_else(
+        || crate::pipeline::reach(settings, None, None).patterns(),
+        ReachableSubjects::patterns,
+    );
+    let rules = settings.gate.transform.rules_masking(path, &subjects);
+    // A rule of a shared file can be meant for another stream.
+    let (index, _) = rules
+        .into_iter()
+        .find(|(_, own)| reach.is_some() || subjects.iter().any(|subject| own.covers(subject)))?;
+    Some(harm(
+        on_one_line(&format!(
+            "{setting} reads {path}, which transform.rules[{index}] masks, so different values would become one key"
+        )),
+        "hide the value with hash and transform.hash_key_file instead, which keeps different values apart".to_owned(),
+    ))
+}
+
+const fn harm(seen: String, remedy: String) -> Harm {
+    Harm {
+        kind: HarmKind::Misread,
+        mark: String::new(),
+        seen,
+        remedy,
+    }
+}
+
+#[cfg(all(
+    feature = "elasticsearch",
+    feature = "http",
+    feature = "kafka",
+    feature = "mqtt",
+    feature = "sqlite"
+))]
+#[cfg(test)]
+mod tests;

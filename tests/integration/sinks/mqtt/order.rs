@@ -1,0 +1,54 @@
+//! The order of each retained topic.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::scripted_broker::{Reply, ScriptedBroker};
+use crate::sinks::mirrors::{self, Failures, Mirror, State};
+use crate::support::Settings;
+
+/// "Unspecified error".
+const FAILURE: Reply = Reply::Ack(0x80);
+
+struct Retained {
+    broker: ScriptedBroker,
+    failures: Arc<Failures>,
+}
+
+impl Mirror for Retained {
+    async fn set_outage(&self, is_out: bool) {
+        self.failures.is_out.store(is_out, Ordering::SeqCst);
+    }
+
+    async fn state(&self) -> State {
+        mirrors::state_after(self.broker.script().seen.stored.clone())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retained_topics_end_in_the_last_state() {
+    let failures = Arc::new(Failures::default());
+    let script = Arc::clone(&failures);
+    let mut hang_ups = 0;
+    let broker = ScriptedBroker::start(move |number| match number {
+        // This message ends the connection in a pipeline, and then alone.
+        2 if hang_ups < 3 => {
+            hang_ups += 1;
+            Reply::HangUp
+        }
+        _ if script.hit(number) => FAILURE,
+        _ => Reply::Ack(0),
+    })
+    .await;
+    let rig = mirrors::rig().await;
+    let mut settings = rig.settings_with_usual_limits();
+    settings.merge(&Settings::parse(&format!(
+        "sink.type = 'mqtt'\nsink.mqtt = {{ url = 'mqtt://127.0.0.1:{}', retain = true }}",
+        broker.port()
+    )));
+    let retained = Retained { broker, failures };
+    Box::pin(mirrors::ends_in_the_last_state(
+        &rig, settings, &retained, 3,
+    ))
+    .await;
+}
