@@ -14,19 +14,15 @@
 //! ```
 //!
 //! # What to use
-//! docs/internals/architecture.md maps the whole crate. These modules are meant for other programs:
-//!
-//! | module | for |
+//! | for | use |
 //! |---|---|
-//! | [`app`], [`config`] | running the daemon inside your program |
-//! | [`stages`] | checking and transforming messages without a server |
-//! | [`sinks`], [`delivery`], [`disposition`] | writing a sink: its settings, its trait, its faults |
-//! | [`message`] | the envelope that the server delivered, and the record that a sink reads |
-//! | [`diagnostics`] | the findings that a sink reports about its destination |
-//! | [`base`] | the types of configuration values, times, secrets and reason codes |
+//! | running the daemon inside your program | [`app::run`] |
+//! | loading a configuration | [`config::load`], [`config::parse`] |
+//! | judging a message without a server | [`stages::Gate`], with [`delivery::Gate`] |
 //!
-//! The other public modules, including `pipeline`, are hidden from this documentation. They stay
-//! compatible too, so programs that use them keep compiling.
+//! These items and the types that they mention are the whole API. With the feature `testing`, the
+//! other modules are public for the tests in `tests/`, and can change at any time.
+//! docs/internals/architecture.md maps them.
 //!
 //! # Example
 //! Load a configuration and run two messages through its stages. Neither step needs a server.
@@ -37,8 +33,8 @@
 //! use jetsink::base::reason::ReasonCode;
 //! use jetsink::config::{self, Environment};
 //! use jetsink::delivery::{Gate as _, Verdict};
+//! use jetsink::message::envelope::Envelope;
 //! use jetsink::stages::Gate;
-//! use jetsink::testing::builders::envelope;
 //!
 //! let toml = r#"
 //!     nats.servers = ["nats://127.0.0.1:4222"]
@@ -49,10 +45,10 @@
 //! let loaded = config::parse(toml, Path::new("jetsink.toml"), &Environment::with([]))?;
 //! let gate = Gate::open(loaded.settings.gate)?;
 //!
-//! let small = envelope(1).payload(r#"{"id":1}"#).build();
+//! let small = Envelope::new("orders.new", r#"{"id":1}"#);
 //! assert!(matches!(gate.judge(&small).verdict, Verdict::Permitted));
 //!
-//! let large = envelope(2).payload("x".repeat(65)).build();
+//! let large = Envelope::new("orders.new", "x".repeat(65));
 //! let Verdict::Rejected(rejection) = gate.judge(&large).verdict else {
 //!     panic!("65 bytes exceed the limit");
 //! };
@@ -71,39 +67,73 @@
 
 // The proof that a pipeline's task is `Send` can exceed the default in an incremental build.
 #![recursion_limit = "256"]
+#![cfg_attr(
+    not(feature = "testing"),
+    allow(unreachable_pub, reason = "such items are public for the tests"),
+    warn(unnameable_types)
+)]
 
-#[doc(hidden)]
-pub mod admin;
+/// Re-exports items for the crate, and with the feature `testing` also for the tests in `tests/`.
+macro_rules! internal {
+    (use $($tree:tt)*) => {
+        #[cfg(feature = "testing")]
+        pub use $($tree)*
+        #[cfg(not(feature = "testing"))]
+        pub(crate) use $($tree)*
+    };
+}
+
 pub mod app;
 pub mod base;
 #[doc(hidden)]
 pub mod cli;
-mod compat;
 pub mod config;
+pub mod delivery;
+pub mod message;
+pub mod stages;
+
+mod admin;
 mod conformance;
 mod console;
 mod daemon;
-#[doc(hidden)]
-pub mod dead_letter;
-pub mod delivery;
-pub mod diagnostics;
-pub mod disposition;
-#[doc(hidden)]
-pub mod jetstream;
-pub mod message;
-#[doc(hidden)]
-pub mod nats;
 mod operations;
-#[doc(hidden)]
+
+// Private, except for the tests. So a build without `testing` reports code that only tests use.
+#[cfg(feature = "testing")]
+pub mod dead_letter;
+#[cfg(not(feature = "testing"))]
+mod dead_letter;
+#[cfg(feature = "testing")]
+pub mod diagnostics;
+#[cfg(not(feature = "testing"))]
+mod diagnostics;
+#[cfg(feature = "testing")]
+pub mod disposition;
+#[cfg(not(feature = "testing"))]
+mod disposition;
+#[cfg(feature = "testing")]
+pub mod jetstream;
+#[cfg(not(feature = "testing"))]
+mod jetstream;
+#[cfg(feature = "testing")]
+pub mod nats;
+#[cfg(not(feature = "testing"))]
+mod nats;
+#[cfg(feature = "testing")]
 pub mod pipeline;
-#[doc(hidden)]
+#[cfg(not(feature = "testing"))]
+mod pipeline;
+#[cfg(feature = "testing")]
 pub mod runner;
+#[cfg(not(feature = "testing"))]
+mod runner;
+#[cfg(feature = "testing")]
 pub mod sinks;
-pub mod stages;
-#[doc(hidden)]
+#[cfg(not(feature = "testing"))]
+mod sinks;
+#[cfg(feature = "testing")]
 pub mod telemetry;
+#[cfg(not(feature = "testing"))]
+mod telemetry;
 #[cfg(feature = "testing")]
 pub mod testing;
-
-#[doc(hidden)]
-pub use compat::old_paths::root::*;

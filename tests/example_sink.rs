@@ -52,7 +52,7 @@ impl SinkSettings for AppendSettings {
                 .open(&self.path)
                 .await;
             let file = opened.map_err(|error| {
-                OpenError::Down(format!("cannot open {}: {error}", self.path.display()))
+                OpenError::Down(format!("cannot open {}: {error}", self.path.display()).into())
             })?;
             Ok(Arc::new(AppendSink {
                 output: Mutex::new(Output { file, torn: false }),

@@ -38,7 +38,6 @@ mod rust_version;
 #[cfg(test)]
 #[path = "tidy/source.rs"]
 mod source;
-
 #[cfg(test)]
-#[path = "tidy/surface.rs"]
-mod surface;
+#[path = "tidy/words.rs"]
+mod words;

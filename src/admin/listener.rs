@@ -32,9 +32,6 @@ use super::status::{Pipeline, Status};
 use super::{hosts, page, trends};
 use crate::telemetry::{Health, Metrics, MetricsError};
 
-/// Log filters name this target, so it does not follow the module path.
-const LOG_TARGET: &str = "jetsink::telemetry::admin";
-
 /// How many connections can be open at once. A further connection replaces the oldest.
 const MAX_CONNECTIONS: usize = 32;
 /// The listener closes a connection after this time, whatever the client does.
@@ -75,7 +72,7 @@ impl Admin {
     /// Returns when the listener has ended, at most ten seconds after the request to shut down.
     pub async fn closed(self) {
         if let Err(error) = self.task.await.map_err(io::Error::from).flatten() {
-            tracing::warn!(target: LOG_TARGET, %error, "the listener for metrics and health failed before this stop; after that nobody could read them");
+            tracing::warn!(%error, "the listener for metrics and health failed before this stop; after that nobody could read them");
         }
     }
 }
@@ -99,22 +96,8 @@ pub(super) struct Routes {
     pub(super) probes: Router,
 }
 
-/// Starts the listener; it ends when `shutdown` is cancelled.
-///
-/// # Errors
-/// See [`AdminError`].
-pub async fn serve(
-    listen: SocketAddr,
-    metrics: Arc<Metrics>,
-    health: Health,
-    pipeline: Pipeline,
-    shutdown: CancellationToken,
-) -> Result<Admin, AdminError> {
-    let pipeline = watch::Sender::new(PipelineDescription::of(pipeline)).subscribe();
-    serve_pipeline(listen, &[], metrics, health, pipeline, shutdown).await
-}
-
-/// Like [`serve`], and the pages can also be asked for by these host names.
+/// Starts the listener, which ends when `shutdown` is cancelled. The pages can also be asked for by
+/// the `allowed_hosts`.
 pub(crate) async fn serve_pipeline(
     listen: SocketAddr,
     allowed_hosts: &[String],
@@ -160,7 +143,7 @@ pub(super) async fn start(
     let routes = routes.probes.merge(pages).layer(map_response(close_after));
     let serving = axum::serve(listener, routes).with_graceful_shutdown(shutdown.cancelled_owned());
     let task = tokio::spawn(serving.into_future());
-    tracing::info!(target: LOG_TARGET, %address, "admin listener started");
+    tracing::info!(%address, "admin listener started");
     Ok(Admin { address, task })
 }
 
@@ -278,7 +261,7 @@ pub(super) fn metrics_response(encoded: Result<String, MetricsError>) -> Respons
     match encoded {
         Ok(text) => respond(StatusCode::OK, prometheus::TEXT_FORMAT, text),
         Err(error) => {
-            tracing::error!(target: LOG_TARGET, %error, "the metrics cannot be shown; jetsink still stores messages");
+            tracing::error!(%error, "the metrics cannot be shown; jetsink still stores messages");
             plain(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 "the metrics cannot be shown\n",
@@ -418,16 +401,21 @@ mod tests {
     use super::*;
     use crate::diagnostics::{NotReady, Warning};
 
+    fn description() -> watch::Receiver<PipelineDescription> {
+        watch::Sender::new(PipelineDescription::of(Pipeline::default())).subscribe()
+    }
+
     async fn started() -> (Admin, Health, CancellationToken) {
         let health = Health::new();
         let shutdown = CancellationToken::new();
         let metrics = Arc::new(Metrics::new().unwrap());
         let listen = SocketAddr::from(([127, 0, 0, 1], 0));
-        let admin = serve(
+        let admin = serve_pipeline(
             listen,
+            &[],
             metrics,
             health.clone(),
-            Pipeline::default(),
+            description(),
             shutdown.clone(),
         )
         .await
@@ -576,11 +564,12 @@ mod tests {
     async fn an_address_in_use_is_named() {
         let (admin, _health, shutdown) = started().await;
         let metrics = Arc::new(Metrics::new().unwrap());
-        let error = serve(
+        let error = serve_pipeline(
             admin.address(),
+            &[],
             metrics,
             Health::new(),
-            Pipeline::default(),
+            description(),
             CancellationToken::new(),
         )
         .await

@@ -63,7 +63,7 @@ use crate::nats::{Connection, NatsError, Observer, apply_context};
 use crate::telemetry::VERSION;
 
 /// `EX_CONFIG` of sysexits.
-pub const EXIT_CONFIG: u8 = 78;
+pub(crate) const EXIT_CONFIG: u8 = 78;
 /// `EX_DATAERR` of sysexits: an input cannot be read, or has the wrong form.
 const EXIT_DATA: u8 = 65;
 /// `EX_UNAVAILABLE` of sysexits: the server does not respond, or does not have what was asked for.
@@ -77,7 +77,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Moves messages from NATS JetStream into durable places without losing one
 #[derive(Debug, Parser)]
 #[command(name = "jetsink", version = VERSION.as_str(), propagate_version = true)]
-pub struct Cli {
+pub(crate) struct Cli {
     #[command(subcommand)]
     command: Command,
 }
@@ -179,6 +179,13 @@ pub fn main() -> ExitCode {
             ExitCode::from(u8::try_from(response.exit_code()).unwrap_or(2))
         }
     }
+}
+
+/// The definition of the command line.
+#[cfg(feature = "testing")]
+#[must_use]
+pub fn definition() -> clap::Command {
+    <Cli as clap::CommandFactory>::command()
 }
 
 /// All commands, with their shorthands and their help.

@@ -8,7 +8,7 @@ use clap::Args;
 use super::{ConfigFile, Done, EXIT_CONFIG, directory, fail, one_of, output};
 use crate::base::error::chain;
 use crate::config::Settings;
-use crate::jetstream::preflight::{For, Plan, block, needed, needed_for_audit};
+use crate::jetstream::preflight::{For, Plan, block, needed};
 use crate::nats::apply_context;
 use crate::pipeline::plan;
 
@@ -19,32 +19,8 @@ pub(super) struct Arguments {
     file: ConfigFile,
     /// The command that needs the permissions: `jetsink run` (daemon), `dlq`, `check --connect`,
     /// `consumer` or `audit`
-    #[arg(long = "for", value_name = "COMMAND", value_parser = one_of(TargetCommand::ALL, TargetCommand::as_str), default_value = For::Daemon.as_str())]
-    whom: TargetCommand,
-}
-
-/// The command whose permissions are printed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum TargetCommand {
-    Command(For),
-    Audit,
-}
-
-impl TargetCommand {
-    const ALL: &'static [Self] = &[
-        Self::Command(For::Daemon),
-        Self::Command(For::DeadLetters),
-        Self::Command(For::Check),
-        Self::Command(For::Consumer),
-        Self::Audit,
-    ];
-
-    const fn as_str(self) -> &'static str {
-        match self {
-            Self::Command(command) => command.as_str(),
-            Self::Audit => "audit",
-        }
-    }
+    #[arg(long = "for", value_name = "COMMAND", value_parser = one_of(For::ALL, For::as_str), default_value = For::Daemon.as_str())]
+    whom: For,
 }
 
 /// The settings of the file, or of each file of the directory.
@@ -83,7 +59,7 @@ pub(super) fn print(arguments: &Arguments) -> Done {
         .map(|settings| plan(&settings))
         .collect();
     let mut text = String::new();
-    if whom != TargetCommand::Command(For::Consumer)
+    if whom != For::Consumer
         && files
             .iter()
             .flat_map(|settings| &settings.dead_letter)
@@ -93,13 +69,10 @@ pub(super) fn print(arguments: &Arguments) -> Done {
             "# dead_letter.stream is not set: its name is * below; set it, and the block gets smaller\n",
         );
     }
-    if whom == TargetCommand::Command(For::DeadLetters) {
+    if whom == For::DeadLetters {
         text.push_str(&unknown_subjects(&plans));
     }
-    let needed_by = |plan| match whom {
-        TargetCommand::Command(command) => needed(plan, command),
-        TargetCommand::Audit => needed_for_audit(plan),
-    };
+    let needed_by = |plan| needed(plan, whom);
     let mut plans = plans.iter();
     let mut permissions = plans.next().map(needed_by).unwrap_or_default();
     // A daemon can come to run any partition.

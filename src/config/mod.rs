@@ -25,6 +25,7 @@ mod environment;
 pub(crate) mod export;
 mod extends;
 mod inspect;
+mod json_schema;
 mod keys;
 mod location;
 mod mirrors;
@@ -52,17 +53,18 @@ use serde_json::{Value, json};
 
 pub(crate) use assignment::Assignment;
 pub(crate) use dropped::DroppedRules;
-pub use effective::{Effective, Entry, Origin};
+pub(crate) use effective::{Effective, Entry, Origin};
 pub use environment::Environment;
 pub(crate) use environment::{other_sources_of_secret, variable_of};
-pub use location::Location;
-pub use nearest::choice as nearest;
+pub(crate) use location::Location;
+pub(crate) use nearest::choice as nearest;
 pub(crate) use nearest::synonyms_of;
 pub(crate) use overrides::Override;
-pub use partitions::Partitioned;
+pub(crate) use partitions::Partitioned;
 pub use problem::{ConfigError, Place, Problem};
 pub use settings::Settings;
 pub(crate) use written::insert;
+internal! { use json_schema::schema; }
 
 use crate::base::input::Input;
 use crate::base::secret::Secret;
@@ -71,8 +73,8 @@ use extends::{Chain, Layers};
 use settings::Sections;
 use written::{Findings, Written};
 
-pub use crate::base::value::duration::parse as parse_duration;
-pub use crate::base::value::size::parse as parse_size;
+pub(crate) use crate::base::value::duration::parse as parse_duration;
+pub(crate) use crate::base::value::size::parse as parse_size;
 
 /// Stands for the name of a file in the problems of a configuration that has none.
 const VARIABLES: &str = "the JETSINK_ variables";
@@ -83,7 +85,7 @@ pub struct Loaded {
     /// The settings of the components.
     pub settings: Settings,
     /// The values in effect and where they come from, without secrets.
-    pub effective: Effective,
+    pub(crate) effective: Effective,
 }
 
 /// Loads the file and the overrides of the environment. The file is TOML, YAML or JSON; `-` is standard input.
@@ -199,14 +201,6 @@ fn check_except(
 /// Whether the configuration has a key with this whole path.
 pub(crate) fn is_key(path: &str) -> bool {
     assignment::Target::find(keys::table(), path).is_some()
-}
-
-/// The JSON Schema of the configuration.
-#[must_use]
-pub fn schema() -> serde_json::Value {
-    let mut schema = keys::schema();
-    extends::describe_in(&mut schema);
-    schema
 }
 
 /// The sections, and the defaults that the chosen sink declares for keys that are not written.

@@ -20,27 +20,27 @@ use crate::telemetry::{AdminSettings, LoggingSettings};
 #[derive(Clone, Debug, PartialEq)]
 pub struct Settings {
     /// `[nats]`.
-    pub connection: ConnectionSettings,
+    pub(crate) connection: ConnectionSettings,
     /// `nats.context`: a context of the nats command that gives servers, credentials and TLS files; `connection.servers` is
     /// empty then. `connection.inbox_prefix` and `connection.domain` win over the context when they are set.
-    pub context: Option<String>,
+    pub(crate) context: Option<String>,
     /// `[consumer]`.
-    pub consumer: ConsumerSettings,
+    pub(crate) consumer: ConsumerSettings,
     /// `[delivery]`, with what `[dead_letter]` says about rejected messages.
-    pub delivery: DeliverySettings,
+    pub(crate) delivery: DeliverySettings,
     /// `[dead_letter]`; `None` = rejected messages stay on the stream.
-    pub dead_letter: Option<PublisherSettings>,
+    pub(crate) dead_letter: Option<PublisherSettings>,
     /// Without `dead_letter`: where dead letters go once a stream captures their subject.
-    pub awaited_dead_letter: Option<Box<PublisherSettings>>,
+    pub(crate) awaited_dead_letter: Option<Box<PublisherSettings>>,
     /// `[message_metadata]`, `[message_authenticity]`, `[size_policy]`, `[pre_sink_policy]`,
     /// `[transform]`, `[encryption]`.
     pub gate: GateSettings,
     /// `[sink]`.
-    pub sink: Box<SinkTable>,
+    pub(crate) sink: Box<SinkTable>,
     /// What jetsink needs to notice rules and paths that do not fit the messages.
-    pub rule_context: RuleContext,
+    pub(crate) rule_context: RuleContext,
     /// A setting of the sink has `{instance}`, so each daemon may have a destination of its own.
-    pub has_sink_per_instance: bool,
+    pub(crate) has_sink_per_instance: bool,
     /// The sink's URL is written in the file, and does not come from a secret, a variable or `--set`.
     pub(crate) has_written_url: bool,
     /// `dead_letter.include_payload` is set, and does not just have its default.
@@ -48,19 +48,19 @@ pub struct Settings {
     /// The rules of an extended file that a section of this file replaces.
     pub(crate) dropped_rules: Vec<super::DroppedRules>,
     /// `[admin]`.
-    pub admin: AdminSettings,
+    pub(crate) admin: AdminSettings,
     /// `[logging]`.
-    pub logging: LoggingSettings,
+    pub(crate) logging: LoggingSettings,
     /// The settings that give way to limits of the server and the durable.
-    pub defaulted: Defaulted,
+    pub(crate) defaulted: Defaulted,
     /// Warnings for the log at start, without secrets.
     pub warnings: Vec<String>,
     /// Those of the `warnings` that concern a variable of the process.
     pub(crate) environment_warnings: Vec<String>,
     /// With `consumer.partitions`, these settings stand for one pipeline for each partition.
-    pub partitioned: Option<Partitioned>,
+    pub(crate) partitioned: Option<Partitioned>,
     /// Where the configuration comes from, for the commands that jetsink advises.
-    pub location: super::Location,
+    pub(crate) location: super::Location,
 }
 
 impl Settings {

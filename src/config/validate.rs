@@ -584,12 +584,8 @@ fn dead_letter(
 /// The chosen sink checks its own settings.
 fn sink(sections: &Sections, instance: Option<&str>, validator: &mut Validator<'_>) -> SinkTable {
     let mut sink = sections.sink.clone();
-    // The table in which the settings were written.
     let name = sink.name();
     validator.section("sink", |checks| {
-        if let Some(advice) = sink.replace_old_settings() {
-            checks.warn(advice);
-        }
         for other in SinkTable::NAMES.iter().filter(|other| **other != name) {
             let table = format!("{other}.");
             if checks.written().iter().any(|key| key.starts_with(&table)) {
@@ -635,7 +631,6 @@ fn partitioned(
     }
     let sinks = (0..count).map(|partition| {
         let mut sink = sections.sink.clone();
-        sink.replace_old_settings();
         let partition = partition.to_string();
         let mut checks = validator.sink_checks(&section, sections, instance, Some(&partition));
         sink.chosen_mut().check_values(&mut checks);

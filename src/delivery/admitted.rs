@@ -365,6 +365,7 @@ impl WriteOutcome {
 /// The sink awaits `turn` before it stores anything. So it can encode a batch while an earlier one
 /// is synced. `deadline` is for each request of the sink, or for the whole write if the sink sets
 /// no deadlines itself. If it passes, the result is unknown, and the records are written again.
+#[cfg(feature = "testing")]
 pub async fn write(
     records: Vec<Admitted>,
     sink: &dyn Sink,
@@ -372,36 +373,10 @@ pub async fn write(
     deadline: Duration,
     order: BatchOrder,
 ) -> WriteOutcome {
-    write_with(records, sink, turn, order, Pacing::standalone(deadline)).await
-}
-
-/// As [`write`], under the limits and with the deadline of `pacing`.
-async fn write_with(
-    records: Vec<Admitted>,
-    sink: &dyn Sink,
-    turn: Turn,
-    order: BatchOrder,
-    pacing: Pacing,
-) -> WriteOutcome {
-    let pacing = Arc::new(pacing);
+    let pacing = Arc::new(Pacing::standalone(deadline));
     let end = async { Fault::aborted(&pacing.write_deadline(pacing.request_timeout).await) };
     let (outcome, _none_in_flight) =
         write_paced(records, sink, turn, end, order, Arc::clone(&pacing)).await;
-    outcome
-}
-
-/// Writes the records until the future `end` gives a reason to stop.
-pub async fn write_until(
-    records: Vec<Admitted>,
-    sink: &dyn Sink,
-    turn: Turn,
-    end: impl Future<Output = String> + Send,
-    order: BatchOrder,
-) -> WriteOutcome {
-    const A_YEAR: Duration = Duration::from_secs(365 * 86_400);
-    let pacing = Arc::new(Pacing::standalone(A_YEAR));
-    let end = async { Fault::aborted(&end.await) };
-    let (outcome, _none_in_flight) = write_paced(records, sink, turn, end, order, pacing).await;
     outcome
 }
 

@@ -214,6 +214,7 @@ impl WriteReport {
 
     /// Record `index` failed, and the other records of the batch had no part in that: it had its
     /// own request or its own result. `quote`: how the destination explains it.
+    #[cfg(feature = "testing")]
     pub fn fail_individually(&mut self, index: usize, fault: Fault, quote: Option<Quote>) {
         self.set(
             index,

@@ -34,24 +34,33 @@ mod skipped;
 mod stop_note;
 mod turn;
 
-pub use admitted::{Admitted, CommitProof, Committed, WriteOutcome, write, write_until};
+#[cfg(feature = "testing")]
+pub use admitted::write;
 pub(crate) use admitted::{LookupResult, write_paced};
-pub use backlog::BacklogStrategy;
-pub use batch::{BatchOrder, WriteBatch, WriteReport};
 pub(crate) use batch::{FaultContext, NewerWrites, Origin};
-pub use history::{StreamHistory, StreamUnavailable};
 pub(crate) use in_flight::{InFlight, LateResult};
 pub(crate) use key_claim::{KeyClaim, WeakKeyClaim};
-pub use notices::{SinkNotice, SinkNotices};
-pub use ports::{
-    Acker, BoxFuture, Budget, Confirm, ConsumerFacts, ConsumerWatch, DeadLetterError,
-    DeadLetterPublisher, Effect, Gate, Guarantee, Judgement, Presence, PublishReceipt, Settled,
-    Sink, SinkLimits, Source, SourceError, StreamAge, StreamEnd, Verdict,
-};
-pub use received::{Marker, Recalled, Received, Screened};
-pub use rejected::{DeadLetterProof, DeadLettered, Rejected, Rejection};
-pub use settlement::{Lease, Settlement, SettlementKind};
 pub(crate) use skipped::SkipProof;
-pub use skipped::Skipped;
+pub use ports::{Effect, Gate, Judgement, Verdict};
+pub use rejected::Rejection;
+
+internal! {
+    use {
+        admitted::{Admitted, CommitProof, Committed, WriteOutcome},
+        backlog::BacklogStrategy,
+        batch::{BatchOrder, WriteBatch, WriteReport},
+        history::{StreamHistory, StreamUnavailable},
+        notices::{SinkNotice, SinkNotices},
+        ports::{
+            Acker, BoxFuture, Budget, Confirm, ConsumerFacts, ConsumerWatch, DeadLetterError,
+            DeadLetterPublisher, Guarantee, OlderStream, Presence, PublishReceipt, Settled, Sink,
+            SinkLimits, Source, SourceError, StreamAge, StreamEnd,
+        },
+        received::{Marker, Recalled, Received, Screened},
+        rejected::{DeadLetterProof, DeadLettered, Rejected},
+        settlement::{Lease, Settlement, SettlementKind},
+        skipped::Skipped,
+        turn::{Order, Turn, TurnOver, TurnQueue},
+    };
+}
 pub(crate) use stop_note::{StopNote, StopNotes};
-pub use turn::{Order, Turn, TurnOver, TurnQueue};

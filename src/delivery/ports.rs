@@ -175,13 +175,13 @@ pub trait ConsumerWatch: Send + Sync {
 
 /// The checks before the sink: pure and synchronous, no I/O, no clock.
 pub trait Gate: Send + Sync {
-    /// Judges one envelope.
-    fn judge(&self, envelope: &Envelope) -> Judgement;
+    /// Judges one message. The record keeps its parsed payload, so that the sink need not parse it
+    /// again.
+    fn check_record(&self, record: &Record) -> Judgement;
 
-    /// As [`judge`](Self::judge), and what jetsink calls. A gate that reads the payload as JSON
-    /// implements it, so that the sink need not parse the payload again.
-    fn check_record(&self, record: &Record) -> Judgement {
-        self.judge(record)
+    /// As [`check_record`](Self::check_record), for an envelope.
+    fn judge(&self, envelope: &Envelope) -> Judgement {
+        self.check_record(&Record::new(envelope.clone()))
     }
 
     /// Encrypts a message without any other stage: one that is rejected, or that passed the stages
@@ -369,18 +369,12 @@ pub trait Sink: Send + Sync {
 
     /// Learns when its stream was created, in nanoseconds since 1970: after each bind, before the
     /// first message. This tells the stream from others of the same name. Without the permission to
-    /// read the stream, jetsink cannot say it.
-    fn note_stream(&self, _created: i64) -> BoxFuture<'_, ()> {
+    /// read the stream, jetsink cannot say it. `older` is given if the stream existed before that time.
+    fn note_stream(&self, _created: i64, _older: Option<OlderStream>) -> BoxFuture<'_, ()> {
         Box::pin(std::future::ready(()))
     }
 
-    /// Takes the place of [`note_stream`](Self::note_stream) if the stream is older than the server
-    /// says.
-    fn note_older_stream(&self, age: StreamAge, _end: Arc<dyn StreamEnd>) -> BoxFuture<'_, ()> {
-        self.note_stream(age.created.0)
-    }
-
-    /// Follows each of these two calls. A sink that takes the higher sequence for the newer message
+    /// Follows that call. A sink that takes the higher sequence for the newer message
     /// needs `history`, since a server that has lost writes uses their sequences again.
     fn note_history(&self, _history: Arc<dyn StreamHistory>) -> BoxFuture<'_, ()> {
         Box::pin(std::future::ready(()))
@@ -418,6 +412,22 @@ pub struct StreamAge {
     pub is_proof_lasting: bool,
 }
 
+/// What a sink needs to tell the messages of a stream that is older than the server says from those
+/// of an earlier stream.
+#[derive(Clone)]
+pub struct OlderStream {
+    /// The proof.
+    pub age: StreamAge,
+    /// The end of the stream.
+    pub end: Arc<dyn StreamEnd>,
+}
+
+impl fmt::Debug for OlderStream {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.age.fmt(formatter)
+    }
+}
+
 /// Reads how far a stream is.
 pub trait StreamEnd: Send + Sync {
     /// The sequence of its newest message. `None`: the server does not say it now.
@@ -426,7 +436,8 @@ pub trait StreamEnd: Send + Sync {
 
 /// Publishes dead letters.
 pub trait DeadLetterPublisher: Send + Sync {
-    /// Publishes one and awaits the stream's confirmation.
+    /// Publishes one and awaits the stream's confirmation. With `had_unclear_try`, the destination
+    /// may have the message, because a write of it has failed with an unclear error.
     ///
     /// # Errors
     /// See [`DeadLetterError`]; the dead letter may have been stored all the same, and a repeat has
@@ -435,22 +446,9 @@ pub trait DeadLetterPublisher: Send + Sync {
         &'a self,
         envelope: &'a Envelope,
         rejection: &'a Rejection,
+        had_unclear_try: bool,
         failed_at: Timestamp,
     ) -> BoxFuture<'a, Result<PublishReceipt, DeadLetterError>>;
-
-    /// As [`publish`](Self::publish), for a message that the destination may have, because a write
-    /// of it has failed with an unclear error.
-    ///
-    /// # Errors
-    /// As [`publish`](Self::publish).
-    fn publish_after_unclear_try<'a>(
-        &'a self,
-        envelope: &'a Envelope,
-        rejection: &'a Rejection,
-        failed_at: Timestamp,
-    ) -> BoxFuture<'a, Result<PublishReceipt, DeadLetterError>> {
-        self.publish(envelope, rejection, failed_at)
-    }
 
     /// Whether every message can still be redriven after its dead letter: the letter has the
     /// payload, or the stream keeps the original. jetsink gives up on a destination only if so.

@@ -105,35 +105,9 @@ impl Received {
     }
 
     /// Runs the checks and the transform.
-    pub fn screen(self, gate: &dyn Gate) -> Screened {
-        match self.pass(gate) {
-            Ok(admitted) => Screened::Admitted(admitted),
-            Err(Stop::Rejected(rejected)) => Screened::Rejected(rejected),
-            Err(Stop::Skip(received)) => Screened::Skipped(Skipped::new(received.handle)),
-        }
-    }
-
-    /// As [`screen`](Self::screen), for a caller that cannot skip.
-    ///
-    /// # Errors
-    /// The rejected delivery, if a stage rejects or skips it, or it can only be dead-lettered.
-    pub fn admit(self, gate: &dyn Gate) -> Result<Admitted, Box<Rejected>> {
-        self.pass(gate).map_err(|stop| match stop {
-            Stop::Rejected(rejected) => rejected,
-            Stop::Skip(received) => Box::new(received.reject_unread(Rejection {
-                stage: Stage::Transform,
-                reason: ReasonCode::ExpressionFailed,
-                error_type: ErrorType::Transform,
-                detail: "keep is false, and only Received::screen can skip a message".into(),
-                quote: None,
-                position: None,
-            })),
-        })
-    }
-
-    fn pass(mut self, gate: &dyn Gate) -> Result<Admitted, Stop> {
+    pub fn screen(mut self, gate: &dyn Gate) -> Screened {
         if let Some(verdict) = self.verdict.take() {
-            return Err(Stop::Rejected(Box::new(self.reject_unread(*verdict))));
+            return Screened::Rejected(Box::new(self.reject_unread(*verdict)));
         }
         let judgement = gate.check_record(&self.record);
         self.record.set_metadata(judgement.metadata);
@@ -141,15 +115,15 @@ impl Received {
             Verdict::Permitted => None,
             Verdict::PermittedWithWarning(warning) => Some(warning),
             Verdict::Rejected(rejection) => {
-                return Err(Stop::Rejected(Box::new(self.reject_unread(rejection))));
+                return Screened::Rejected(Box::new(self.reject_unread(rejection)));
             }
         };
         let content = match judgement.effect {
             Effect::Unchanged => None,
             Effect::Changed(content) => Some(content),
-            Effect::Skipped => return Err(Stop::Skip(self)),
+            Effect::Skipped => return Screened::Skipped(Skipped::new(self.handle)),
         };
-        Ok(Admitted::new(self.record, content, self.handle, warning))
+        Screened::Admitted(Admitted::new(self.record, content, self.handle, warning))
     }
 
     /// Asks the sink whether it has the message already, without reading it.
@@ -204,12 +178,6 @@ pub enum Screened {
     Skipped(Skipped),
     /// It needs a dead letter.
     Rejected(Box<Rejected>),
-}
-
-/// Why a delivery does not go to the sink.
-enum Stop {
-    Rejected(Box<Rejected>),
-    Skip(Received),
 }
 
 /// The response of a sink to the question whether it has a message.

@@ -25,9 +25,9 @@ pub struct Rejection {
     /// letter.
     pub detail: String,
     /// How the destination explains it. Only a dead letter that carries the payload shows this.
-    pub quote: Option<Quote>,
+    pub(crate) quote: Option<Quote>,
     /// Where in the message the cause is, if a stage knows that.
-    pub position: Option<Position>,
+    pub(crate) position: Option<Position>,
 }
 
 impl Rejection {
@@ -162,11 +162,7 @@ impl Rejected {
         publisher: &dyn DeadLetterPublisher,
         failed_at: Timestamp,
     ) -> Result<DeadLettered, (Box<Self>, DeadLetterError)> {
-        let published = if self.had_unclear_try {
-            publisher.publish_after_unclear_try(&self.envelope, &self.rejection, failed_at)
-        } else {
-            publisher.publish(&self.envelope, &self.rejection, failed_at)
-        };
+        let published = publisher.publish(&self.envelope, &self.rejection, self.had_unclear_try, failed_at);
         match published.await {
             Ok(receipt) => Ok(DeadLettered {
                 handle: self.handle,

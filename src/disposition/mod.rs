@@ -39,5 +39,3 @@ pub(crate) use retry_limit::RetryLimit;
 
 pub use crate::base::backoff::{Backoff, Rng};
 
-#[doc(hidden)]
-pub use crate::compat::old_paths::disposition::*;

@@ -11,5 +11,3 @@ pub mod api;
 pub mod preflight;
 pub mod watch;
 
-#[doc(hidden)]
-pub use crate::compat::old_paths::jetstream::*;

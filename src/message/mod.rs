@@ -8,5 +8,3 @@ pub mod envelope;
 pub(crate) mod expression;
 pub(crate) mod proposal;
 pub mod record;
-
-pub use record::Record;

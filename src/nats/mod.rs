@@ -38,8 +38,7 @@ pub use advisories::names::{
     advisory_durable, advisory_filter, advisory_stream, advisory_subjects,
 };
 pub use advisories::reader::{AdvisoryMemory, AdvisoryReader};
-pub use advisories::setup::{advisory_durable_configuration, create_advisory_durable};
-pub(crate) use advisories::setup::{advisory_durable_for, create_advisory_durable_for};
+pub(crate) use advisories::setup::{advisory_durable_configuration, create_advisory_durable};
 pub(crate) use advisories::watcher::Watched;
 pub use client::connect::{Connection, LastTrouble, Observer};
 pub(crate) use client::context::selected_context;
@@ -89,5 +88,3 @@ pub(crate) use streams::setup::{stream_names, stream_subjects, update_stream};
 pub(crate) use streams::stored::found;
 pub use streams::stored::{StreamMessage, StreamReader};
 
-#[doc(hidden)]
-pub use crate::compat::old_paths::nats::*;

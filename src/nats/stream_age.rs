@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::Connection;
 use super::stream_history::ServerHistory;
 use crate::base::clock::Timestamp;
-use crate::delivery::{BoxFuture, Sink, StreamAge, StreamEnd};
+use crate::delivery::{OlderStream, BoxFuture, Sink, StreamAge, StreamEnd};
 use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
 
 /// The clocks of the servers of a cluster can differ by this time.
@@ -23,16 +23,15 @@ impl Connection {
         durable: Option<&ConsumerInfo>,
     ) {
         let name = &stream.config.name;
-        match self.older_than_stated(stream, durable) {
-            Some(age) => {
-                let end = ServerStreamEnd {
-                    connection: self.clone(),
-                    stream: name.clone(),
-                };
-                sink.note_older_stream(age, Arc::new(end)).await;
-            }
-            None => sink.note_stream(stream.created_at()).await,
-        }
+        let age = self.older_than_stated(stream, durable);
+        let older = age.map(|age| OlderStream {
+            age,
+            end: Arc::new(ServerStreamEnd {
+                connection: self.clone(),
+                stream: name.clone(),
+            }),
+        });
+        sink.note_stream(stream.created_at(), older).await;
         let history = ServerHistory::new(self, name, durable);
         sink.note_history(Arc::new(history)).await;
     }

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use crate::base::clock::SystemClock;
 use crate::base::error::chain;
 use crate::config::Settings;
-use crate::delivery::{BoxFuture, Gate, Order, Sink, StreamAge, StreamEnd};
+use crate::delivery::{OlderStream, BoxFuture, Gate, Order, Sink, StreamAge, StreamEnd};
 use crate::diagnostics::{NotReady, ROWS_SET_BACK};
 use crate::message::envelope::SourceNames;
 use crate::nats::Connection;
@@ -98,7 +98,8 @@ impl OpenReplay {
         };
         let consumer = &settings.consumer;
         if let ReplayPurpose::Restore(Some(age)) = purpose {
-            sink.note_older_stream(age, Arc::new(UnknownEnd)).await;
+            let end = Arc::new(UnknownEnd);
+            sink.note_stream(age.created.0, Some(OlderStream { age, end })).await;
         } else {
             connection
                 .read_and_describe_stream(&*sink, &consumer.stream, &consumer.durable)
@@ -223,7 +224,7 @@ async fn open_for_repair(settings: &Settings) -> Result<Arc<dyn Sink>, ReplayErr
     match timeout(REPAIR_OPEN_TIMEOUT, opening).await {
         Ok(Ok(sink)) => Ok(sink),
         Ok(Err(OpenError::Locked(cause))) => Err(ReplayError::Locked(cause)),
-        Ok(Err(OpenError::Down(cause))) => Err(ReplayError::Unavailable(cause)),
+        Ok(Err(OpenError::Down(outage))) => Err(ReplayError::Unavailable(outage.detail)),
         Ok(Err(OpenError::Refused(error))) => Err(ReplayError::refused(&*error)),
         Err(_elapsed) => Err(ReplayError::Unavailable(format!(
             "the sink did not open within {REPAIR_OPEN_TIMEOUT:?}"

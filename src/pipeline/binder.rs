@@ -289,7 +289,7 @@ impl<'a> Binder<'a> {
     async fn bind(&self, connection: &Connection) -> Result<BoundConsumer, NatsError> {
         let is_start = !self.was_bound();
         let destination = if is_start {
-            open_sink::check_destination(self.settings).await
+            open_sink::check_sink(self.settings).await
         } else {
             DestinationCheck::default()
         };

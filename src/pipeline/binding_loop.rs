@@ -319,7 +319,7 @@ impl BindingLoop<'_> {
         let stop_notes = reads_stream
             .then(|| Arc::new(DurableStopNotes::new(&consumer, &self.settings.consumer)) as _);
         self.binder.note_bound(consumer);
-        self.runner.bind_with(binding, pull_bytes, stop_notes);
+        self.runner.bind(binding, pull_bytes, stop_notes);
         if self.backfill.is_some() {
             Box::pin(self.run_backfill(watch)).await
         } else {

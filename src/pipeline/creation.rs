@@ -1,7 +1,7 @@
 //! Creates a durable without running its pipeline.
 
 use super::changes::with_record;
-use super::open_sink::check_destination;
+use super::open_sink::check_sink;
 use super::preflight::{check_before_binding, wanted_ack_pending};
 use crate::config::Settings;
 use crate::nats::{BindPlan, Connection, NatsError, bind};
@@ -15,7 +15,7 @@ pub(crate) async fn create_durable(
     connection: &Connection,
     settings: &Settings,
 ) -> Result<bool, NatsError> {
-    let past = check_destination(settings).await.past;
+    let past = check_sink(settings).await.past;
     Box::pin(check_before_binding(connection, settings, &past)).await?;
     let plan = BindPlan {
         // The creation time of the stream whose records the destination already has.

@@ -19,7 +19,6 @@ use crate::delivery::Sink;
 use crate::diagnostics::NotReady;
 use crate::diagnostics::sink_remedy;
 use crate::message::envelope::SourceNames;
-use crate::sinks::sql_sink::{OpenFailure, SinkCheck};
 use crate::sinks::{DestinationCheck, OpenError, SinkTable};
 use crate::telemetry::Health;
 
@@ -120,16 +119,17 @@ impl<'a> SinkFailures<'a> {
     ///
     /// # Errors
     /// Only a person can remove the cause.
-    pub(super) fn report(&mut self, failure: OpenFailure) -> Result<NotReady, OpenSinkError> {
-        let (reason, text) = match failure.error {
+    pub(super) fn report(&mut self, failure: OpenError) -> Result<NotReady, OpenSinkError> {
+        let (reason, outage) = match failure {
             OpenError::Refused(error) => return Err(OpenSinkError::Refused(error)),
-            OpenError::Locked(text) => (NotReady::SinkLocked, text),
-            OpenError::Down(text) => {
+            OpenError::Locked(text) => (NotReady::SinkLocked, text.into()),
+            OpenError::Down(outage) => {
                 self.health.clear(NotReady::SinkLocked);
-                (NotReady::SinkDown, text)
+                (NotReady::SinkDown, outage)
             }
         };
-        let problem = failure
+        let text = outage.detail;
+        let problem = outage
             .cause
             .and_then(|cause| SetupProblem::of(&cause, self.settings));
         let is_attended = self.backfill.is_some_and(Backfill::is_attended);
@@ -190,8 +190,8 @@ async fn attempt(
     source: &Arc<SourceNames>,
     health: &Health,
     mut logs_delay: bool,
-) -> Result<Arc<dyn Sink>, OpenFailure> {
-    let mut opening = Box::pin(sink.open_with_cause(source));
+) -> Result<Arc<dyn Sink>, OpenError> {
+    let mut opening = Box::pin(sink.chosen().open(source));
     loop {
         if let Ok(opened) = timeout(SLOW_OPEN_INTERVAL, &mut opening).await {
             return opened;
@@ -209,14 +209,9 @@ async fn attempt(
 }
 
 /// What the sink sees at its destination, without opening it.
-pub(super) async fn check_destination(settings: &Settings) -> DestinationCheck {
-    check_sink(settings).await.destination
-}
-
-/// As [`check_destination`], with the cause of a failure.
-pub(crate) async fn check_sink(settings: &Settings) -> SinkCheck {
+pub(crate) async fn check_sink(settings: &Settings) -> DestinationCheck {
     let sink = sink_of(settings);
-    sink.check_with_cause(&source_of(settings)).await
+    sink.chosen().check_destination(&source_of(settings)).await
 }
 
 /// The sink, which knows the connection settings of `[nats]`.

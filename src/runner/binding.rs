@@ -226,6 +226,7 @@ impl DeadLetterPublisher for Unbound {
         &'a self,
         _envelope: &'a Envelope,
         _rejection: &'a Rejection,
+        _had_unclear_try: bool,
         _failed_at: Timestamp,
     ) -> BoxFuture<'a, Result<PublishReceipt, DeadLetterError>> {
         let error = DeadLetterError::Unavailable("no durable was bound yet".into());

@@ -1,5 +1,5 @@
-//! The placeholder sink of a watcher: a pipeline that only turns the failed messages of another
-//! application's durable into dead letters. The public types `Settings` and `Ports` require a sink.
+//! The sink of a watcher: a pipeline that only turns the failed messages of another application's
+//! durable into dead letters. With it, no other code has to ask whether there is a sink.
 //!
 //! The sink is absent by design. For the sinks that a build leaves out, see `registry.rs`.
 
@@ -17,6 +17,7 @@ use crate::message::envelope::SourceNames;
 pub(crate) const NO_SINK: &str = "none";
 
 /// The source of a watcher delivers only messages that are rejected already, so nothing is written.
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct NoSink;
 
 impl SinkSettings for NoSink {

@@ -13,7 +13,7 @@ impl SinkTable {
     /// Whether another durable would repeat effects that cannot be taken back, such as requests.
     /// The other sinks recognize a stored message, or refuse a second durable.
     pub(crate) const fn has_lasting_effects(&self) -> bool {
-        let has_effects = match self.kind {
+        match self.kind {
             SinkType::exec | SinkType::nats => true,
             #[cfg(feature = "http")]
             SinkType::http => true,
@@ -21,7 +21,7 @@ impl SinkTable {
             SinkType::kafka => true,
             #[cfg(feature = "mqtt")]
             SinkType::mqtt => true,
-            SinkType::file | SinkType::files | SinkType::stdout => false,
+            SinkType::file | SinkType::files | SinkType::stdout | SinkType::none => false,
             #[cfg(feature = "clickhouse")]
             SinkType::clickhouse => false,
             #[cfg(feature = "elasticsearch")]
@@ -36,8 +36,7 @@ impl SinkTable {
             SinkType::postgres => false,
             #[cfg(feature = "sqlite")]
             SinkType::sqlite => false,
-        };
-        has_effects && !self.is_absent
+        }
     }
 
     /// The settings in use without which the sink would take the same messages, but store other
@@ -155,6 +154,28 @@ impl SinkTable {
         Some(address.replace("\npublic.", "\n"))
     }
 
+    /// The list of a Kafka sink's brokers, as it is written.
+    pub(crate) fn brokers(&self) -> Option<String> {
+        #[cfg(feature = "kafka")]
+        if self.is(SinkType::kafka) {
+            return Some(self.kafka.brokers.clone());
+        }
+        None
+    }
+
+    /// For a bucket, this sink with each format of objects that has another address.
+    pub(crate) fn in_other_formats(&self) -> Vec<Self> {
+        #[cfg(feature = "object_store")]
+        if self.is_bucket() {
+            let with = |object_store| Self {
+                object_store,
+                ..self.clone()
+            };
+            return self.object_store.in_other_formats().map(with).collect();
+        }
+        Vec::new()
+    }
+
     /// The [address](Self::secret_address) without the host and the port of the sink's URL.
     pub(crate) fn secret_route(&self) -> Option<String> {
         let url = self.url()?;
@@ -169,7 +190,7 @@ impl SinkTable {
     fn url(&self) -> Option<Url> {
         let url = match self.kind {
             SinkType::exec | SinkType::file | SinkType::files => None,
-            SinkType::nats | SinkType::stdout => None,
+            SinkType::nats | SinkType::stdout | SinkType::none => None,
             #[cfg(feature = "iceberg")]
             SinkType::iceberg => None,
             #[cfg(feature = "kafka")]
@@ -196,21 +217,22 @@ impl SinkTable {
 
     /// A text that is equal for two spellings of one destination, whatever their login. It has the
     /// path and the query of a webhook, so it must never be shown. `None` if the URL cannot be read.
+    ///
+    /// Durables store its digest, so **it must never change**, not even where it reads like a sentence.
     pub(crate) fn secret_address(&self) -> Option<String> {
-        let shown = || self.chosen().destination();
         let parts = match self.kind {
             SinkType::file => vec![absolute(&self.file.directory)?],
             SinkType::files => vec![absolute(&self.files.directory)?],
             SinkType::exec => self.exec.command.clone(),
-            SinkType::nats => vec![shown(), self.nats.subject.to_string()],
-            SinkType::stdout => Vec::new(),
+            SinkType::nats => vec![self.nats.frozen_address(), self.nats.subject.to_string()],
+            SinkType::stdout | SinkType::none => Vec::new(),
             #[cfg(feature = "clickhouse")]
             SinkType::clickhouse => {
                 vec![location(&self.clickhouse)?, self.sql_sink()?.table_name()]
             }
             #[cfg(feature = "elasticsearch")]
             SinkType::elasticsearch => {
-                let cluster = location(&self.elasticsearch).unwrap_or_else(shown);
+                let cluster = location(&self.elasticsearch).unwrap_or_else(|| self.elasticsearch.frozen_address());
                 vec![cluster, self.elasticsearch.index.to_string()]
             }
             #[cfg(feature = "http")]
@@ -225,7 +247,7 @@ impl SinkTable {
                 parts
             }
             #[cfg(feature = "iceberg")]
-            SinkType::iceberg => vec![shown()],
+            SinkType::iceberg => vec![self.iceberg.frozen_address()],
             // The brokers of a cluster change, while its topics stay.
             #[cfg(feature = "kafka")]
             SinkType::kafka => vec![self.kafka.topic.to_string()],

@@ -132,6 +132,6 @@ impl SinkTable {
     }
 
     pub(super) fn is(&self, kind: SinkType) -> bool {
-        self.kind == kind && !self.is_absent
+        self.kind == kind
     }
 }

@@ -84,14 +84,12 @@ pub use read_back::{
     StoredRecord,
 };
 pub use settings::{
-    BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, RecordKey, RowCheck, RowValue,
+    BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, Outage, RecordKey, RowCheck, RowValue,
     SinkSettings, TableRows,
 };
 pub use shorthand::{Address, Destination, Shorthand};
 pub(crate) use stored_sequences::{SequenceCollector, stored_sequences};
 
-#[doc(hidden)]
-pub use crate::compat::old_paths::sinks::*;
 
 registry::sinks! {
     file: file::FileSettings,

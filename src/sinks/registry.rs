@@ -13,9 +13,8 @@ macro_rules! sinks {
             /// The sink to use. Its settings are in the table of the same name.
             #[serde(rename = "type")]
             pub kind: SinkType,
-            /// The pipeline only watches its durable, so no sink is chosen. Not a key.
             #[serde(skip)]
-            pub is_absent: bool,
+            none: $crate::sinks::absent::NoSink,
             $(
                 #[doc = concat!("Settings of the ", stringify!($name), " sink.")]
                 // Empty, so that the schema keeps the doc comment of the sink's settings type.
@@ -34,6 +33,9 @@ macro_rules! sinks {
                 $(#[$condition])*
                 $name,
             )*
+            /// The pipeline only watches its durable. No configuration can name this.
+            #[serde(skip)]
+            none,
         }
 
         impl Default for SinkType {
@@ -57,22 +59,18 @@ macro_rules! sinks {
             /// The name of the chosen sink.
             #[must_use]
             pub const fn name(&self) -> &'static str {
-                if self.is_absent {
-                    return $crate::sinks::NO_SINK;
-                }
                 match self.kind {
                     $($(#[$condition])* SinkType::$name => stringify!($name),)*
+                    SinkType::none => $crate::sinks::NO_SINK,
                 }
             }
 
             /// The settings of the chosen sink.
             #[must_use]
             pub fn chosen(&self) -> &dyn SinkSettings {
-                if self.is_absent {
-                    return &$crate::sinks::absent::NoSink;
-                }
                 match self.kind {
                     $($(#[$condition])* SinkType::$name => &self.$name,)*
+                    SinkType::none => &self.none,
                 }
             }
 
@@ -92,6 +90,7 @@ macro_rules! sinks {
             pub fn chosen_mut(&mut self) -> &mut dyn SinkSettings {
                 match self.kind {
                     $($(#[$condition])* SinkType::$name => &mut self.$name,)*
+                    SinkType::none => &mut self.none,
                 }
             }
         }
@@ -104,7 +103,7 @@ impl super::SinkTable {
     /// The table of a pipeline without a sink.
     pub(crate) fn absent() -> Self {
         Self {
-            is_absent: true,
+            kind: super::SinkType::none,
             ..Self::default()
         }
     }
@@ -113,7 +112,7 @@ impl super::SinkTable {
     pub(crate) fn writes_local_objects(&self) -> bool {
         #[cfg(feature = "object_store")]
         if self.kind == super::SinkType::object_store {
-            return !self.is_absent && self.object_store.directory.is_some();
+            return self.object_store.directory.is_some();
         }
         false
     }
@@ -121,7 +120,7 @@ impl super::SinkTable {
     /// If the sink runs a command for each message, says what that command gets.
     pub(crate) fn input_of_command(&self) -> Option<&'static str> {
         let runs_commands =
-            self.kind == super::SinkType::exec && !self.is_absent && self.exec.each_message;
+            self.kind == super::SinkType::exec && self.exec.each_message;
         runs_commands.then_some(
             "The command gets the payload on standard input, and only the variables PATH, HOME and MESSAGE_*;\n\
              sink.exec.pass_environment adds others.",
@@ -131,7 +130,7 @@ impl super::SinkTable {
     /// If the sink writes to a search index, says how to get searchable fields, or how to handle deletes.
     pub(crate) fn search_advice(&self) -> Option<&'static str> {
         #[cfg(feature = "elasticsearch")]
-        if self.kind == super::SinkType::elasticsearch && !self.is_absent {
+        if self.kind == super::SinkType::elasticsearch {
             return self.elasticsearch.search_advice();
         }
         None
@@ -151,8 +150,15 @@ impl super::SinkTable {
         Vec::new()
     }
 
-    /// What to do about a key of the database sinks that another sink with a table lacks.
+    /// What to do about a key that a sink lacks, if no other key takes its place.
     pub(crate) fn remedy_if_unsupported(path: &str) -> Option<&'static str> {
+        // Files that `show-config` of 0.10.0 has printed have this key.
+        if path == "sink.file.layout" {
+            return Some(
+                "remove it if it is \"segments\"; for \"one_file_per_message\", set sink.type = \"files\" \
+                 and rename [sink.file] to [sink.files], which continues the directory",
+            );
+        }
         let key = path.strip_prefix("sink.iceberg.")?;
         let is_for_databases = ["key", "delete_when", "rows", "parent_key"].contains(&key);
         is_for_databases.then_some(

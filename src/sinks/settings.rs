@@ -13,13 +13,14 @@ use super::last_write::LastWriteWins;
 use super::outline::TableOutline;
 use super::read_back::{ReadBack, ReadBackError, ReadScope};
 use super::shorthand::Shorthand;
+use super::sql_failure::SqlFailureCause;
 use crate::base::value::{ByteSize, Checks, ConfigDuration};
 use crate::delivery::{BacklogStrategy, BoxFuture, Order, Sink};
 use crate::diagnostics::sink_remedy;
 use crate::diagnostics::{Code, Finding};
 use crate::disposition::{PartialOutages, Refusal};
 use crate::jetstream::preflight::DestinationHistory;
-use crate::message::envelope::{Envelope, SourceNames};
+use crate::message::envelope::SourceNames;
 use crate::message::record::Record;
 use crate::nats::ConnectionSettings;
 
@@ -138,14 +139,8 @@ pub trait SinkSettings: Send + Sync {
 
     /// Why the sink would refuse this message, whatever the state of the destination. `jetsink
     /// explain` and dry runs call this method. It opens and writes nothing.
-    fn refuses(&self, _envelope: &Envelope) -> Option<Refusal> {
+    fn refuses(&self, _record: &Record) -> Option<Refusal> {
         None
-    }
-
-    /// As [`refuses`](Self::refuses), and what jetsink calls. A record also knows whether the
-    /// transform has made it a delete.
-    fn refuses_record(&self, record: &Record) -> Option<Refusal> {
-        self.refuses(record)
     }
 
     /// `None` unless a newer message replaces the record of an older one with the same key.
@@ -168,26 +163,14 @@ pub trait SinkSettings: Send + Sync {
     /// Learns `delivery.retry.max`. Called before `check_values`.
     fn note_max_retry_delay(&mut self, _delay: Duration) {}
 
-    /// For a sink that writes into a table: the first row of this message, if the table has the
-    /// types that the configuration declares. It opens and writes nothing.
-    ///
-    /// # Errors
-    /// A value does not fit its column.
-    fn row(&self, _record: &Record) -> Result<Vec<RowValue>, Refusal> {
-        Ok(Vec::new())
-    }
-
-    /// As [`row`](Self::row), with the table, and with all rows if the message has several or none.
-    /// `None`: the sink has no table. `jetsink explain` and `jetsink test` call this method.
+    /// The rows of this message, if the table has the types that the configuration declares. `None`:
+    /// the sink has no table. It opens and writes nothing. `jetsink explain` and `jetsink test` call
+    /// this method.
     ///
     /// # Errors
     /// The message would be refused.
-    fn rows(&self, record: &Record) -> Result<Option<TableRows>, Refusal> {
-        let row = self.row(record)?;
-        Ok((!row.is_empty()).then(|| TableRows {
-            table: None,
-            rows: vec![row],
-        }))
+    fn rows(&self, _record: &Record) -> Result<Option<TableRows>, Refusal> {
+        Ok(None)
     }
 
     /// What the open sink says in [`Sink::takes_markers`] for this stream.
@@ -252,6 +235,15 @@ pub struct TableRows {
 }
 
 impl TableRows {
+    /// The one row of a sink that names no table.
+    #[cfg(feature = "object_store")]
+    pub(super) fn single(row: Vec<RowValue>) -> Self {
+        Self {
+            table: None,
+            rows: vec![row],
+        }
+    }
+
     /// The first row; empty if there is none.
     #[must_use]
     pub fn into_first(self) -> Vec<RowValue> {
@@ -306,7 +298,7 @@ impl ExclusiveUse {
     }
 }
 
-/// One column of [`SinkSettings::row`].
+/// One column of [`SinkSettings::rows`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct RowValue {
@@ -366,7 +358,7 @@ pub struct DestinationCheck {
     /// The destination keeps the records of a key side by side, as a topic without compaction does.
     pub only_appends: bool,
     /// Why nothing is known, if the destination does not respond.
-    pub outage: Option<String>,
+    pub outage: Option<Outage>,
 }
 
 type TryRecord = dyn Fn(&Record) -> Result<Vec<Finding>, Refusal> + Send + Sync;
@@ -411,6 +403,12 @@ impl std::fmt::Debug for RowCheck {
 }
 
 impl DestinationCheck {
+    /// Whether an SQL database has refused the check, because it admits no further connection.
+    pub(crate) fn has_met_connection_limit(&self) -> bool {
+        let cause = self.outage.as_ref().and_then(|outage| outage.cause.as_ref());
+        matches!(cause, Some(SqlFailureCause::ConnectionLimit))
+    }
+
     /// The sink cannot start before a person changes something.
     #[must_use]
     pub fn refused(detail: &str) -> Self {
@@ -429,7 +427,7 @@ impl DestinationCheck {
         );
         Self {
             findings: vec![Finding::warning(Code::SinkDown, detail, remedy)],
-            outage: Some(detail.to_owned()),
+            outage: Some(detail.to_owned().into()),
             ..Self::default()
         }
     }
@@ -445,6 +443,24 @@ pub enum OpenError {
     #[error("{0}")]
     Locked(String),
     /// The destination does not work now. jetsink tries again.
-    #[error("{0}")]
-    Down(String),
+    #[error("{}", .0.detail)]
+    Down(Outage),
+}
+
+/// Why a destination does not work now.
+#[derive(Clone, Debug)]
+pub struct Outage {
+    /// The text for logs.
+    pub detail: String,
+    /// `None` unless an SQL sink is down.
+    pub(crate) cause: Option<SqlFailureCause>,
+}
+
+impl From<String> for Outage {
+    fn from(detail: String) -> Self {
+        Self {
+            detail,
+            cause: None,
+        }
+    }
 }

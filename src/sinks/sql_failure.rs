@@ -1,15 +1,14 @@
 //! Why an SQL sink cannot use its database or its table.
 //!
-//! [`Fault`] and [`OpenError`](super::OpenError) are released, and have no place for a cause. So
-//! the steps that connect and prepare a table return an [`SqlFailure`], which becomes a plain fault
-//! wherever the cause does not matter.
+//! The steps that connect and prepare a table return an [`SqlFailure`], which becomes a plain
+//! [`Fault`] wherever the cause does not matter.
 
 #![cfg_attr(
     not(feature = "postgres"),
     allow(dead_code, reason = "only PostgreSQL reports every cause")
 )]
 
-use super::ReadBackError;
+use super::{OpenError, Outage, ReadBackError};
 use super::catalog::ExistingTable;
 use crate::disposition::Fault;
 
@@ -37,6 +36,15 @@ pub(crate) enum SqlFailureCause {
 pub(crate) struct SqlFailure {
     pub(crate) cause: SqlFailureCause,
     pub(crate) fault: Fault,
+}
+
+impl From<SqlFailure> for OpenError {
+    fn from(failure: SqlFailure) -> Self {
+        Self::Down(Outage {
+            detail: failure.detail().to_owned(),
+            cause: Some(failure.cause),
+        })
+    }
 }
 
 impl SqlFailure {

@@ -9,16 +9,25 @@
 //! The gate also counts how often each rule and each field path (such as `payload.id`) matches, so
 //! that the pipeline can warn of those that never do; see `watch`.
 
+#[cfg(feature = "testing")]
 pub mod authenticity;
+#[cfg(not(feature = "testing"))]
+pub(crate) mod authenticity;
 pub(crate) mod coverage;
-pub mod encryption;
-pub mod explain;
+pub(crate) mod encryption;
+pub(crate) mod explain;
+#[cfg(feature = "testing")]
 pub mod metadata;
+#[cfg(not(feature = "testing"))]
+pub(crate) mod metadata;
+#[cfg(feature = "testing")]
 pub mod policy;
+#[cfg(not(feature = "testing"))]
+pub(crate) mod policy;
 pub(crate) mod protection;
 mod settings;
 mod size;
-pub mod transform;
+pub(crate) mod transform;
 pub(crate) mod watch;
 
 use std::sync::Arc;
@@ -26,8 +35,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::{Mutex, RwLock};
 
-pub use settings::{GateSettings, SizeLimits, UnmatchedSubjectAction};
-pub use watch::RuleContext;
+pub use settings::GateSettings;
+pub(crate) use settings::{SizeLimits, UnmatchedSubjectAction};
+pub(crate) use watch::RuleContext;
 
 use self::authenticity::{AuthenticityCheck, KeyRingError};
 use self::encryption::{Encryption, EncryptionError};
@@ -69,7 +79,11 @@ struct Stages {
 
 /// Why the checks cannot be opened.
 #[derive(Debug, thiserror::Error)]
-pub enum GateError {
+#[error(transparent)]
+pub struct GateError(#[from] StageError);
+
+#[derive(Debug, thiserror::Error)]
+enum StageError {
     /// A key cannot be read or used.
     #[error(transparent)]
     Key(#[from] KeyRingError),
@@ -168,7 +182,7 @@ impl Gate {
 
     /// The security checks that are off. The daemon logs them at start.
     #[must_use]
-    pub fn absent_checks(&self) -> Vec<&'static str> {
+    pub(crate) fn absent_checks(&self) -> Vec<&'static str> {
         let stages = self.stages();
         let authenticity = stages.authenticity.is_off().then_some("authenticity");
         let policy = stages.policy.is_off().then_some("policy");
@@ -180,12 +194,12 @@ impl Gate {
     /// # Errors
     /// A key or a schema cannot be read or used, or a new `keep` would lose messages. The old
     /// checks stay in use.
-    pub fn replace(&self, settings: GateSettings) -> Result<(), GateError> {
+    pub(crate) fn replace(&self, settings: GateSettings) -> Result<(), GateError> {
         let new_stages = Arc::new(Stages::open(settings)?);
         let mut stages = self.stages.write();
         if new_stages.transform.needs_kept_source && self.source_may_delete.load(Ordering::Relaxed)
         {
-            return Err(TransformError::SkipLoss.into());
+            return Err(StageError::from(TransformError::SkipLoss).into());
         }
         *stages = new_stages;
         Ok(())
@@ -202,7 +216,7 @@ impl Gate {
 
     /// The ids of the keys in use, each once, in the order of the rules.
     #[must_use]
-    pub fn key_ids(&self) -> Vec<String> {
+    pub(crate) fn key_ids(&self) -> Vec<String> {
         self.stages().authenticity.key_ids()
     }
 
@@ -217,7 +231,7 @@ impl Gate {
 }
 
 impl Stages {
-    fn open(settings: GateSettings) -> Result<Self, GateError> {
+    fn open(settings: GateSettings) -> Result<Self, StageError> {
         Ok(Self {
             subject_watch: SubjectWatch::new(&settings),
             authenticity: AuthenticityCheck::open(settings.authenticity, &settings.metadata)?,

@@ -111,17 +111,17 @@ impl Default for SizeLimits {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GateSettings {
     /// The first check.
-    pub authenticity: Authenticity,
+    pub(crate) authenticity: Authenticity,
     /// The second check.
-    pub size: SizeLimits,
+    pub(crate) size: SizeLimits,
     /// The third check.
-    pub policy: Policy,
+    pub(crate) policy: Policy,
     /// Where the metadata comes from.
-    pub metadata: MetadataSettings,
+    pub(crate) metadata: MetadataSettings,
     /// The rules that skip or change messages after the checks.
-    pub transform: TransformSettings,
+    pub(crate) transform: TransformSettings,
     /// The last stage.
-    pub encryption: EncryptionSettings,
+    pub(crate) encryption: EncryptionSettings,
 }
 
 /// What happens to a message that no rule covers.

@@ -15,7 +15,6 @@ use super::pipeline_field::{InJson, InText};
 use super::settings::{LogFormat, LoggingSettings};
 use super::{Counter, TerminalView};
 use crate::base::terminal::Colours;
-use crate::compat::moved_targets;
 
 /// The log target of the NATS client.
 const CLIENT: &str = "async_nats";
@@ -108,12 +107,8 @@ fn filter(text: &str) -> Result<EnvFilter, LogsError> {
         }
     }
     // Of two directives for one target the later one counts, so those that are written come last.
-    let moved = directives
-        .iter()
-        .flat_map(|directive| moved_targets::directives_for(directive));
     let all: Vec<_> = quiet_client(&directives)
         .into_iter()
-        .chain(moved)
         .chain(without_client_trace(&directives))
         .collect();
     EnvFilter::builder()

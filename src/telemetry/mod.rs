@@ -33,5 +33,3 @@ pub use spans::{EndedSpan, Span, SpanEnd, Spans};
 pub(crate) use terminal::TerminalView;
 pub(crate) use totals::MessageTotals;
 
-#[doc(hidden)]
-pub use crate::compat::old_paths::telemetry::*;

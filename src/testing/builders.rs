@@ -6,8 +6,9 @@ use bytes::Bytes;
 
 use crate::base::clock::Timestamp;
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
-use crate::delivery::{Admitted, Gate, Judgement, Received, Rejection, Verdict};
-use crate::message::envelope::{Body, Envelope, Headers, Incarnation, SharedMetadata, SourceNames};
+use crate::delivery::{Screened, Admitted, Gate, Judgement, Received, Rejection, Verdict};
+use crate::message::envelope::{Body, Envelope, Incarnation, SourceNames};
+use crate::message::record::Record;
 
 /// Builds one envelope; every part has a plain value until it is set.
 #[derive(Clone, Debug)]
@@ -17,18 +18,12 @@ pub struct EnvelopeBuilder(Envelope);
 #[must_use]
 pub fn envelope(stream_sequence: u64) -> EnvelopeBuilder {
     EnvelopeBuilder(Envelope {
-        subject: "src.a".into(),
-        headers: Headers::new(),
-        payload: Bytes::from_static(b"{}"),
-        body: Body::Present,
         source: SourceNames::shared("SRC", "w"),
         stream_sequence,
         consumer_sequence: stream_sequence,
-        delivery_count: 1,
         stored_at: Timestamp(1_767_225_600_000_000_000)
             .plus(std::time::Duration::from_millis(stream_sequence)),
-        pending: 0,
-        metadata: SharedMetadata::NONE,
+        ..Envelope::new("src.a", "{}")
     })
 }
 
@@ -98,10 +93,7 @@ impl EnvelopeBuilder {
     /// # Panics
     /// Never: the gate permits everything.
     pub fn admitted(self) -> Admitted {
-        match self.received().admit(&OpenGate) {
-            Ok(admitted) => admitted,
-            Err(rejected) => unreachable!("the open gate rejected {:?}", rejected.identity()),
-        }
+        self.received().screen(&OpenGate).admitted().unwrap_or_else(|| unreachable!("the gate is open"))
     }
 }
 
@@ -140,12 +132,23 @@ pub fn too_large() -> Rejection {
     }
 }
 
+impl Screened {
+    /// The delivery, if it can be written.
+    #[must_use]
+    pub fn admitted(self) -> Option<Admitted> {
+        match self {
+            Self::Admitted(admitted) => Some(admitted),
+            Self::Skipped(_) | Self::Rejected(_) => None,
+        }
+    }
+}
+
 /// Permits everything.
 #[derive(Clone, Copy, Debug)]
 pub struct OpenGate;
 
 impl Gate for OpenGate {
-    fn judge(&self, _envelope: &Envelope) -> Judgement {
+    fn check_record(&self, _record: &Record) -> Judgement {
         Verdict::Permitted.into()
     }
 }
@@ -160,8 +163,8 @@ impl HeaderGate {
 }
 
 impl Gate for HeaderGate {
-    fn judge(&self, envelope: &Envelope) -> Judgement {
-        if envelope.headers.get(Self::HEADER).is_some() {
+    fn check_record(&self, record: &Record) -> Judgement {
+        if record.headers.get(Self::HEADER).is_some() {
             Verdict::Rejected(too_large()).into()
         } else {
             Verdict::Permitted.into()

@@ -10,6 +10,7 @@ mod fault_plan;
 mod journal;
 pub mod model_stream;
 mod scripted_sink;
+mod settings;
 
 pub use clock::ModelClock;
 pub use fault_plan::{Disturbance, FaultPlan, PlannedFault};
@@ -31,6 +32,11 @@ pub fn allow_quiet(health: &crate::telemetry::Health) {
 #[must_use]
 pub fn is_quiet(health: &crate::telemetry::Health) -> bool {
     health.activity().is_quiet()
+}
+
+/// Continues with this binding, whose pulls have at most `pull_bytes`. It keeps no notes of stops.
+pub fn bind(runner: &mut crate::runner::Runner, binding: crate::runner::Binding, pull_bytes: usize) {
+    runner.bind(binding, pull_bytes, None);
 }
 
 /// Makes the runner a backfill that ends when the messages up to `last` are settled.

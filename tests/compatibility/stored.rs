@@ -31,7 +31,7 @@ const LOCAL_SINKS: [(&str, &str); 4] = [
     ),
     (
         "single-files",
-        "[sink.file]\ndirectory = 'single-files'\nlayout = 'one_file_per_message'",
+        "[sink]\ntype = 'files'\n[sink.files]\ndirectory = 'single-files'",
     ),
     (
         "sqlite",

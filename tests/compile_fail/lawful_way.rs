@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use jetsink::clock::Timestamp;
+use jetsink::base::clock::Timestamp;
 use jetsink::delivery::{
-    BatchOrder, DeadLetterPublisher, Gate, Received, Rejected, Settlement, Sink, Turn, write,
+    BatchOrder, DeadLetterPublisher, Gate, Received, Rejected, Screened, Settlement, Sink, Turn, write,
 };
 
 pub(crate) async fn sink_way(
@@ -12,7 +12,7 @@ pub(crate) async fn sink_way(
     gate: &dyn Gate,
     sink: &dyn Sink,
 ) -> Vec<Settlement> {
-    let Ok(admitted) = delivery.admit(gate) else {
+    let Screened::Admitted(admitted) = delivery.screen(gate) else {
         return Vec::new();
     };
     let outcome = write(

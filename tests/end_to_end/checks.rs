@@ -436,7 +436,7 @@ async fn a_record_that_alone_fails_again_and_again_is_dead_lettered_as_exhausted
     let rig = RigPlan::unlimited_deliveries().start().await;
     let mut settings = rig.settings();
     settings
-        .set("sink.file.layout", "one_file_per_message")
+        .use_files_sink(&rig.sink())
         .set("delivery.retry.max", "300ms");
     let blocked = rig.client.publish("src.a", "{}").await;
     let answer = rig

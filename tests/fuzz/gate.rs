@@ -39,8 +39,7 @@ pub(crate) fn settings() -> GateSettings {
     rule.required_labels = vec!["audit".into()];
     rule.allowed_mission_metadata_keys = Some(vec!["name".into()]);
     rule.require_encrypted_payload = true;
-    GateSettings {
-        metadata: MetadataSettings {
+    let metadata = MetadataSettings {
             security_labels: Some(SecurityLabelSettings {
                 header: "Nats-Sinks-Security-Labels".into(),
                 rules: Vec::new(),
@@ -52,14 +51,13 @@ pub(crate) fn settings() -> GateSettings {
                 max_bytes: 8192,
             }),
             ..MetadataSettings::default()
-        },
-        policy: Policy::Required(PolicySettings {
+        };
+        let policy = Policy::Required(PolicySettings {
             only_warns: false,
             allow_unmatched: false,
             rules: vec![rule],
-        }),
-        ..GateSettings::default()
-    }
+        });
+    GateSettings::default().with_metadata(metadata).with_policy(policy)
 }
 
 fn rule(subject: &str, algorithm: Algorithm, key: &str) -> AuthenticityRule {
@@ -98,12 +96,9 @@ pub(crate) fn signed_settings() -> GateSettings {
         ),
     ];
     let headers = AuthenticityHeaders::default();
-    GateSettings {
-        authenticity: Authenticity::Required(AuthenticitySettings {
+    settings().with_authenticity(Authenticity::Required(AuthenticitySettings {
             headers,
             rules,
             allow_unmatched: false,
-        }),
-        ..settings()
-    }
+        }))
 }

@@ -7,6 +7,7 @@ use std::sync::LazyLock;
 use jetsink::base::json;
 use jetsink::base::reason::ReasonCode;
 use jetsink::config::{self, Environment};
+use jetsink::delivery::Screened;
 use jetsink::stages::Gate;
 use jetsink::testing::builders::envelope;
 use serde_json::{Value, json};
@@ -33,15 +34,16 @@ static GATE: LazyLock<Gate> = LazyLock::new(|| {
 pub(crate) fn check(data: &[u8]) {
     let original = json::strict(data).and_then(|text| serde_json::from_str::<Value>(text).ok());
     let expected = original.and_then(edited);
-    match envelope(1).payload(data.to_vec()).received().admit(&*GATE) {
-        Ok(record) => {
+    match envelope(1).payload(data.to_vec()).received().screen(&*GATE) {
+        Screened::Admitted(record) => {
             let expected = expected.expect("a payload that the model refuses is stored");
             let stored = &record.envelope().payload;
             // `set` moves a value one level down, which can exceed the depth of strict JSON.
             assert!(json::strict(stored).is_some() || data.len() > 2 * (json::MAX_DEPTH - 1));
             assert_eq!(serde_json::from_slice::<Value>(stored).ok(), Some(expected));
         }
-        Err(rejected) => {
+        Screened::Skipped(_) => panic!("no rule has `keep`"),
+        Screened::Rejected(rejected) => {
             assert_eq!(expected, None);
             assert_eq!(rejected.envelope().payload, data);
             let reasons = [ReasonCode::PayloadNotJson, ReasonCode::PathMismatch];

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 use clap::error::ErrorKind;
 use clap::{Command, CommandFactory as _};
-use jetsink::cli::Cli;
+use jetsink::cli;
 use regex::Regex;
 use serde_json::Value;
 
@@ -182,7 +182,7 @@ fn has_path(schema: &Value, path: &[&str]) -> bool {
 
 #[test]
 fn each_command_in_a_message_parses() {
-    let mut root = Cli::command();
+    let mut root = cli::definition();
     let mut commands = 0;
     let mut wrong = Vec::new();
     // The examples of the help are whole lines for a shell, and have a test of their own.
@@ -228,7 +228,7 @@ fn wrong_advice_is_found() {
         "use `jetsink keygen --algorithm rot13`.",
     ] {
         assert!(
-            parse_command(&mut Cli::command(), &clauses(message)[0]).is_err(),
+            parse_command(&mut cli::definition(), &clauses(message)[0]).is_err(),
             "{message}"
         );
     }

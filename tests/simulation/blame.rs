@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use jetsink::delivery::Guarantee;
 use jetsink::disposition::{Backoff, Rng};
-use jetsink::envelope::Identity;
+use jetsink::message::envelope::Identity;
 use jetsink::runner::{DeliverySettings, Order, TemporaryFailureAction};
 use jetsink::testing::model_stream::DurableConfig;
 use jetsink::testing::{Conduct, RecordFault};

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use jetsink::disposition::{GiveUpAfter, Rng};
-use jetsink::envelope::Identity;
+use jetsink::message::envelope::Identity;
 use jetsink::runner::{DeliverySettings, Order};
 use jetsink::testing::model_stream::DurableConfig;
 use jetsink::testing::{RecordFault, Step};

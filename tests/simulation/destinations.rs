@@ -173,7 +173,7 @@ impl Case {
     fn verdict(
         &self,
         world: &World,
-        of_failing: HashSet<jetsink::envelope::Identity>,
+        of_failing: HashSet<jetsink::message::envelope::Identity>,
         bound: Duration,
     ) -> Result<u64, Failure> {
         let entries = world.journal().entries();

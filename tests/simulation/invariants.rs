@@ -32,8 +32,8 @@ use std::hash::Hash;
 use std::time::Duration;
 
 use jetsink::delivery::SettlementKind;
-use jetsink::envelope::Identity;
-use jetsink::reason::ReasonCode;
+use jetsink::message::envelope::Identity;
+use jetsink::base::reason::ReasonCode;
 use jetsink::testing::{Entry, Step};
 
 /// What may happen in a run.
@@ -535,8 +535,8 @@ pub(crate) fn trace(entries: &[Entry], violations: &[Violation]) -> String {
 
 mod tests {
     use bytes::Bytes;
-    use jetsink::clock::Timestamp;
-    use jetsink::envelope::Incarnation;
+    use jetsink::base::clock::Timestamp;
+    use jetsink::message::envelope::Incarnation;
 
     use super::*;
 

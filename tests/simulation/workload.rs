@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use jetsink::delivery::{BacklogStrategy, Guarantee};
 use jetsink::disposition::{Backoff, Rng};
-use jetsink::envelope::Identity;
-use jetsink::reason::ReasonCode;
+use jetsink::message::envelope::Identity;
+use jetsink::base::reason::ReasonCode;
 use jetsink::runner::{AckConfirmation, DeliverySettings, Order, TemporaryFailureAction};
 use jetsink::testing::model_stream::{
     DeadLetterConduct, DurableConfig, Network, Retention, Snapshot, StreamConfig,

@@ -11,14 +11,14 @@ use futures_util::FutureExt as _;
 use jetsink::delivery::{BacklogStrategy, ConsumerFacts, Effect, Gate, Guarantee, Judgement};
 use jetsink::diagnostics::NotReady;
 use jetsink::disposition::{Death, LeftBehind};
-use jetsink::envelope::{Envelope, Headers, Identity};
+use jetsink::message::envelope::{Envelope, Headers, Identity};
 use jetsink::message::record::Content;
 use jetsink::runner::{Binding, DeliverySettings, Durable, Ended, Ports, RunError, Runner};
 use jetsink::sinks::kit::{Endpoint, Gateway, SimulatedHttp};
 use jetsink::telemetry::{Health, Metrics};
 use jetsink::testing::builders::HeaderGate;
 use jetsink::testing::model_stream::{DurableConfig, ModelConnection, ModelServer, StreamConfig};
-use jetsink::testing::{Journal, ScriptedSink, Step, Warehouse};
+use jetsink::testing::{self, Journal, ScriptedSink, Step, Warehouse};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
@@ -81,14 +81,14 @@ struct DeadlyGate {
 }
 
 impl Gate for DeadlyGate {
-    fn judge(&self, envelope: &Envelope) -> Judgement {
-        if self.poison.contains(&envelope.stream_sequence) {
+    fn check_record(&self, record: &Record) -> Judgement {
+        if self.poison.contains(&record.stream_sequence) {
             self.process.crash();
         }
-        let mut judgement = HeaderGate.judge(envelope);
-        if envelope.headers.get(SKIP_HEADER).is_some() {
+        let mut judgement = HeaderGate.check_record(record);
+        if record.headers.get(SKIP_HEADER).is_some() {
             judgement.effect = Effect::Skipped;
-        } else if envelope.headers.get(GROW_HEADER).is_some() {
+        } else if record.headers.get(GROW_HEADER).is_some() {
             let mut content = Content::default();
             content.payload = Some(Bytes::from_static(&[b'1'; GROWN_BYTES]));
             judgement.effect = Effect::Changed(Box::new(content));
@@ -148,7 +148,8 @@ impl Life {
                 facts = self.next_facts() => facts,
             };
             self.connection.renew();
-            runner.bind(binding(&self.setup, &self.connection, facts, None));
+            let binding = binding(&self.setup, &self.connection, facts, None);
+ testing::bind(&mut runner, binding, self.setup.settings.batch_bytes);
         }
     }
 
@@ -382,7 +383,8 @@ impl World {
             daemon: connection.id().0,
             in_hand_limit,
         });
-        runner.bind(binding(&self.setup, &connection, facts, left_behind));
+        let binding = binding(&self.setup, &connection, facts, left_behind);
+ testing::bind(&mut runner, binding, self.setup.settings.batch_bytes);
         let life = Life {
             setup: self.setup.clone(),
             server: self.server.clone(),

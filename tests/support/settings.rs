@@ -1,5 +1,7 @@
 //! The daemon's configuration, as a table that tests change by key path.
 
+use std::path::Path;
+
 use toml::{Table, Value};
 
 /// The content of a configuration file.
@@ -54,6 +56,13 @@ impl Settings {
     pub(crate) fn linger(&mut self, duration: &str) -> &mut Self {
         self.set("delivery.linger", duration)
             .set("consumer.expires", "12s")
+    }
+
+    /// Replaces the file sink by the files sink.
+    pub(crate) fn use_files_sink(&mut self, directory: &Path) -> &mut Self {
+        self.unset("sink.file")
+            .set("sink.type", "files")
+            .set("sink.files.directory", directory.to_str().unwrap())
     }
 
     /// The text of the file.

@@ -119,64 +119,16 @@ fn may_import(layer: &str) -> Option<&'static [&'static str]> {
             "sinks",
             "stages",
         ],
-        "app" | "daemon" | "cli" | "main" | "lib" | "compat" => return None,
+        "app" | "daemon" | "cli" | "main" | "lib" => return None,
         _ => panic!("src/{layer} is new: add it to `may_import` in tests/tidy/imports.rs"),
     })
 }
 
-/// The paths of earlier releases (src/compat/old_paths.rs), each with the layer that has its items now.
-const OLD_PATHS: &[(&str, &str)] = &[
-    ("backpressure", "disposition"),
-    ("checks", "stages"),
-    ("clock", "base"),
-    ("closed_set", "base"),
-    ("envelope", "message::envelope"),
-    ("failpoint", "base"),
-    ("input", "base"),
-    ("jetstream::preflight::Code", "diagnostics"),
-    ("jetstream::preflight::Finding", "diagnostics"),
-    ("jetstream::preflight::Level", "diagnostics"),
-    ("json", "base"),
-    ("nats::chain", "base"),
-    ("preflight", "jetstream::preflight"),
-    ("reason", "base"),
-    ("record", "message::record"),
-    ("secret", "base"),
-    ("setting", "base"),
-    ("sinks::table", "sinks"),
-    ("sinks::tls", "sinks"),
-    ("subject", "base"),
-    ("telemetry::NotReady", "diagnostics"),
-    ("telemetry::Status", "admin"),
-    ("telemetry::Warning", "diagnostics"),
-    ("telemetry::admin", "admin"),
-    ("text", "base"),
-    ("watch", "jetstream::watch"),
-];
-
-/// If this is a path of an earlier release, the layer that has its item now.
-fn moved_to(path: &[String]) -> Option<&'static str> {
-    if let [top, item, ..] = path
-        && top == "jetstream"
-        && !["api", "preflight", "watch"].contains(&item.as_str())
-    {
-        return Some("jetstream::api");
-    }
-    let path = path.join("::") + "::";
-    let mut old_paths = OLD_PATHS.iter();
-    old_paths
-        .find(|(old, _)| path.starts_with(&format!("{old}::")))
-        .map(|(_, layer)| *layer)
-}
-
 /// A layer is a top-level module, or one of the parts of `message` and `jetstream`.
 fn layer_of(path: &[String]) -> String {
-    match (moved_to(path), path) {
-        (Some(layer), _) => layer.to_owned(),
-        (None, [top, part, ..]) if top == "message" || top == "jetstream" => {
-            format!("{top}::{part}")
-        }
-        (None, _) => path[0].clone(),
+    match path {
+        [top, part, ..] if top == "message" || top == "jetstream" => format!("{top}::{part}"),
+        _ => path[0].clone(),
     }
 }
 
@@ -194,7 +146,6 @@ fn layers_import_only_what_they_may() {
             .collect();
         for layer in layers {
             let is_allowed = layer == importer
-                || layer == "compat"
                 || GROUND.contains(&&*layer)
                 || allowed.contains(&&*layer);
             if !is_allowed {
@@ -205,26 +156,6 @@ fn layers_import_only_what_they_may() {
     fail_with(
         &broken,
         "an import that `may_import` in tests/tidy/imports.rs does not allow",
-    );
-}
-
-#[test]
-fn the_crate_uses_no_old_path() {
-    let mut broken = Vec::new();
-    for path in rust_files("src") {
-        for import in crate_paths(&without_comments(&text(&path))) {
-            if let Some(layer) = moved_to(&import) {
-                broken.push(format!(
-                    "{}: {} is in {layer}",
-                    path.display(),
-                    import.join("::")
-                ));
-            }
-        }
-    }
-    fail_with(
-        &broken,
-        "a path that exists only for users of earlier releases",
     );
 }
 
@@ -269,7 +200,6 @@ fn only_the_list_of_sinks_names_them() {
     // The last one translates the keys of another program.
     let may = [
         "src/sinks",
-        "src/compat/version_0_1.rs",
         "src/operations/config_import/keys.rs",
     ];
     let others = rust_files("src").into_iter();

@@ -29,8 +29,6 @@ pub use size::ByteSize;
 pub(crate) use url::PostgresUrl;
 pub use url::Url;
 
-#[doc(hidden)]
-pub use crate::compat::old_paths::value::*;
 
 /// Whether a path is not set. For `#[serde(skip_serializing_if)]` on a path that has no default.
 #[must_use]

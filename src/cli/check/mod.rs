@@ -332,9 +332,8 @@ impl AtServer {
 /// Checks the configuration at the server. `keys` says what is wrong with the keys.
 async fn at_server(settings: Settings, keys: Vec<String>) -> AtServer {
     let mut findings: Vec<_> = keys.into_iter().map(cannot_start).collect();
-    let check = check_sink(&settings).await;
-    let met_connection_limit = check.has_met_connection_limit();
-    let mut destination = check.destination;
+    let mut destination = check_sink(&settings).await;
+    let met_connection_limit = destination.has_met_connection_limit();
     findings.append(&mut destination.findings);
     let is_table_down = settings.sink.chosen().table_outline().is_some()
         && findings

@@ -51,7 +51,6 @@ impl Draft {
         }
         let settings = self.for_run().load()?.settings;
         let findings = block_on(Box::pin(check_sink(&settings)))?
-            .destination
             .findings;
         match findings
             .iter()

@@ -149,8 +149,7 @@ impl RunDisplay {
             bar.get_or_insert_with(|| Progress::begin("backfill", total))
                 .set(settled);
         } else if has_begun {
-            // Filters in `logging.filter` can name this target.
-            info!(target: "jetsink::cli::run::backfill", settled, of = expected, "the backfill is running");
+            info!(settled, of = expected, "the backfill is running");
         }
     }
 

@@ -540,10 +540,6 @@ fn risky_settings_warn() {
             &[("sink.stdout.record", "payload")],
             "sink.stdout is written and not used",
         ),
-        (
-            &[("sink.file.layout", "one_file_per_message")],
-            "write sink.type = \"files\"",
-        ),
         (&[("consumer.storage", "memory")], "position is lost"),
         (&[("nats.servers", "u:p@h")], "in plain text"),
         (

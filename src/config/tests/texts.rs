@@ -278,21 +278,12 @@ fn the_instance_stands_in_the_directory() {
 }
 
 #[test]
-fn one_file_per_message_of_version_0_1_is_the_files_sink() {
-    let sink = with(&[
-        ("sink.file.layout", "one_file_per_message"),
-        ("sink.file.record", "payload"),
-        ("sink.file.partition", "day"),
-    ]);
-    let sink = sink.unwrap().settings.sink;
-    assert_eq!(sink.name(), "files");
-    let expected = FilesSettings {
-        directory: "/var/lib/jetsink".into(),
-        record: RecordContent::Payload,
-        partition: Partition::parse("day").unwrap(),
-        ..FilesSettings::default()
-    };
-    assert_eq!(sink.files, expected);
+fn the_error_for_a_file_layout_names_the_step() {
+    for layout in ["segments", "one_file_per_message"] {
+        let error = with(&[("sink.file.layout", layout)]).unwrap_err().to_string();
+        assert!(error.contains("remove it if it is \"segments\""), "{error}");
+        assert!(error.contains("sink.type = \"files\""), "{error}");
+    }
 }
 
 #[test]

@@ -21,8 +21,6 @@ pub use stream::{
 };
 pub(crate) use transform::SubjectTransform;
 
-#[doc(hidden)]
-pub use crate::compat::old_paths::api::*;
 
 /// The prefix of the account's own API. Domains and imported APIs have other prefixes.
 pub const OWN_API: &str = "$JS.API";

@@ -43,7 +43,6 @@ pub use facts::{
 pub use only_copy::assess as judge_left_out;
 pub(crate) use only_copy::{assess_redacted, assess_skips};
 pub(crate) use partitions::{Outside, describe as describe_partitions, wrong_transform};
-pub(crate) use permissions::needed_for_audit;
 pub use permissions::{Direction, For, Need, Permission, block, needed};
 pub(crate) use plan::covered;
 pub use plan::{DestinationHistory, LeftOut, LetterPlan, Plan};
@@ -56,8 +55,6 @@ pub(crate) use watcher::{never_exhausts, unwatchable};
 
 use crate::diagnostics;
 
-#[doc(hidden)]
-pub use crate::compat::old_paths::preflight::*;
 
 /// Why the server would refuse the durable that is to be created or changed.
 #[must_use]

@@ -39,6 +39,8 @@ closed_set! {
         Check = "check",
         /// `jetsink consumer`.
         Consumer = "consumer",
+        /// `jetsink audit`.
+        Audit = "audit",
     }
 }
 
@@ -307,22 +309,8 @@ pub fn needed(plan: &Plan, command: For) -> Vec<Permission> {
             "for redrive; omit for read-only users",
         ),
         For::Consumer => (CONSUMER, &[], ""),
+        For::Audit => (AUDIT, &[], ""),
     };
-    permissions(plan, rows, subjects, purpose)
-}
-
-/// The permissions of `jetsink audit`. [`For`] is exhaustive and released, so it gets no member.
-pub(crate) fn needed_for_audit(plan: &Plan) -> Vec<Permission> {
-    permissions(plan, AUDIT, &[], "")
-}
-
-/// The permissions of these rows, and to publish to `subjects` for this purpose.
-fn permissions(
-    plan: &Plan,
-    rows: &[Row],
-    subjects: &[String],
-    purpose: &'static str,
-) -> Vec<Permission> {
     let rows = rows.iter().filter_map(|(need, subject, purpose)| {
         let need = match need {
             Required => Need::Required,

@@ -21,13 +21,9 @@ use self::lost::Losses;
 pub(crate) use self::lost::{
     delivered_or_reported, needs_next_message, removed_before_first_delivery,
 };
-// Hidden, like the re-exports in `old_paths`; it is here because this file uses the name too.
 use crate::diagnostics::Warning;
-#[doc(hidden)]
 use crate::jetstream::api::StreamSnapshot;
 
-#[doc(hidden)]
-pub use crate::compat::old_paths::watch::*;
 
 /// A line for the log.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -16,17 +16,18 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-pub use header_block::HeaderBlockError;
-pub use headers::{Headers, is_command};
-pub use identity::{Identity, Incarnation, SourceNames};
+pub use headers::Headers;
+pub(crate) use headers::is_command;
+pub use identity::{Identity, SourceNames};
 pub use metadata::{Metadata, SharedMetadata};
 pub(crate) use mqtt::RENAMED_GATEWAY_HEADER;
 #[cfg(feature = "mqtt")]
 pub(crate) use mqtt::topic_to_subject;
-pub use mqtt::{Mqtt, Qos, subject_to_topic};
-pub use origin::{ORIGIN_HEADERS, Origin};
+pub(crate) use mqtt::{Mqtt, Qos};
+pub(crate) use origin::ORIGIN_HEADERS;
 pub(crate) use request_key::{REQUEST_KEY_HEADER, RejectedRequest, RequestKey};
-pub use trace::{SpanIds, TRACEPARENT, TraceParent};
+pub(crate) use trace::{SpanIds, TRACEPARENT, TraceParent};
+internal! { use {header_block::HeaderBlockError, identity::Incarnation, mqtt::subject_to_topic, origin::Origin}; }
 
 use crate::base::clock::Timestamp;
 
@@ -59,11 +60,11 @@ pub struct Envelope {
 }
 
 /// The headers that can have the message id, in any case. The first one that is not blank counts.
-pub const MESSAGE_ID_HEADERS: [&str; 3] = ["Nats-Msg-Id", "Nats-Message-Id", "message-id"];
+pub(crate) const MESSAGE_ID_HEADERS: [&str; 3] = ["Nats-Msg-Id", "Nats-Message-Id", "message-id"];
 
 /// The `Nats-Msg-Id` of a redriven message begins with this. The stream can still know the original id and would drop
 /// the message as a duplicate. The original id is in [`ORIGINAL_ID_HEADER`].
-pub const REDRIVE_ID: &str = "jetsink.redrive.";
+pub(crate) const REDRIVE_ID: &str = "jetsink.redrive.";
 /// The header that says how often a message was redriven.
 pub(crate) const REDRIVE_COUNT_HEADER: &str = "Jetsink-Redrive-Count";
 /// The subject of the original, in a redriven or restored copy that has another subject.
@@ -73,15 +74,15 @@ pub(crate) const EDITED_HEADER: &str = "Jetsink-Edited";
 
 /// The `Nats-Msg-Id` of a message that the NATS sink has copied begins with this. The stream and the durable, the sequence and the
 /// time of its original follow.
-pub const COPY_ID: &str = "jetsink.copy.";
+pub(crate) const COPY_ID: &str = "jetsink.copy.";
 
 /// The original `Nats-Msg-Id` of a redriven or copied message. The name ends in lower case, since servers up to 2.9 search for
 /// the text `Nats-Msg-Id` and would find it in this header instead of the real one.
-pub const ORIGINAL_ID_HEADER: &str = "Jetsink-Original-nats-msg-id";
+pub(crate) const ORIGINAL_ID_HEADER: &str = "Jetsink-Original-nats-msg-id";
 
 /// Whether jetsink gave this `Nats-Msg-Id` when it published a message again.
 #[must_use]
-pub fn is_id_of_jetsink(id: &[u8]) -> bool {
+pub(crate) fn is_id_of_jetsink(id: &[u8]) -> bool {
     id.starts_with(REDRIVE_ID.as_bytes()) || id.starts_with(COPY_ID.as_bytes())
 }
 
@@ -108,6 +109,24 @@ pub enum Body {
 }
 
 impl Envelope {
+    /// A message without headers that no stream has stored. Set the other fields if a rule reads them.
+    #[must_use]
+    pub fn new(subject: impl Into<String>, payload: impl Into<Bytes>) -> Self {
+        Self {
+            subject: subject.into(),
+            headers: Headers::new(),
+            payload: payload.into(),
+            body: Body::Present,
+            source: SourceNames::shared("", ""),
+            stream_sequence: 0,
+            consumer_sequence: 0,
+            delivery_count: 1,
+            stored_at: Timestamp::default(),
+            pending: 0,
+            metadata: SharedMetadata::NONE,
+        }
+    }
+
     /// Identifies this message (docs/internals/guarantees.md#what-a-message-is).
     #[must_use]
     pub const fn identity(&self) -> Identity {

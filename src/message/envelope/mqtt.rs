@@ -59,7 +59,7 @@ impl Envelope {
     /// service (0 to 2), followed by nothing or by one hexadecimal digit of flags; a header that is anything else, or that
     /// is there twice, was not written by the gateway.
     #[must_use]
-    pub fn mqtt(&self) -> Option<Mqtt<'_>> {
+    pub(crate) fn mqtt(&self) -> Option<Mqtt<'_>> {
         self.mqtt_from_gateway().or_else(|| {
             self.mqtt_in_header(RENAMED_GATEWAY_HEADER)
                 .filter(|_| self.has_original_subject())
@@ -94,7 +94,7 @@ impl Mqtt<'_> {
     /// The topic to which the message was published. `None` when no topic has this subject, or when the gateway
     /// stored the message for itself (`$MQTT.…`).
     #[must_use]
-    pub fn topic(&self) -> Option<String> {
+    pub(crate) fn topic(&self) -> Option<String> {
         if self.subject.starts_with(GATEWAY_SUBJECTS) {
             None
         } else {

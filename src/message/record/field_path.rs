@@ -317,17 +317,11 @@ impl FieldPath {
     /// Appends the value as text: a JSON string without its quotes, any other JSON as it is written, a time as RFC 3339.
     /// Returns false, and appends nothing, if the message has no such value or its value is `null`.
     #[must_use]
-    pub fn write_record(&self, record: &Record, out: &mut String) -> bool {
+    pub fn write(&self, record: &Record, out: &mut String) -> bool {
         self.write_with(record, &record.json_body(), out)
     }
 
-    /// As [`write_record`](Self::write_record), for an envelope. Each call parses the payload anew.
-    #[must_use]
-    pub fn write(&self, envelope: &Envelope, out: &mut String) -> bool {
-        self.write_with(envelope, &JsonBody::new(&envelope.payload), out)
-    }
-
-    /// As [`write_record`](Self::write_record), for several paths that share a view of the payload.
+    /// As [`write`](Self::write), for several paths that share a view of the payload.
     pub(crate) fn write_with<'a>(
         &self,
         envelope: &'a Envelope,

@@ -25,9 +25,9 @@ use std::fmt;
 use std::ops::Deref;
 
 pub use content::Content;
-pub use field_path::{FieldPath, PathError};
-pub use payload::{PayloadMode, RecordContent};
-pub use template::{Missing, Template, TemplateError};
+pub(crate) use field_path::{FieldPath, PathError};
+pub(crate) use payload::{PayloadMode, RecordContent};
+pub(crate) use template::{Missing, Template, TemplateError};
 
 pub(crate) use body::JsonBody;
 pub(crate) use change::{Change, ChangeKind, Doubt, FieldName, SpecialNull, Spelling};

@@ -143,20 +143,12 @@ impl Template {
     ///
     /// # Errors
     /// A value is missing. Part of the text may have been appended.
-    pub fn write_record(&self, record: &Record, out: &mut String) -> Result<(), Missing<'_>> {
+    pub fn write(&self, record: &Record, out: &mut String) -> Result<(), Missing<'_>> {
         self.fill(record, out)
             .map_err(|(FillError::Missing(path) | FillError::Failed(path, _))| Missing(path))
     }
 
-    /// As [`write_record`](Self::write_record), for an envelope. Each call parses the payload anew.
-    ///
-    /// # Errors
-    /// A value is missing. Part of the text may have been appended.
-    pub fn write(&self, envelope: &Envelope, out: &mut String) -> Result<(), Missing<'_>> {
-        self.write_record(&Record::new(envelope.clone()), out)
-    }
-
-    /// As [`write_record`](Self::write_record), with the cause if an expression fails.
+    /// As [`write`](Self::write), with the cause if an expression fails.
     pub(crate) fn fill(&self, record: &Record, out: &mut String) -> Result<(), FillError<'_>> {
         self.parts
             .iter()
@@ -379,7 +371,7 @@ impl Part {
         match self {
             Self::Text(text) => out.push_str(text),
             Self::Value(path) => {
-                if !path.write_record(record, out) {
+                if !path.write(record, out) {
                     return Err(FillError::Missing(path));
                 }
             }
@@ -516,7 +508,7 @@ fn value(path: FieldPath, format: &str) -> Result<Part, TemplateError> {
 /// The time at this path, by a format of strftime.
 fn format_field(path: &FieldPath, format: &str, record: &Record) -> Option<String> {
     let mut text = String::new();
-    let time = path.write_record(record, &mut text).then_some(text)?;
+    let time = path.write(record, &mut text).then_some(text)?;
     event_time::reformat(&time, format)
 }
 

@@ -15,16 +15,10 @@ use crate::nats::durable::limits::send_within_limits;
 use crate::nats::error::{ApiError, NatsError};
 use crate::nats::settings::{BindMode, ConsumerSettings};
 
-/// The configuration of the advisory durable. The server chooses a `max_ack_pending` within its
-/// limits, usually 1000.
-#[must_use]
-pub fn advisory_durable_configuration(stream: &str, durable: &str) -> Value {
-    advisory_durable_for(stream, durable, false)
-}
-
 /// The configuration of the advisory durable. With `watches`, its description says that it serves a
-/// watcher of an application's durable.
-pub(crate) fn advisory_durable_for(stream: &str, durable: &str, watches: bool) -> Value {
+/// watcher of an application's durable. The server chooses a `max_ack_pending` within its limits,
+/// usually 1000.
+pub(crate) fn advisory_durable_configuration(stream: &str, durable: &str, watches: bool) -> Value {
     let description = if watches {
         "Failures of an application, watched by jetsink"
     } else {
@@ -42,21 +36,9 @@ pub(crate) fn advisory_durable_for(stream: &str, durable: &str, watches: bool) -
     })
 }
 
-/// Creates the advisory durable. Returns false if it exists.
-///
-/// # Errors
-/// A request fails.
-pub async fn create_advisory_durable(
-    connection: &Connection,
-    advisory_stream: &str,
-    stream: &str,
-    durable: &str,
-) -> Result<bool, NatsError> {
-    create_advisory_durable_for(connection, advisory_stream, stream, durable, false).await
-}
-
-/// As [`create_advisory_durable`]. `watches` selects the description of a watcher's durable.
-pub(crate) async fn create_advisory_durable_for(
+/// Creates the advisory durable, and returns false if it exists. `watches` selects the description
+/// of a watcher's durable.
+pub(crate) async fn create_advisory_durable(
     connection: &Connection,
     advisory_stream: &str,
     stream: &str,
@@ -69,7 +51,7 @@ pub(crate) async fn create_advisory_durable_for(
         Err(ApiError::ConsumerNotFound) => {}
         Err(error) => return Err(error.into()),
     }
-    let mut config = advisory_durable_for(stream, durable, watches);
+    let mut config = advisory_durable_configuration(stream, durable, watches);
     match send_within_limits::<Value>(
         &connection.api,
         (advisory_stream, &name),

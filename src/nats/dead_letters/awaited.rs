@@ -116,25 +116,12 @@ impl DeadLetterPublisher for AwaitedPublisher {
         &'a self,
         envelope: &'a Envelope,
         rejection: &'a Rejection,
+        had_unclear_try: bool,
         failed_at: Timestamp,
     ) -> BoxFuture<'a, Result<PublishReceipt, DeadLetterError>> {
         Box::pin(async move {
             let publisher = self.for_letter().await;
-            publisher.publish(envelope, rejection, failed_at).await
-        })
-    }
-
-    fn publish_after_unclear_try<'a>(
-        &'a self,
-        envelope: &'a Envelope,
-        rejection: &'a Rejection,
-        failed_at: Timestamp,
-    ) -> BoxFuture<'a, Result<PublishReceipt, DeadLetterError>> {
-        Box::pin(async move {
-            let publisher = self.for_letter().await;
-            publisher
-                .publish_after_unclear_try(envelope, rejection, failed_at)
-                .await
+            publisher.publish(envelope, rejection, had_unclear_try, failed_at).await
         })
     }
 

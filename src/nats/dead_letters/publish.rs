@@ -456,19 +456,9 @@ impl DeadLetterPublisher for NatsPublisher {
         &'a self,
         envelope: &'a Envelope,
         rejection: &'a Rejection,
+        had_unclear_try: bool,
         failed_at: Timestamp,
     ) -> BoxFuture<'a, Result<PublishReceipt, DeadLetterError>> {
-        let had_unclear_try = false;
-        Box::pin(self.publish_all(envelope, rejection, had_unclear_try, failed_at))
-    }
-
-    fn publish_after_unclear_try<'a>(
-        &'a self,
-        envelope: &'a Envelope,
-        rejection: &'a Rejection,
-        failed_at: Timestamp,
-    ) -> BoxFuture<'a, Result<PublishReceipt, DeadLetterError>> {
-        let had_unclear_try = true;
         Box::pin(self.publish_all(envelope, rejection, had_unclear_try, failed_at))
     }
 
@@ -489,6 +479,7 @@ impl DeadLetterPublisher for NoDeadLetters {
         &'a self,
         _envelope: &'a Envelope,
         _rejection: &'a Rejection,
+        _had_unclear_try: bool,
         _failed_at: Timestamp,
     ) -> BoxFuture<'a, Result<PublishReceipt, DeadLetterError>> {
         Box::pin(std::future::ready(Err(DeadLetterError::NotConfigured)))

@@ -33,21 +33,9 @@ const CONCURRENT_READS: usize = 16;
 const MAX_LISTED_DELETIONS: u64 = 10_000;
 
 impl BoundConsumer {
-    /// Takes a snapshot of the durable and its stream. The deleted sequences are read if there are
-    /// more than `deleted_before`. `at` is the time since the first snapshot.
-    ///
-    /// # Errors
-    /// The stream or the durable cannot be read.
-    pub async fn look(
-        &self,
-        deleted_before: Option<u64>,
-        at: Duration,
-    ) -> Result<StreamSnapshot, ApiError> {
-        self.snapshot_since(None, deleted_before, at).await
-    }
-
-    /// As [`look`](Self::look), but sends no request for what cannot have changed since the `last`
-    /// snapshot.
+    /// Takes a snapshot of the durable and its stream, without a request for what cannot have changed
+    /// since the `last` one. The deleted sequences are read if there are more than `deleted_before`.
+    /// `at` is the time since the first snapshot.
     pub(crate) async fn snapshot_since(
         &self,
         last: Option<&StreamSnapshot>,

@@ -48,7 +48,7 @@ impl ColumnProposer {
         let Some(((key, value), catalog)) = key.zip(self.catalog.as_ref()) else {
             return Ok(None);
         };
-        if Box::pin(check_sink(proposed)).await.destination.past != DestinationHistory::New {
+        if Box::pin(check_sink(proposed)).await.past != DestinationHistory::New {
             return Ok(None);
         }
         let mut numbers = BTreeSet::new();

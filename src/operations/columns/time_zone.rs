@@ -23,7 +23,7 @@ impl ColumnProposer {
         else {
             return None;
         };
-        let past = Box::pin(check_sink(proposed)).await.destination.past;
+        let past = Box::pin(check_sink(proposed)).await.past;
         let value = toml::Value::from(zone.as_str());
         (past == DestinationHistory::New).then(|| {
             format!(

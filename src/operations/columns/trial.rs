@@ -39,11 +39,11 @@ impl ColumnProposer {
         proposed: &Settings,
         messages: u64,
     ) -> Result<ProposalTrial, NatsError> {
-        let check = Box::pin(check_sink(proposed)).await.destination;
+        let check = Box::pin(check_sink(proposed)).await;
         let mut trial = ProposalTrial::default();
         let add = |record: &Record| {
             if record.looks_like_a_marker()
-                || proposed.sink.chosen().refuses_record(record).is_some()
+                || proposed.sink.chosen().refuses(record).is_some()
             {
                 return;
             }

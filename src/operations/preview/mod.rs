@@ -213,9 +213,9 @@ impl Previewer {
         let sink = self.sink.chosen();
         match check {
             SinkCheck::Nothing => Ok(None),
-            SinkCheck::Refusals => sink.refuses_record(record).map_or(Ok(None), Err),
+            SinkCheck::Refusals => sink.refuses(record).map_or(Ok(None), Err),
             SinkCheck::DeclaredTypes => sink
-                .refuses_record(record)
+                .refuses(record)
                 .map_or_else(|| sink.rows(record), Err),
         }
     }

@@ -56,10 +56,6 @@ impl RestoreGate {
 }
 
 impl delivery::Gate for RestoreGate {
-    fn judge(&self, envelope: &Envelope) -> Judgement {
-        self.check_record(&Record::new(envelope.clone()))
-    }
-
     fn check_record(&self, record: &Record) -> Judgement {
         let treatment = *self.treatment.lock();
         match treatment {

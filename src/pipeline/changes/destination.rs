@@ -1,5 +1,6 @@
 //! The part of a record that identifies the destination, and when a pipeline has left it.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
@@ -9,6 +10,7 @@ use super::record::PipelineRecord;
 use crate::base::mount::mount_point_of;
 use crate::base::text::{on_one_line, short_digest};
 use crate::config::Settings;
+use crate::sinks::SinkTable;
 
 /// An address can have a secret. So short a digest notices a change, but confirms no guess.
 const DIGEST_BYTES: usize = 2;
@@ -19,7 +21,7 @@ const PLACE_DIGEST_BYTES: usize = 3;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct DestinationRecord {
-    /// As the log shows it.
+    /// As the log shows it. Only for messages, since its wording can change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) destination: Option<String>,
     /// A digest of the whole address.
@@ -28,6 +30,9 @@ pub(crate) struct DestinationRecord {
     /// A digest that different spellings of the address have in common.
     #[serde(skip_serializing_if = "Option::is_none")]
     place: Option<String>,
+    /// The brokers of Kafka. They are no part of the address, since a cluster can get others.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    brokers: Option<String>,
     /// A digest of the address without the host and the port of its URL.
     #[serde(skip_serializing_if = "Option::is_none")]
     route: Option<String>,
@@ -70,13 +75,9 @@ impl DestinationRecord {
         if settings.has_sink_per_instance && sink.as_mqtt_publisher().is_none() {
             return Self::default();
         }
-        let digest = |text: Option<String>| Some(short_digest(&text?, DIGEST_BYTES));
-        let place = sink.secret_place();
         let is_url_in_file = settings.has_written_url && settings.location.flags.is_none();
         Self {
             destination: Some(sink.chosen().destination()),
-            address: digest(sink.secret_address()),
-            place: place.map(|place| short_digest(&place, PLACE_DIGEST_BYTES)),
             route: digest(sink.secret_route()),
             host: digest(sink.host_name()),
             url: digest(sink.secret_url().filter(|_| is_url_in_file)),
@@ -84,6 +85,16 @@ impl DestinationRecord {
             environment: digest(sink.command_variables()),
             ledgers: digest(sink.address_of_ledgers()),
             keyed: digest(sink.keyed_address()),
+            ..Self::of_address(sink)
+        }
+    }
+
+    fn of_address(sink: &SinkTable) -> Self {
+        let place = sink.secret_place();
+        Self {
+            address: digest(sink.secret_address()),
+            place: place.map(|place| short_digest(&place, PLACE_DIGEST_BYTES)),
+            brokers: sink.brokers(),
             ..Self::default()
         }
     }
@@ -135,22 +146,50 @@ impl DestinationRecord {
         recorded.filled && self.keyed == recorded.keyed
     }
 
-    pub(super) fn has_other_address(&self, other: &Self) -> bool {
+    fn has_other_address(&self, other: &Self) -> bool {
         differ(&self.address, &other.address)
     }
 
     /// Whether both pipelines write to one destination.
     pub(super) fn is_shared_with(&self, other: &Self) -> bool {
-        // For a stored record without `place`. Two bytes alone are too few to tell.
-        let has_same_address = self.address.is_some()
-            && (&self.address, &self.destination) == (&other.address, &other.destination);
-        has_same_address || agree(&self.place, &other.place) || agree(&self.ledgers, &other.ledgers)
+        // The records of 0.10.0 have only the shorter digest.
+        let has_same_address = match (&self.place, &other.place) {
+            (Some(place), Some(other)) => place == other,
+            _ => agree(&self.address, &other.address),
+        };
+        (has_same_address && !self.has_other_cluster(other)) || agree(&self.ledgers, &other.ledgers)
     }
 
-    /// Whether both write below one URL, and so differ at most in a query or a format.
-    pub(super) fn looks_like(&self, other: &Self) -> bool {
-        self.destination.is_some() && self.destination == other.destination
+    /// Whether this is the bucket and the directory of `sink`, with another format of objects.
+    pub(super) fn is_other_format_of(&self, sink: &SinkTable) -> bool {
+        let mut formats = sink.in_other_formats().into_iter();
+        formats.any(|format| self.is_shared_with(&Self::of_address(&format)))
     }
+
+    /// Whether both write to Kafka, and have no broker in common.
+    fn has_other_cluster(&self, other: &Self) -> bool {
+        if self.brokers.is_none() && other.brokers.is_none() {
+            return false;
+        }
+        self.broker_set().is_disjoint(&other.broker_set())
+    }
+
+    /// Each broker in one spelling.
+    fn broker_set(&self) -> BTreeSet<String> {
+        // 0.10.0 has stored them only in "into Kafka topic TOPIC at BROKERS".
+        let of_release = || Some(self.destination.as_ref()?.rsplit_once(" at ")?.1);
+        let list = self.brokers.as_deref().or_else(of_release);
+        let list = list.unwrap_or_default().to_lowercase();
+        let spelling = |broker: &str| {
+            let without_default_port = broker.trim().trim_end_matches(":9092");
+            without_default_port.replace("127.0.0.1", "localhost")
+        };
+        list.split(',').map(spelling).collect()
+    }
+}
+
+fn digest(text: Option<String>) -> Option<String> {
+    Some(short_digest(&text?, DIGEST_BYTES))
 }
 
 /// The harm, if the pipeline has another destination that nobody seems to have chosen for its
@@ -196,7 +235,7 @@ pub(super) fn other_destination(
         };
         let mut remedy =
             format!("correct the destination, or give a second pipeline its own {setting}");
-        if earlier.looks_like(present) {
+        if earlier.destination.is_some() && earlier.destination == present.destination {
             remedy.push_str(". If only a secret has changed, keep the durable and use the token");
         }
         (describe_move(recorded, present), remedy)

@@ -16,7 +16,7 @@ use crate::jetstream::preflight::DestinationHistory;
 use crate::nats::{ApiError, Connection, FactsReader, NatsError, StreamMessage, StreamReader};
 use crate::pipeline::check_sink;
 use crate::sinks::DestinationCheck;
-use crate::sinks::sql_sink::OpenFailure;
+use crate::sinks::OpenError;
 use crate::stages::watch::ReachableSubjects;
 
 /// For the requests that only add evidence.
@@ -60,7 +60,7 @@ pub(super) struct Review<'a> {
     /// The destination is looked at only if a decision needs that. The inner `None`: it is down.
     pub(super) destination: Option<Option<DestinationState>>,
     /// Why a decision had to be left open.
-    pub(super) outage: Option<OpenFailure>,
+    pub(super) outage: Option<OpenError>,
 }
 
 impl<'a> Review<'a> {
@@ -139,8 +139,8 @@ impl<'a> Review<'a> {
     pub(super) async fn destination(&mut self) -> Option<DestinationState> {
         if self.destination.is_none() {
             let check = Box::pin(check_sink(self.settings)).await;
-            self.destination = Some(DestinationState::of(&check.destination));
-            self.outage = check.into_failure();
+            self.destination = Some(DestinationState::of(&check));
+            self.outage = check.outage.map(OpenError::Down);
         }
         self.destination.clone().flatten()
     }
@@ -173,9 +173,7 @@ impl<'a> Review<'a> {
     /// Whether the destination is known to lack what the `recorded` pipeline has written.
     async fn lacks_data(&mut self, recorded: &PipelineRecord) -> bool {
         let sink = &self.settings.sink;
-        let has_other_format = sink.is_bucket()
-            && self.current.target.looks_like(&recorded.target)
-            && self.current.target.has_other_address(&recorded.target);
+        let has_other_format = recorded.target.is_other_format_of(sink);
         if sink.has_lasting_effects() || sink.chosen().writes_to_stdout() || has_other_format {
             return true;
         }

@@ -10,7 +10,7 @@ use crate::base::text::shell_word;
 use crate::diagnostics::NotReady;
 use crate::nats::{Connection, ConsumerNotes, NatsError};
 use crate::pipeline::create_durable;
-use crate::sinks::sql_sink::OpenFailure;
+use crate::sinks::OpenError;
 
 /// A token for one of these harms is spent when the record is replaced.
 const MOVES: [HarmKind; 4] = [
@@ -31,7 +31,7 @@ pub(in crate::pipeline) enum Verdict {
     /// Something outside the configuration must be repaired.
     Hold(NotReady, Refusal),
     /// The decision needs the destination, which is down.
-    Wait(OpenFailure),
+    Wait(OpenError),
 }
 
 impl RecordKeeper {

@@ -82,16 +82,13 @@ impl Review<'_> {
 
     /// Another durable writes another format to the same place, perhaps with its first object to come.
     fn second_format(&self, neighbours: &[Neighbour]) -> Option<Harm> {
-        let (sink, own) = (&self.settings.sink, &self.current.target);
         let has_other_format = |other: &&Neighbour| {
-            let (durable, target) = (&other.durable, &other.record.target);
-            let has_more = durable.open() > 0 || durable.num_waiting > 0;
-            has_more && own.looks_like(target) && own.has_other_address(target)
+            let has_more = other.durable.open() > 0 || other.durable.num_waiting > 0;
+            has_more && other.record.target.is_other_format_of(&self.settings.sink)
         };
         let other = neighbours.iter().find(has_other_format)?;
         let owner = format!("durable {} writes", other.durable.name);
-        sink.is_bucket()
-            .then(|| other_format(self.settings, &owner))
+        Some(other_format(self.settings, &owner))
     }
 }
 

@@ -14,15 +14,10 @@ use crate::runner::limits::{
 };
 
 impl Runner {
-    /// Continues with this binding of the durable. Lowers limits to what the durable allows.
-    pub fn bind(&mut self, binding: Binding) {
-        self.bind_with(binding, self.context.settings.batch_bytes, None);
-    }
-
-    /// As [`bind`](Self::bind), for a source whose pulls need this much free memory. The memory
-    /// must grow with the pulls, or none could be sent. Without `stop_notes`, clean stops count
-    /// towards the crash limit.
-    pub(crate) fn bind_with(
+    /// Continues with this binding of the durable, and lowers limits to what the durable allows.
+    /// A pull of its source needs `pull_bytes` of free memory: the memory must grow with the pulls,
+    /// or none could be sent. Without `stop_notes`, clean stops count towards the crash limit.
+    pub(crate) fn bind(
         &mut self,
         binding: Binding,
         pull_bytes: usize,

@@ -335,17 +335,17 @@ mod tests {
     }
 
     impl Gate for HeavyGate {
-        fn judge(&self, envelope: &Envelope) -> Judgement {
+        fn check_record(&self, record: &Record) -> Judgement {
             self.threads
                 .lock()
                 .unwrap()
                 .insert(std::thread::current().id());
             assert_ne!(
-                Some(envelope.stream_sequence),
+                Some(record.stream_sequence),
                 self.panics_at,
                 "the gate panics"
             );
-            if envelope.stream_sequence.is_multiple_of(3) {
+            if record.stream_sequence.is_multiple_of(3) {
                 return Verdict::Rejected(builders::too_large()).into();
             }
             Verdict::Permitted.into()

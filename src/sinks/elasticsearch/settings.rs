@@ -22,7 +22,7 @@ use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::kit::web;
 use crate::sinks::{
-    BatchDefaults, DestinationCheck, OpenError, ReadBack, ReadBackError, RecordKey, RowValue,
+    BatchDefaults, DestinationCheck, OpenError, Outage, ReadBack, ReadBackError, RecordKey, RowValue,
     Shorthand, SinkSettings, TableRows,
 };
 
@@ -257,6 +257,18 @@ impl ElasticsearchSettings {
     pub(super) fn shown_cluster_url(&self) -> String {
         self.url_of_cloud_id()
             .map_or_else(|| self.shown_url(), |url| url.to_string())
+    }
+
+    /// Without a URL, a part of the address whose digest durables store.
+    /// Unlike the text for the log, it never changes.
+    pub(in crate::sinks) fn frozen_address(&self) -> String {
+        let secret = self.url_keys().1.source();
+        let cluster = match (self.url_of_cloud_id(), secret) {
+            (Some(url), _) => url.to_string(),
+            (None, Some(secret)) => format!("the URL in {}", secret.place()),
+            (None, None) => self.url.to_string(),
+        };
+        format!("into index {} of {cluster}", self.index)
     }
 
     fn url_of_cloud_id(&self) -> Option<Url> {
@@ -539,11 +551,7 @@ impl SinkSettings for ElasticsearchSettings {
         keys
     }
 
-    fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
-        self.refuses_record(&Record::new(envelope.clone()))
-    }
-
-    fn refuses_record(&self, record: &Record) -> Option<Refusal> {
+    fn refuses(&self, record: &Record) -> Option<Refusal> {
         Bulk::new(self, &[]).add(self, record).err()
     }
 
@@ -600,11 +608,11 @@ impl SinkSettings for ElasticsearchSettings {
         Box::pin(async move {
             match ElasticsearchSink::open(self, source).await {
                 Ok(sink) => Ok(Arc::new(sink) as _),
-                Err(fault) => Err(OpenError::Down(format!(
+                Err(fault) => Err(OpenError::Down(Outage::from(format!(
                     "cannot use {}: {}",
                     self.shown_cluster_url(),
                     fault.detail()
-                ))),
+                )))),
             }
         })
     }

@@ -199,12 +199,12 @@ impl SinkSettings for ExecSettings {
         }
     }
 
-    fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
+    fn refuses(&self, record: &Record) -> Option<Refusal> {
         if self.each_message {
-            return check_message(&Record::new(envelope.clone()), self.payload_mode).err();
+            return check_message(record, self.payload_mode).err();
         }
         RecordEncoder::new(RecordContent::Full, self.payload_mode)
-            .write_line(envelope, &mut Vec::new())
+            .write_record(record, &mut Vec::new())
             .err()
     }
 

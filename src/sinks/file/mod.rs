@@ -47,13 +47,6 @@ use crate::message::envelope::{Identity, SourceNames};
 use crate::sinks::kit::disk::{CommitResults, DiskSink, EncodedBatch, FileFailure, Store};
 use segments::SegmentStore;
 
-// Paths of earlier releases. They are not in `old_paths`, since `disk` is private to the sinks.
-#[doc(hidden)]
-pub use crate::{
-    message::record::RecordContent as Record,
-    sinks::kit::disk::{Layout, Partition},
-};
-
 type FileSink = DiskSink<SegmentStore>;
 
 impl FileSink {

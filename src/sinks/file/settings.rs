@@ -13,7 +13,7 @@ use crate::base::value::{ByteSize, Checks, ConfigDuration, is_not_set};
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
-use crate::message::record::{PayloadMode, RecordContent};
+use crate::message::record::{Record, PayloadMode, RecordContent};
 use crate::sinks::kit::disk::{self, Layout, OutputDirectory, Partition};
 use crate::sinks::{
     BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, ReadBack, ReadBackError, Shorthand,
@@ -33,9 +33,6 @@ pub struct FileSettings {
     /// Example: `"/var/lib/jetsink/orders"`.
     #[serde(skip_serializing_if = "is_not_set")]
     pub directory: PathBuf,
-    /// Kept for older configurations. Instead of `one_file_per_message`, set `sink.type = "files"`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub layout: Option<Layout>,
     /// What is written for a message: the `full` record with subject, headers and payload, only the
     /// `payload`, or its `raw` bytes, as for lines of text. See docs/reference/formats.md#records.
     pub record: RecordContent,
@@ -75,7 +72,6 @@ impl Default for FileSettings {
     fn default() -> Self {
         Self {
             directory: PathBuf::new(),
-            layout: Some(Layout::Segments),
             record: RecordContent::default(),
             payload_mode: PayloadMode::default(),
             partition: Partition::default(),
@@ -146,8 +142,8 @@ impl SinkSettings for FileSettings {
         self.partition.key_reading_body().into_iter().collect()
     }
 
-    fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
-        self.as_directory().refuses(envelope)
+    fn refuses(&self, record: &Record) -> Option<Refusal> {
+        self.as_directory().refuses(record)
     }
 
     fn check_destination<'a>(

@@ -12,7 +12,7 @@ use crate::base::value::{Checks, is_not_set};
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
-use crate::message::record::{PayloadMode, RecordContent};
+use crate::message::record::{Record, PayloadMode, RecordContent};
 use crate::sinks::kit::disk::{self, Layout, OutputDirectory, Partition};
 use crate::sinks::{
     DestinationCheck, ExclusiveUse, OpenError, ReadBack, ReadBackError, SinkSettings,
@@ -78,8 +78,8 @@ impl SinkSettings for FilesSettings {
         self.partition.key_reading_body().into_iter().collect()
     }
 
-    fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
-        self.as_directory().refuses(envelope)
+    fn refuses(&self, record: &Record) -> Option<Refusal> {
+        self.as_directory().refuses(record)
     }
 
     fn check_destination<'a>(

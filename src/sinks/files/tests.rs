@@ -287,7 +287,7 @@ async fn size_limit_policy_partition_and_encoder_share_one_parse() {
 
     let before = json::validations();
     let received = Received::new(envelope, Bytes::from_static(b"reply"), Incarnation(1));
-    let batch = vec![received.admit(&gate).unwrap()];
+    let batch = vec![received.screen(&gate).admitted().unwrap()];
     let timeout = Duration::from_secs(30);
     let outcome = delivery::write(batch, &sink, Turn::now(), timeout, BatchOrder::Kept).await;
 

@@ -417,12 +417,12 @@ impl SinkSettings for HttpSettings {
             .collect()
     }
 
-    fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
+    fn refuses(&self, record: &Record) -> Option<Refusal> {
         Draft::new(self)
             .add(
                 self,
                 &self.url_template().ok()?,
-                &Record::new(envelope.clone()),
+                record,
             )
             .err()
     }
@@ -446,7 +446,7 @@ impl SinkSettings for HttpSettings {
         Box::pin(async move {
             HttpSink::new(self)
                 .map(|sink| Arc::new(sink) as _)
-                .map_err(|fault| OpenError::Down(fault.detail().into()))
+                .map_err(|fault| OpenError::Down(fault.detail().to_owned().into()))
         })
     }
 }

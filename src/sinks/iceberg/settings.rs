@@ -23,7 +23,7 @@ use crate::sinks::kit::parquet::{
 };
 use crate::sinks::kit::table::DeclaredColumns;
 use crate::sinks::{
-    BatchDefaults, DestinationCheck, OpenError, ReadBack, ReadBackError, RowValue, Shorthand,
+    BatchDefaults, DestinationCheck, OpenError, ReadBack, ReadBackError, TableRows, Shorthand,
     SinkSettings, TableOutline,
 };
 
@@ -153,6 +153,14 @@ impl IcebergSettings {
     }
 }
 
+impl IcebergSettings {
+    /// A part of the address whose digest durables store. Unlike the text for the log, it never changes.
+    pub(in crate::sinks) fn frozen_address(&self) -> String {
+        let (table, catalog) = (self.catalog.table_name(), &self.catalog.catalog);
+        format!("into the Iceberg table {table} of {catalog}")
+    }
+}
+
 impl SinkSettings for IcebergSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
         self.catalog.check(checks);
@@ -202,13 +210,15 @@ impl SinkSettings for IcebergSettings {
         self.columns.keys_reading_body()
     }
 
-    fn refuses_record(&self, record: &Record) -> Option<Refusal> {
-        self.row(record).err()
+    fn refuses(&self, record: &Record) -> Option<Refusal> {
+        self.rows(record).err()
     }
 
-    fn row(&self, record: &Record) -> Result<Vec<RowValue>, Refusal> {
-        let encoder = self.declared_encoder();
-        encoder.map_or_else(|| Ok(Vec::new()), |encoder| encoder.preview(record))
+    fn rows(&self, record: &Record) -> Result<Option<TableRows>, Refusal> {
+        let Ok(encoder) = self.declared_encoder() else {
+            return Ok(None);
+        };
+        Ok(Some(TableRows::single(encoder.preview(record)?)))
     }
 
     fn check_destination<'a>(
@@ -237,7 +247,7 @@ impl SinkSettings for IcebergSettings {
                 Err(TableError::Layout(error)) if error.is_permanent() => {
                     Err(OpenError::Refused(error.into()))
                 }
-                Err(error) => Err(OpenError::Down(error.to_string())),
+                Err(error) => Err(OpenError::Down(error.to_string().into())),
             }
         })
     }

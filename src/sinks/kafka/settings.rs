@@ -40,7 +40,7 @@ pub struct KafkaSettings {
     /// The bootstrap brokers, separated by commas. Required.
     /// Example: `"kafka-1:9092,kafka-2:9092"`.
     #[serde(skip_serializing_if = "String::is_empty")]
-    pub(super) brokers: String,
+    pub(in crate::sinks) brokers: String,
     /// The topic, as a template. It must exist. Required. Example: `"shop.{tokens[0]}"`.
     #[serde(skip_serializing_if = "Template::is_empty")]
     pub(in crate::sinks) topic: Template,
@@ -405,9 +405,8 @@ impl SinkSettings for KafkaSettings {
         reading.map(|(key, _)| key.to_owned()).collect()
     }
 
-    fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
-        let record = Record::new(envelope.clone());
-        Encoder::new(self).route(&record).err()
+    fn refuses(&self, record: &Record) -> Option<Refusal> {
+        Encoder::new(self).route(record).err()
     }
 
     fn check_destination<'a>(
@@ -424,7 +423,7 @@ impl SinkSettings for KafkaSettings {
         Box::pin(async move {
             match KafkaSink::open(self, source).await {
                 Ok(sink) => Ok(Arc::new(sink) as _),
-                Err(error) => Err(OpenError::Down(error.to_string())),
+                Err(error) => Err(OpenError::Down(error.to_string().into())),
             }
         })
     }

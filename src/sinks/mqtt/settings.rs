@@ -389,11 +389,7 @@ impl SinkSettings for MqttSettings {
         keys
     }
 
-    fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
-        self.refuses_record(&Record::new(envelope.clone()))
-    }
-
-    fn refuses_record(&self, record: &Record) -> Option<Refusal> {
+    fn refuses(&self, record: &Record) -> Option<Refusal> {
         Topics::new(self).target_of(record).err()
     }
 
@@ -442,7 +438,7 @@ impl SinkSettings for MqttSettings {
             let opened = MqttSink::open(self, Topics::new(self), source).await;
             opened
                 .map(|sink| Arc::new(sink) as _)
-                .map_err(|fault| OpenError::Down(fault.detail().into()))
+                .map_err(|fault| OpenError::Down(fault.detail().to_owned().into()))
         })
     }
 }

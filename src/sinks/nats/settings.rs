@@ -115,7 +115,7 @@ impl NatsSettings {
             if error.is_configuration() {
                 OpenError::Refused(text.into())
             } else {
-                OpenError::Down(text)
+                OpenError::Down(text.into())
             }
         })
     }
@@ -161,6 +161,18 @@ impl NatsSettings {
             .prefix()
             .rsplit_once('.')
             .map_or_else(|| ">".into(), |(fixed, _)| format!("{fixed}.>"))
+    }
+}
+
+impl NatsSettings {
+    /// A part of the address whose digest durables store. Unlike the text for the log, it never changes.
+    pub(in crate::sinks) fn frozen_address(&self) -> String {
+        let servers = match &self.context {
+            Some(context) => format!("the server of context {context}"),
+            None if self.servers.is_empty() => "the same server".to_owned(),
+            None => without_credentials(&self.servers).join(", "),
+        };
+        format!("into stream {} at {servers}", self.stream)
     }
 }
 
@@ -260,9 +272,9 @@ impl SinkSettings for NatsSettings {
         Vec::from_iter(self.subject.reads_body().then(|| "subject".to_owned()))
     }
 
-    fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
+    fn refuses(&self, record: &Record) -> Option<Refusal> {
         Copies::new(&self.subject, &self.stream)
-            .copy(&Record::new(envelope.clone()), self.record)
+            .copy(record, self.record)
             .err()
     }
 

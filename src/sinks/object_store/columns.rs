@@ -2,8 +2,6 @@
 //! `from` takes an expression and options, as in the database sinks, and `value` takes only a field
 //! path and one of five types.
 
-use std::collections::BTreeMap;
-
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
@@ -22,10 +20,6 @@ use crate::sinks::kit::table::{ColumnOptions, DeclaredColumn, DeclaredColumns};
 pub(super) enum ColumnKeys {
     Short(RowExpression),
     Long(Box<LongKeys>),
-    /// Only for writing the settings, so that such a column shows no options.
-    #[serde(skip_deserializing)]
-    #[schemars(skip)]
-    WithValue(Column),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -38,7 +32,7 @@ pub(super) struct LongKeys {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     value: Option<FieldPath>,
     // It comes before `type`, which replaces the key of that name in the schema.
-    #[serde(flatten)]
+    #[serde(flatten, skip_serializing_if = "is_default")]
     options: ColumnOptions,
     /// With `from`: `text`, `integer`, `decimal`, `decimal(12,2)`, `float`, `boolean`, `timestamp`,
     /// `date`, `uuid`, `json`, `bytes`, or an array such as `text[]`. With `value`: `text`,
@@ -46,6 +40,11 @@ pub(super) struct LongKeys {
     #[serde(default, rename = "type", skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "type_names")]
     type_name: Option<String>,
+}
+
+/// A column with `value` takes no options, so the settings must not show any.
+fn is_default(options: &ColumnOptions) -> bool {
+    *options == ColumnOptions::default()
 }
 
 fn type_names(generator: &mut SchemaGenerator) -> Schema {
@@ -107,7 +106,6 @@ impl ColumnKeys {
         match self {
             Self::Short(from) => Ok(ParsedColumn::From(from.clone(), ColumnOptions::default())),
             Self::Long(keys) => keys.parse(),
-            Self::WithValue(column) => Ok(ParsedColumn::Value(column.clone())),
         }
     }
 }
@@ -124,7 +122,7 @@ impl LongKeys {
                 let options = self.options.clone().with_type(data_type);
                 Ok(ParsedColumn::From(from.clone(), options))
             }
-            (None, Some(_)) if self.options != ColumnOptions::default() => {
+            (None, Some(_)) if !is_default(&self.options) => {
                 Err(ColumnError::OptionWithValue)
             }
             (None, Some(value)) => {
@@ -140,29 +138,20 @@ impl LongKeys {
 }
 
 impl ObjectStoreSettings {
-    /// Moves the columns with `value` into their public field.
-    pub(super) fn separate_value_columns(&mut self) {
-        self.column_keys.retain(|name, keys| {
+    /// The columns with `value`, in the order of their names.
+    pub(super) fn value_columns(&self) -> Vec<(String, Column)> {
+        let with_value = self.columns.iter().filter_map(|(name, keys)| {
             let Ok(ParsedColumn::Value(column)) = keys.parse() else {
-                return true;
+                return None;
             };
-            self.columns.insert(name.clone(), column);
-            false
+            Some((name.clone(), column))
         });
-    }
-
-    /// The keys of the columns of both kinds.
-    pub(super) fn all_column_keys(&self) -> BTreeMap<String, ColumnKeys> {
-        let mut keys = self.column_keys.clone();
-        for (name, column) in &self.columns {
-            keys.insert(name.clone(), ColumnKeys::WithValue(column.clone()));
-        }
-        keys
+        with_value.collect()
     }
 
     /// The columns with `from`, in the order of the file.
     pub(super) fn declared_columns(&self) -> DeclaredColumns {
-        let declared = self.column_keys.iter().filter_map(|(name, keys)| {
+        let declared = self.columns.iter().filter_map(|(name, keys)| {
             let Ok(ParsedColumn::From(from, options)) = keys.parse() else {
                 return None;
             };
@@ -179,9 +168,9 @@ impl ObjectStoreSettings {
 
     /// All columns as if they had `from`, and the names that no further column can have.
     pub(super) fn outline(&self) -> TableOutline {
-        let with_value = self.columns.iter().map(|(name, column)| DeclaredColumn {
-            name: name.clone(),
-            from: column.value.clone().into(),
+        let with_value = self.value_columns().into_iter().map(|(name, column)| DeclaredColumn {
+            name,
+            from: column.value.into(),
             options: ColumnOptions::default().with_type(Some(column.kind.data_type())),
         });
         let declared = self.declared_columns();
@@ -193,8 +182,7 @@ impl ObjectStoreSettings {
 
     /// Checks the columns, and notes the order in which they are written.
     pub(super) fn check_columns(&mut self, checks: &mut Checks<'_>) {
-        self.separate_value_columns();
-        for (name, keys) in &self.column_keys {
+        for (name, keys) in &self.columns {
             if let Err(error) = keys.parse() {
                 let keys = error.keys().iter();
                 let keys: Vec<_> = keys.map(|key| format!("columns.{name}{key}")).collect();
@@ -202,15 +190,15 @@ impl ObjectStoreSettings {
                 checks.refuse_together(&keys, error.to_string(), error.remedy());
             }
         }
+        let value_columns = self.value_columns();
+        let value_names = value_columns.iter().map(|(name, _)| name.as_str());
         // Tools for tables take a directory such as `dt=…` for a column.
         let all_names: Vec<_> = BUILTIN_COLUMNS
             .into_iter()
             .chain(self.partition.columns())
-            .chain(self.columns.keys().map(String::as_str))
+            .chain(value_names.clone())
             .collect();
-        if let Some(name) = self
-            .columns
-            .keys()
+        if let Some(name) = value_names.clone()
             .find(|name| !is_valid_name(name, &all_names))
         {
             checks.refuse(

@@ -48,7 +48,7 @@ use self::trial::Access;
 use self::writer::BatchWriter;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::text::on_one_line;
-use crate::delivery::{
+use crate::delivery::{OlderStream, 
     BoxFuture, Guarantee, Sink, SinkLimits, SinkNotice, SinkNotices, Turn, WriteBatch, WriteReport,
 };
 use crate::disposition::Fault;
@@ -265,7 +265,7 @@ impl Sink for Bucket {
         })
     }
 
-    fn note_stream(&self, stream_created: i64) -> BoxFuture<'_, ()> {
+    fn note_stream(&self, stream_created: i64, _older: Option<OlderStream>) -> BoxFuture<'_, ()> {
         self.stream_created.store(stream_created, Ordering::Relaxed);
         Box::pin(async move {
             if let Some(local) = &self.store.local {

@@ -25,7 +25,8 @@ impl ObjectEncoder {
     pub(super) fn new(settings: &ObjectStoreSettings) -> Self {
         let declared = settings.declared_columns();
         let mut fields = builtin_fields();
-        for (name, column) in &settings.columns {
+        let value_columns = settings.value_columns();
+        for (name, column) in &value_columns {
             fields.push(ParquetField::optional(name, column.kind.stored_as()));
         }
         let value_positions = BUILTIN_COLUMNS.len()..fields.len();
@@ -34,7 +35,7 @@ impl ObjectEncoder {
         encoder.leave_null(value_positions);
         Self {
             encoder,
-            value_columns: settings.columns.clone().into_iter().collect(),
+            value_columns,
         }
     }
 

@@ -34,7 +34,7 @@ use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::kit::web;
 use crate::sinks::{
     BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, Partition, ReadBack, ReadBackError,
-    RowValue, Shorthand, SinkSettings, TableOutline,
+    TableRows, Shorthand, SinkSettings, TableOutline,
 };
 
 /// The default partitioning: by day and hour, in the form that DuckDB, Athena, Trino and Spark
@@ -60,8 +60,7 @@ const RECORD_FIELDS: [&str; 8] = [
 /// Writes batches of messages as objects in a bucket, or as files in a local directory. See
 /// docs/guides/object-storage.md.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-// `remote` lets the implementations below wrap the derived code.
-#[serde(default, deny_unknown_fields, remote = "Self")]
+#[serde(default, deny_unknown_fields)]
 pub struct ObjectStoreSettings {
     /// The bucket and a directory in it: `s3://bucket/folder`, `gs://…` for Google Cloud Storage,
     /// `az://…` for Azure. Required, unless `directory`, `url_file`, `url_env` or `url_credential` is
@@ -102,35 +101,14 @@ pub struct ObjectStoreSettings {
     /// How a full record holds the payload. See docs/reference/formats.md#payloads. Parquet stores
     /// each payload unchanged; there, only `json_only` has an effect: it rejects payloads that are not JSON.
     pub payload_mode: PayloadMode,
-    /// The additional columns that are written with `value`.
-    #[serde(skip)]
-    pub columns: BTreeMap<String, Column>,
     /// Additional columns of Parquet objects: a field path or expression, or a table with `from`
     /// and options. See docs/guides/object-storage.md#typed-columns.
     /// Example: `{ total = { from = "payload.order.total", type = "decimal(12,2)" } }`.
-    #[serde(rename = "columns", skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) column_keys: BTreeMap<String, ColumnKeys>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) columns: BTreeMap<String, ColumnKeys>,
     /// The columns with `from` in the order of the configuration file.
     #[serde(skip)]
     pub(super) column_order: Vec<String>,
-}
-
-impl<'de> Deserialize<'de> for ObjectStoreSettings {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let mut settings = Self::deserialize(deserializer)?;
-        settings.separate_value_columns();
-        Ok(settings)
-    }
-}
-
-impl Serialize for ObjectStoreSettings {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let written = Self {
-            column_keys: self.all_column_keys(),
-            ..self.clone()
-        };
-        Self::serialize(&written, serializer)
-    }
 }
 
 impl Default for ObjectStoreSettings {
@@ -151,7 +129,6 @@ impl Default for ObjectStoreSettings {
             tls: TlsFiles::default(),
             payload_mode: PayloadMode::default(),
             columns: BTreeMap::new(),
-            column_keys: BTreeMap::new(),
             column_order: Vec::new(),
         }
     }
@@ -298,6 +275,21 @@ impl ObjectStoreSettings {
         }
     }
 
+    /// These settings with each other [name of a format](Self::format_name).
+    pub(in crate::sinks) fn in_other_formats(&self) -> impl Iterator<Item = Self> {
+        let formats = [
+            (Format::Parquet, RecordContent::Full),
+            (Format::Ndjson, RecordContent::Raw),
+            (Format::Ndjson, RecordContent::Full),
+        ];
+        let all = formats.into_iter().map(|(format, record)| Self {
+            format,
+            record,
+            ..self.clone()
+        });
+        all.filter(|other| other.format_name() != self.format_name())
+    }
+
     /// Replaces `{partition}` in the URL. The objects of consumer partitions have overlapping
     /// sequences, so in one directory each write would download those of the other partitions to
     /// look for its messages.
@@ -405,7 +397,7 @@ impl SinkSettings for ObjectStoreSettings {
         self.access_key().check("", checks);
         self.check_columns(checks);
         checks.require(
-            self.all_column_keys().is_empty() || self.format == Format::Parquet,
+            self.columns.is_empty() || self.format == Format::Parquet,
             &["columns", "format"],
             "applies only to Parquet objects",
             "set format = \"parquet\"",
@@ -455,7 +447,7 @@ impl SinkSettings for ObjectStoreSettings {
     }
 
     fn keys_reading_body(&self) -> Vec<String> {
-        let columns = self.columns.iter();
+        let columns = self.value_columns().into_iter();
         let columns = columns.filter(|(_, column)| column.value.is_within_payload());
         let columns = columns.map(|(name, _)| format!("columns.{name}"));
         columns
@@ -464,11 +456,7 @@ impl SinkSettings for ObjectStoreSettings {
             .collect()
     }
 
-    fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
-        self.refuses_record(&Record::new(envelope.clone()))
-    }
-
-    fn refuses_record(&self, record: &Record) -> Option<Refusal> {
+    fn refuses(&self, record: &Record) -> Option<Refusal> {
         let settings = self.with_current_url();
         let directory = settings.as_ref().unwrap_or(self).directory_of(record);
         directory
@@ -476,11 +464,12 @@ impl SinkSettings for ObjectStoreSettings {
             .err()
     }
 
-    fn row(&self, record: &Record) -> Result<Vec<RowValue>, Refusal> {
+    fn rows(&self, record: &Record) -> Result<Option<TableRows>, Refusal> {
         if self.format != Format::Parquet {
-            return Ok(Vec::new());
+            return Ok(None);
         }
-        ObjectEncoder::new(self).preview(record)
+        let row = ObjectEncoder::new(self).preview(record)?;
+        Ok(Some(TableRows::single(row)))
     }
 
     fn check_destination<'a>(
@@ -543,7 +532,7 @@ impl SinkSettings for ObjectStoreSettings {
             let bucket = Bucket::new(store, source);
             with_timeout(bucket.test_access())
                 .await
-                .map_err(|fault| OpenError::Down(fault.detail().to_owned()))?;
+                .map_err(|fault| OpenError::Down(fault.detail().to_owned().into()))?;
             Ok(Arc::new(bucket) as Arc<dyn Sink>)
         })
     }

@@ -162,7 +162,7 @@ async fn stored_messages_are_counted_in_every_kind_of_directory() {
         }
         let later = Timestamp(message(6).stored_at.0 + 1)..=Timestamp(i64::MAX);
         assert_eq!(sink.count_remembered(1..=9, later).await, Some(0));
-        sink.note_stream(EPOCH - 2).await;
+        sink.note_stream(EPOCH - 2, None).await;
         assert_eq!(
             sink.count_remembered(1..=9, always()).await,
             Some(0),
@@ -302,12 +302,12 @@ async fn another_creation_time_of_the_stream_doubles_no_message() {
         let store = Arc::new(InMemory::new());
         let sink = bucket(&store, settings);
         assert_eq!(write_now(&sink, messages(1..=3)).await, []);
-        sink.note_stream(EPOCH + 1).await;
+        sink.note_stream(EPOCH + 1, None).await;
         assert_eq!(sink.remembers(message(2).identity()).await, Some(true));
         assert_eq!(write_now(&sink, messages(2..=4)).await, []);
         // A daemon that may not read the stream knows no time at all.
         let other = bucket(&store, settings);
-        other.note_stream(0).await;
+        other.note_stream(0, None).await;
         assert_eq!(write_now(&other, messages(1..=5)).await, []);
         assert_eq!(sequences(&store).await, [1, 2, 3, 4, 5]);
     }
@@ -476,7 +476,7 @@ const BOTH_KINDS: &str = "url = 's3://events'\nformat = 'parquet'\n[columns]\n\
 #[test]
 fn columns_of_both_kinds_share_one_key() {
     let settings: ObjectStoreSettings = toml::from_str(BOTH_KINDS).unwrap();
-    assert_eq!(settings.columns["stream"].kind, ColumnType::Double);
+    assert_eq!(settings.value_columns()[0].1.kind, ColumnType::Double);
     let written = serde_json::to_value(&settings).unwrap();
     assert_eq!(
         written["columns"]["stream"],
@@ -487,7 +487,8 @@ fn columns_of_both_kinds_share_one_key() {
         settings.keys_reading_body(),
         ["columns.stream", "columns.at"]
     );
-    let row = settings.row(&with_body(r#"{"at":1,"n":2.5}"#)).unwrap();
+    let row = settings.rows(&with_body(r#"{"at":1,"n":2.5}"#));
+    let row = row.unwrap().unwrap().into_first();
     let values = row.iter().skip(8).map(|column| column.value.as_deref());
     assert_eq!(
         values.flatten().collect::<Vec<_>>(),

@@ -138,7 +138,7 @@ async fn a_table_of_the_operator_gets_typed_columns_and_refuses_single_rows() {
 async fn the_newest_message_of_a_key_wins() {
     let directory = tempfile::tempdir().unwrap();
     let sink = open(&settings(&directory, "key = [\"subject\"]")).await;
-    sink.note_stream(1).await;
+    sink.note_stream(1, None).await;
     assert_eq!(write_now(&*sink, messages(1..7)).await, []);
     assert_eq!(
         write_now(&*sink, messages([2, 4])).await,
@@ -154,7 +154,7 @@ async fn the_newest_message_of_a_key_wins() {
             r#"["orders.2",5]"#
         ]
     );
-    sink.note_stream(2_000_000_000).await;
+    sink.note_stream(2_000_000_000, None).await;
     assert_eq!(
         write_now(&*sink, messages([1])).await,
         [],
@@ -176,9 +176,9 @@ async fn a_message_whose_age_nobody_knows_replaces_no_row() {
     );
     let mut replayed = message(1);
     replayed.consumer_sequence = 0;
-    sink.note_stream(replayed.stored_at.0).await;
+    sink.note_stream(replayed.stored_at.0, None).await;
     assert_eq!(write_now(&*sink, vec![replayed.clone()]).await, []);
-    sink.note_stream(replayed.stored_at.0 + 1).await;
+    sink.note_stream(replayed.stored_at.0 + 1, None).await;
     let failed = write_now(&*sink, vec![replayed]).await;
     assert!(
         matches!(&failed[..], [(1, Fault::Refused(_))]),
@@ -393,7 +393,7 @@ fn field_paths_and_the_conversion_of_the_body_share_one_parse() {
     });
 
     let before = json::validations();
-    let row = settings.row(&record).unwrap();
+    let row = settings.rows(&record).unwrap().unwrap().into_first();
 
     assert_eq!(json::validations() - before, 1);
     let value = |name: &str| {

@@ -10,7 +10,7 @@ use crate::base::value::Checks;
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::Refusal;
 use crate::message::envelope::{Envelope, SourceNames};
-use crate::message::record::{PayloadMode, RecordContent, RecordEncoder};
+use crate::message::record::{Record, PayloadMode, RecordContent, RecordEncoder};
 use crate::sinks::{OpenError, Shorthand, SinkSettings};
 
 /// Writes each message to standard output.
@@ -39,9 +39,9 @@ impl SinkSettings for StdoutSettings {
         "to standard output".into()
     }
 
-    fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
+    fn refuses(&self, record: &Record) -> Option<Refusal> {
         RecordEncoder::new(self.record, self.payload_mode)
-            .write_line(envelope, &mut Vec::new())
+            .write_record(record, &mut Vec::new())
             .err()
     }
 

@@ -10,7 +10,7 @@ use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::base::subject::SubjectPattern;
 use crate::delivery::{Gate as _, Verdict};
 use crate::message::envelope::{Body, Envelope, Metadata};
-use crate::stages::{Gate, GateError, GateSettings};
+use crate::stages::{Gate, GateError, StageError, GateSettings};
 use crate::testing::builders;
 
 const FIELDS: &str = "the payload is not an object with exactly the fields of the envelope";
@@ -648,7 +648,7 @@ fn a_policy_that_cannot_be_used_says_where_and_what_to_do() {
             policy,
             ..GateSettings::default()
         }) {
-            Err(GateError::Policy(error)) => error,
+            Err(GateError(StageError::Policy(error))) => error,
             other => panic!("{other:?}"),
         }
     };

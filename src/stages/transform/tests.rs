@@ -9,7 +9,7 @@ use crate::base::reason::{ReasonCode, Stage};
 use crate::config::{self, Environment, Loaded};
 use crate::delivery::{Admitted, Gate as _, Screened};
 use crate::message::record::{PayloadMode, RecordContent, RecordEncoder};
-use crate::stages::{Gate, GateError};
+use crate::stages::{Gate, GateError, StageError};
 use crate::testing::builders::{self, EnvelopeBuilder, envelope};
 
 const BASE: &str = r#"
@@ -35,7 +35,7 @@ fn gate(steps: &str) -> Gate {
 }
 
 fn admitted(gate: &Gate, message: EnvelopeBuilder) -> Admitted {
-    message.received().admit(gate).unwrap()
+    message.received().screen(gate).admitted().unwrap()
 }
 
 /// The stored body, `skipped`, or the reason and detail of the rejection.
@@ -161,9 +161,9 @@ fn a_hash_is_the_hmac_of_the_text() {
     std::fs::write(&key, "short\n").unwrap();
     assert!(matches!(
         open(&rules),
-        Err(GateError::Transform(TransformError::HashKey(
+        Err(GateError(StageError::Transform(TransformError::HashKey(
             HashKeyError::TooShort
-        )))
+        ))))
     ));
     std::fs::write(&key, "0123456789abcdef0123456789abcdef\n").unwrap();
     // printf 17 | openssl dgst -sha256 -hmac 0123456789abcdef0123456789abcdef
@@ -212,14 +212,6 @@ fn a_message_that_no_step_changes_keeps_its_signature() {
 }
 
 #[test]
-fn a_caller_that_cannot_skip_gets_a_rejection() {
-    let rejected = body("{}").received().admit(&gate("keep = 'false'"));
-    let rejection = rejected.unwrap_err().rejection().clone();
-    assert_eq!(rejection.stage, Stage::Transform);
-    assert_eq!(rejection.reason, ReasonCode::ExpressionFailed);
-}
-
-#[test]
 fn loops_and_patterns_are_heavy() {
     assert!(!gate("keep = 'payload.a > 1'\nmask = ['payload.b[*]']").is_heavy());
     assert!(gate("keep = 'payload.a.all(x, x > 1)'").is_heavy());
@@ -234,7 +226,7 @@ fn a_reload_brings_no_skip_that_would_delete_the_only_copy() {
     assert!(!gate.note_source(false));
     assert!(matches!(
         gate.replace(settings(skipping)),
-        Err(GateError::Transform(TransformError::SkipLoss))
+        Err(GateError(StageError::Transform(TransformError::SkipLoss)))
     ));
     assert_eq!(outcome(&gate, body("x")), "x");
     let allowed = format!("{skipping}\ntransform.allow_skip_loss = true");

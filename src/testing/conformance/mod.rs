@@ -60,7 +60,7 @@ pub fn admit(envelopes: Vec<Envelope>) -> Vec<Admitted> {
     let receive = |envelope| Received::new(envelope, Bytes::from_static(b"reply"), Incarnation(1));
     envelopes
         .into_iter()
-        .map(|envelope| receive(envelope).admit(&OpenGate).unwrap())
+        .map(|envelope| receive(envelope).screen(&OpenGate).admitted().unwrap())
         .collect()
 }
 

@@ -67,9 +67,10 @@ impl Pipeline {
             give_up_after,
             ..DeliverySettings::default()
         };
+        let pull_bytes = settings.batch_bytes;
         let mut runner = Runner::new(ports, settings, (Arc::clone(&metrics), Health::new()), 1);
         let stream = Arc::new(Stream::default());
-        runner.bind(Binding {
+        let binding = Binding {
             source: Box::new(Arc::clone(&stream)),
             publisher: Arc::<Stream>::clone(&stream),
             acker: Arc::<Stream>::clone(&stream),
@@ -86,7 +87,8 @@ impl Pipeline {
                 settles_together: false,
                 left_behind: None,
             },
-        });
+        };
+        runner.bind(binding, pull_bytes, None);
         let stop = CancellationToken::new();
         let stopped = stop.clone();
         let running =
@@ -176,6 +178,7 @@ impl DeadLetterPublisher for Stream {
         &'a self,
         envelope: &'a Envelope,
         _rejection: &'a Rejection,
+        _had_unclear_try: bool,
         _failed_at: Timestamp,
     ) -> BoxFuture<'a, Result<PublishReceipt, DeadLetterError>> {
         self.state

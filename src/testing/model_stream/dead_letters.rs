@@ -149,6 +149,7 @@ impl DeadLetterPublisher for ModelPublisher {
         &'a self,
         envelope: &'a Envelope,
         rejection: &'a Rejection,
+        _had_unclear_try: bool,
         _failed_at: Timestamp,
     ) -> BoxFuture<'a, Result<PublishReceipt, DeadLetterError>> {
         Box::pin(self.confirmed(envelope, rejection))

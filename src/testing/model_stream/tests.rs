@@ -51,7 +51,7 @@ fn facts_of(deliveries: &[Received]) -> Vec<(u64, u64)> {
 async fn committed(deliveries: Vec<Received>) -> Vec<crate::delivery::Settlement> {
     let admitted = deliveries
         .into_iter()
-        .map(|received| received.admit(&OpenGate).unwrap())
+        .map(|received| received.screen(&OpenGate).admitted().unwrap())
         .collect();
     let warehouse = Warehouse::new(Journal::open(), crate::delivery::Guarantee::AtLeastOnce);
     let sink = warehouse.open();
@@ -467,7 +467,7 @@ async fn dead_letters_are_confirmed_once_and_refused_as_told() {
         server.set_dead_letters(conduct);
         assert!(
             publisher
-                .publish(&envelope, &too_large(), at)
+                .publish(&envelope, &too_large(), false, at)
                 .await
                 .is_err(),
             "{conduct:?}"
@@ -475,7 +475,7 @@ async fn dead_letters_are_confirmed_once_and_refused_as_told() {
     }
     server.set_dead_letters(DeadLetterConduct::Works);
     let receipt = publisher
-        .publish(&envelope, &too_large(), at)
+        .publish(&envelope, &too_large(), false, at)
         .await
         .unwrap();
     assert!(

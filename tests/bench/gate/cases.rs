@@ -45,19 +45,13 @@ pub(crate) fn all() -> Vec<Case> {
         Case {
             name: "size+policy",
             target: Some(2_000_000),
-            gate: open(GateSettings {
-                policy: policy(true),
-                ..GateSettings::default()
-            }),
+            gate: open(GateSettings::default().with_policy(policy(true))),
             envelopes: with_headers(),
         },
         Case {
             name: "no-headers",
             target: Some(2_000_000),
-            gate: open(GateSettings {
-                policy: policy(false),
-                ..GateSettings::default()
-            }),
+            gate: open(GateSettings::default().with_policy(policy(false))),
             envelopes: bare,
         },
     ]
@@ -92,11 +86,7 @@ fn signed(name: &'static str, target: u64, algorithm: Algorithm) -> Case {
         rules: vec![rule],
         allow_unmatched: false,
     };
-    let settings = GateSettings {
-        authenticity: Authenticity::Required(authenticity),
-        policy: policy(true),
-        ..GateSettings::default()
-    };
+    let settings = GateSettings::default().with_authenticity(Authenticity::Required(authenticity)).with_policy(policy(true));
     let reader = open(GateSettings::default());
     let envelopes = (1..=MESSAGES)
         .map(|number| sign(&key, &reader, message(number, true)))

@@ -187,12 +187,12 @@ async fn open(sink: &str) -> (Arc<dyn Sink>, Batches) {
     std::fs::write(&path, format!("{source}{sink}")).unwrap();
     let settings = load(&path, &Environment::default()).unwrap().settings;
     let sink = settings
-        .sink
+        .into_sink()
         .chosen()
         .open(&SourceNames::shared("ORDERS", "sink"))
         .await
         .unwrap();
-    sink.note_stream(1).await;
+    sink.note_stream(1, None).await;
     (
         sink,
         Batches {

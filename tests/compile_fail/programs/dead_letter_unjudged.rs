@@ -1,6 +1,6 @@
 //! Only a rejected delivery can be dead-lettered.
 
-use jetsink::clock::Timestamp;
+use jetsink::base::clock::Timestamp;
 use jetsink::delivery::{Admitted, DeadLetterPublisher};
 
 async fn publish(delivery: Admitted, publisher: &dyn DeadLetterPublisher) {

@@ -1,7 +1,7 @@
 //! The proof of a dead letter cannot be made by hand.
 
 use jetsink::delivery::{DeadLettered, PublishReceipt};
-use jetsink::reason::ReasonCode;
+use jetsink::base::reason::ReasonCode;
 
 fn forge(receipt: PublishReceipt) -> DeadLettered {
     DeadLettered { handle: unreachable!(), reason: ReasonCode::SinkRefused, receipt, key_claim: None } //~ E0451

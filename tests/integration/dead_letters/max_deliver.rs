@@ -200,7 +200,7 @@ async fn failures_while_no_daemon_ran_are_dead_lettered_at_its_start() {
 /// messages.
 async fn blocked(rig: &Rig, settings: &mut Settings) -> u64 {
     settings
-        .set("sink.file.layout", "one_file_per_message")
+        .use_files_sink(&rig.sink())
         .set("delivery.retry.max", "300ms");
     let sequence = rig.client.publish("src.a", "blocked").await;
     let answer = rig

@@ -66,8 +66,8 @@ fn settings(rig: &Rig) -> Settings {
         .set("delivery.crash_limit", 5)
         .set("delivery.retry.max", "300ms")
         .set("dead_letter.advisory_stream", "ADV")
-        .set("sink.file.layout", "one_file_per_message")
-        .set("sink.file.payload_mode", "json_only");
+        .use_files_sink(&rig.sink())
+        .set("sink.files.payload_mode", "json_only");
     settings
 }
 

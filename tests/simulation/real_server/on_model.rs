@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jetsink::clock::Timestamp;
+use jetsink::base::clock::Timestamp;
 use jetsink::delivery::{
     Acker, BatchOrder, Budget, Committed, Confirm, Guarantee, Received, Settlement, Source, Turn,
     write,
 };
-use jetsink::envelope::Headers;
+use jetsink::message::envelope::Headers;
 use jetsink::testing::model_stream::{
     DurableConfig, ModelConnection, ModelServer, Retention, StreamConfig,
 };
@@ -151,7 +151,7 @@ impl Player {
 
 async fn ack(delivery: Received) -> Settlement {
     let admitted = delivery
-        .admit(&builders::OpenGate)
+        .screen(&builders::OpenGate).admitted()
         .expect("the gate is open");
     let warehouse = Warehouse::new(Journal::open(), Guarantee::AtLeastOnce);
     warehouse.set_latency(Duration::ZERO);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use jetsink::delivery::Guarantee;
 use jetsink::diagnostics::NotReady;
-use jetsink::reason::ReasonCode;
+use jetsink::base::reason::ReasonCode;
 use jetsink::runner::DeliverySettings;
 use jetsink::testing::model_stream::DurableConfig;
 use jetsink::testing::{Conduct, RecordFault};

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use jetsink::delivery::Guarantee;
 use jetsink::disposition::Rng;
-use jetsink::envelope::Identity;
-use jetsink::reason::ReasonCode;
+use jetsink::message::envelope::Identity;
+use jetsink::base::reason::ReasonCode;
 use jetsink::testing::model_stream::{DurableConfig, Network};
 use jetsink::testing::{Conduct, Step};
 use tokio::time::{Instant, sleep};

@@ -39,7 +39,7 @@ mod waiting_room;
 use std::collections::HashSet;
 use std::time::Duration;
 
-use jetsink::envelope::Identity;
+use jetsink::message::envelope::Identity;
 use jetsink::testing::Step;
 use jetsink::testing::model_stream::DeadLetter;
 use tokio::time::{Instant, sleep};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use jetsink::delivery::Guarantee;
 use jetsink::diagnostics::NotReady;
 use jetsink::disposition::GiveUpAfter;
-use jetsink::reason::ReasonCode;
+use jetsink::base::reason::ReasonCode;
 use jetsink::runner::{DeliverySettings, Order};
 use jetsink::testing::{Conduct, DestinationFault, RecordFault};
 

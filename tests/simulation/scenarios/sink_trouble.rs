@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use jetsink::delivery::Guarantee;
-use jetsink::reason::ReasonCode;
+use jetsink::base::reason::ReasonCode;
 use jetsink::testing::model_stream::DurableConfig;
 use jetsink::testing::{Conduct, RecordFault};
 

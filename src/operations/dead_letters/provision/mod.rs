@@ -25,7 +25,7 @@ use crate::jetstream::api::{AccountInfo, version};
 use crate::nats::ApiError;
 use crate::nats::{
     Connection, FactsReader, NatsError, PublisherSettings, advisory_subjects,
-    create_advisory_durable_for, find_capturing_stream, stream_configuration, update_stream,
+    create_advisory_durable, find_capturing_stream, stream_configuration, update_stream,
 };
 
 /// The result of a [`ProvisionRequest`].
@@ -203,7 +203,7 @@ impl StreamProvisioner<'_> {
         }
         for durable in &durables {
             let created =
-                create_advisory_durable_for(self.connection, stream, source, durable, watches);
+                create_advisory_durable(self.connection, stream, source, durable, watches);
             let is_new = created.await.map_err(explain_filter)?;
             self.events.push(ProvisionEvent::Ready(if is_new {
                 format!("created the advisory reader for durable {durable} of {source}")

@@ -13,7 +13,7 @@ use super::streams::{
 };
 use crate::base::subject::SubjectPattern;
 use crate::config::Settings;
-use crate::nats::{PublisherSettings, advisory_durable_for, advisory_subjects};
+use crate::nats::{PublisherSettings, advisory_durable_configuration, advisory_subjects};
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::pipelines::KnownPipeline;
 
@@ -163,7 +163,7 @@ impl ProvisionRequest {
             let plan = &advisories.plan;
             commands.push_str(&command("stream", &plan.name, &plan.config()));
             for durable in &advisories.durables {
-                let durable = advisory_durable_for(advisories.source, durable, advisories.watches);
+                let durable = advisory_durable_configuration(advisories.source, durable, advisories.watches);
                 commands.push_str(&command("consumer", &plan.name, &durable));
             }
         }

@@ -18,7 +18,6 @@ const POINTS: [&str; 5] = [
 fn crash_settings(directory: &Path, variant: usize) -> FileSettings {
     let settings = settings(directory);
     match variant {
-        0 => settings,
         1 => FileSettings {
             rotate_bytes: ByteSize(2_500),
             compression: Compression::Zstd,
@@ -29,10 +28,14 @@ fn crash_settings(directory: &Path, variant: usize) -> FileSettings {
             max_open_files: 4,
             ..settings
         },
-        _ => FileSettings {
-            layout: Some(Layout::OneFilePerMessage),
-            ..settings
-        },
+        _ => settings,
+    }
+}
+
+const fn layout(variant: usize) -> Layout {
+    match variant {
+        0..=2 => Layout::Segments,
+        _ => Layout::OneFilePerMessage,
     }
 }
 
@@ -40,7 +43,7 @@ fn crash_settings(directory: &Path, variant: usize) -> FileSettings {
 /// last sequence.
 async fn live(directory: &Path, variant: usize) -> u64 {
     let records = directory.join("records");
-    let sink = reopen_any(&crash_settings(&records, variant));
+    let sink = reopen_as(layout(variant), &crash_settings(&records, variant));
     let reported = reported(directory);
     let last = reported + 40;
     for start in (reported.saturating_sub(20) + 1..=last).step_by(5) {
@@ -85,7 +88,7 @@ async fn a_crash_at_any_point_loses_nothing_and_doubles_nothing() {
                 crashes += usize::from(!ended.status.success());
                 let reported = reported(directory.path());
                 let records = directory.path().join("records");
-                let sink = reopen_any(&crash_settings(&records, variant));
+                let sink = reopen_as(layout(variant), &crash_settings(&records, variant));
                 // While jetsink compresses a segment, both files exist. `close` waits for the end.
                 if variant == 1 {
                     assert_eq!(sink.close(Duration::from_secs(10)).await, Ok(()));

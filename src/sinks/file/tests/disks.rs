@@ -58,11 +58,8 @@ async fn a_full_disk_loses_nothing_and_shows_no_half_record() {
     for layout in [Layout::Segments, Layout::OneFilePerMessage] {
         let disk = SmallDisk::new("64k");
         let directory = disk.0.path().join(format!("{layout:?}"));
-        let settings = FileSettings {
-            layout: Some(layout),
-            ..settings(&directory)
-        };
-        let sink = open_any(&settings);
+        let settings = settings(&directory);
+        let sink = open_as(layout, &settings);
         let step = if layout == Layout::Segments { 20 } else { 4 };
         let mut start = 0;
         let down = loop {
@@ -89,7 +86,7 @@ async fn a_full_disk_loses_nothing_and_shows_no_half_record() {
         assert_eq!(sequences(&directory), (0..200).collect::<Vec<_>>());
         assert_eq!(sink.close(DEADLINE).await, Ok(()));
         drop(sink);
-        let sink = reopen_any(&settings);
+        let sink = reopen_as(layout, &settings);
         write_ok(&*sink, large(0..201)).await;
         assert_eq!(sequences(&directory), (0..201).collect::<Vec<_>>());
     }
@@ -171,7 +168,6 @@ async fn a_partition_may_be_on_another_disk() {
         assert!(bound.unwrap().success());
         let _bound = Bound(partition.clone());
         let settings = FileSettings {
-            layout: Some(layout),
             partition: Partition::parse("day").unwrap(),
             compression: Compression::Zstd,
             ..settings(outer.path())
@@ -181,7 +177,7 @@ async fn a_partition_may_be_on_another_disk() {
                 record,
                 ..settings.clone()
             };
-            let sink = reopen_any(&settings);
+            let sink = reopen_as(layout, &settings);
             write_ok(&*sink, messages(1..=3)).await;
             assert_eq!(sink.close(DEADLINE).await, Ok(()));
             write_ok(&*sink, messages(4..=6)).await;
@@ -190,7 +186,7 @@ async fn a_partition_may_be_on_another_disk() {
             indexes(outer.path())
                 .iter()
                 .for_each(|index| fs::remove_file(index).unwrap());
-            let sink = reopen_any(&settings);
+            let sink = reopen_as(layout, &settings);
             assert_eq!(sink.close(DEADLINE).await, Ok(()));
             drop(sink);
             let names = record_files(&partition);
@@ -225,8 +221,7 @@ async fn a_subject_whose_directory_cannot_be_written_stops_no_other() {
         assert!(bound.unwrap().success());
         let _bound = Bound(partition.clone());
         disk.remount("ro");
-        let sink = open_any(&FileSettings {
-            layout: Some(layout),
+        let sink = open_as(layout, &FileSettings {
             partition: Partition::parse("subject").unwrap(),
             ..settings(outer.path())
         });
@@ -309,8 +304,7 @@ async fn a_read_only_directory_stops_no_other() {
         assert!(mount.status().unwrap().success());
         let _bound = Bound(partition);
         disk.remount("ro");
-        let sink = open_any(&FileSettings {
-            layout: Some(layout),
+        let sink = open_as(layout, &FileSettings {
             partition: Partition::parse("subject").unwrap(),
             ..settings(outer.path())
         });

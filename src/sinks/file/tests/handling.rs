@@ -308,8 +308,7 @@ async fn a_day_behind_a_link_is_nobodys_fault() {
     for layout in [Layout::Segments, Layout::OneFilePerMessage] {
         let directory = TempDir::new().unwrap();
         let archive = TempDir::new().unwrap();
-        let sink = open_any(&FileSettings {
-            layout: Some(layout),
+        let sink = open_as(layout, &FileSettings {
             partition: Partition::parse("day").unwrap(),
             ..settings(directory.path())
         });
@@ -330,11 +329,8 @@ async fn a_day_behind_a_link_is_nobodys_fault() {
 async fn a_removed_lock_lets_no_second_writer_in() {
     for layout in [Layout::Segments, Layout::OneFilePerMessage] {
         let directory = TempDir::new().unwrap();
-        let settings = FileSettings {
-            layout: Some(layout),
-            ..settings(directory.path())
-        };
-        let sink = open_any(&settings);
+        let settings = settings(directory.path());
+        let sink = open_as(layout, &settings);
         write_ok(&*sink, messages(1..=3)).await;
         for name in [".jetsink/lock", ".jetsink"] {
             let path = directory.path().join(name);
@@ -343,7 +339,7 @@ async fn a_removed_lock_lets_no_second_writer_in() {
             } else {
                 fs::remove_file(path).unwrap()
             }
-            let second = try_open(&settings, "ORDERS", "sink");
+            let second = try_open_as(layout, &settings);
             assert!(
                 matches!(second, Err(OpenError::Locked(_))),
                 "without {name}: {second:?}"

@@ -103,12 +103,11 @@ async fn many_partitions_share_a_few_open_files() {
     for layout in [Layout::Segments, Layout::OneFilePerMessage] {
         let directory = TempDir::new().unwrap();
         let settings = FileSettings {
-            layout: Some(layout),
             partition: Partition::parse("subject").unwrap(),
             max_open_files: 8,
             ..settings(directory.path())
         };
-        let sink = open_any(&settings);
+        let sink = open_as(layout, &settings);
         let batch = || {
             let mut batch = messages(0..600);
             batch.iter_mut().for_each(|envelope| {
@@ -131,7 +130,7 @@ async fn many_partitions_share_a_few_open_files() {
         }
         assert_eq!(sink.close(DEADLINE).await, Ok(()));
         drop(sink);
-        let sink = reopen_any(&settings);
+        let sink = reopen_as(layout, &settings);
         write_ok(&*sink, batch()).await;
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 301);
         let mut found = sequences(directory.path());
@@ -161,12 +160,11 @@ async fn directories_of_a_template_are_found_again() {
     for layout in [Layout::Segments, Layout::OneFilePerMessage] {
         let directory = TempDir::new().unwrap();
         let settings = FileSettings {
-            layout: Some(layout),
             partition: Partition::parse("{tokens[0]}/hour={timestamp:%H}").unwrap(),
             ..settings(directory.path())
         };
         for _ in 0..2 {
-            let sink = reopen_any(&settings);
+            let sink = reopen_as(layout, &settings);
             write_ok(&*sink, messages(1..=3)).await;
             assert_eq!(
                 sequences(&directory.path().join("orders/hour=22")),
@@ -200,11 +198,10 @@ async fn no_subject_leaves_the_directory() {
         symlink(target.path(), directory.path().join("linked")).unwrap();
         fs::write(directory.path().join("a-file"), "").unwrap();
         let settings = FileSettings {
-            layout: Some(layout),
             partition: Partition::parse("subject").unwrap(),
             ..settings(directory.path())
         };
-        let sink = open_any(&settings);
+        let sink = open_as(layout, &settings);
         let subjects = [
             "../../x",
             "/etc/x",

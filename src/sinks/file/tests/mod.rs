@@ -24,8 +24,8 @@ use crate::base::value::ByteSize;
 use crate::delivery::Sink;
 use crate::message::envelope::Envelope;
 use crate::message::record::{PayloadMode, RecordContent};
-use crate::sinks::SinkTable;
-use crate::sinks::files::FilesSink;
+use crate::sinks::files::{FilesSettings, FilesSink};
+use crate::sinks::kit::disk::{Layout, Partition};
 use crate::testing::conformance::{self, Rig, large_message, message, messages, write_now};
 
 pub(super) fn settings(directory: &Path) -> FileSettings {
@@ -39,26 +39,35 @@ pub(super) fn open(settings: &FileSettings) -> FileSink {
     FileSink::open(settings, &SourceNames::shared("ORDERS", "sink")).unwrap()
 }
 
-/// Opens the file sink, or the files sink if the settings have `layout = "one_file_per_message"`.
 pub(super) fn try_open(
     settings: &FileSettings,
     stream: &str,
     consumer: &str,
 ) -> Result<Box<dyn Sink>, OpenError> {
     let source = SourceNames::shared(stream, consumer);
-    let mut table = SinkTable {
-        file: settings.clone(),
-        ..SinkTable::default()
-    };
-    if table.replace_old_settings().is_some() {
-        Ok(Box::new(FilesSink::open(&table.files, &source)?))
-    } else {
-        Ok(Box::new(FileSink::open(settings, &source)?))
-    }
+    Ok(Box::new(FileSink::open(settings, &source)?))
 }
 
-pub(super) fn open_any(settings: &FileSettings) -> Box<dyn Sink> {
-    try_open(settings, "ORDERS", "sink").unwrap()
+/// Opens the file sink, or the files sink with the settings that both have.
+pub(super) fn try_open_as(
+    layout: Layout,
+    settings: &FileSettings,
+) -> Result<Box<dyn Sink>, OpenError> {
+    if layout == Layout::Segments {
+        return try_open(settings, "ORDERS", "sink");
+    }
+    let settings = FilesSettings {
+        directory: settings.directory.clone(),
+        record: settings.record,
+        payload_mode: settings.payload_mode,
+        partition: settings.partition.clone(),
+    };
+    let source = SourceNames::shared("ORDERS", "sink");
+    Ok(Box::new(FilesSink::open(&settings, &source)?))
+}
+
+pub(super) fn open_as(layout: Layout, settings: &FileSettings) -> Box<dyn Sink> {
+    try_open_as(layout, settings).unwrap()
 }
 
 /// Every file with records below the directory, and its text, uncompressed. If jetsink renames a
@@ -207,15 +216,14 @@ async fn a_second_daemon_waits_and_another_pipeline_is_refused() {
         record: RecordContent::Payload,
         ..settings.clone()
     };
-    let files = FileSettings {
-        layout: Some(Layout::OneFilePerMessage),
-        ..settings.clone()
-    };
+    assert!(matches!(
+        try_open_as(Layout::OneFilePerMessage, &settings),
+        Err(OpenError::Refused(_))
+    ));
     for (settings, stream, consumer) in [
         (&settings, "OTHER", "sink"),
         (&settings, "ORDERS", "other"),
         (&payload, "ORDERS", "sink"),
-        (&files, "ORDERS", "sink"),
     ] {
         assert!(matches!(
             again(settings, stream, consumer),
@@ -259,8 +267,8 @@ pub(super) fn reopen(settings: &FileSettings) -> FileSink {
     retry(|| FileSink::open(settings, &SourceNames::shared("ORDERS", "sink")))
 }
 
-pub(super) fn reopen_any(settings: &FileSettings) -> Box<dyn Sink> {
-    retry(|| try_open(settings, "ORDERS", "sink"))
+pub(super) fn reopen_as(layout: Layout, settings: &FileSettings) -> Box<dyn Sink> {
+    retry(|| try_open_as(layout, settings))
 }
 
 /// Opens a directory whose lock is perhaps still held for a moment.

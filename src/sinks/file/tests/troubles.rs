@@ -29,10 +29,7 @@ async fn a_directory_that_is_replaced_is_no_place_to_write_to() {
     let outer = TempDir::new().unwrap();
     let directory = outer.path().join("records");
     for layout in [Layout::Segments, Layout::OneFilePerMessage] {
-        let sink = open_any(&FileSettings {
-            layout: Some(layout),
-            ..settings(&directory)
-        });
+        let sink = open_as(layout, &settings(&directory));
         write_ok(&*sink, messages(1..=3)).await;
         let moved = outer.path().join("moved");
         fs::rename(&directory, &moved).unwrap();
@@ -215,10 +212,9 @@ async fn hundreds_of_tenants_need_few_files() {
             let directory = Path::new(&directory).join(format!("{layout:?}"));
             let settings = FileSettings {
                 partition: Partition::parse("subject").unwrap(),
-                layout: Some(layout),
                 ..settings(&directory)
             };
-            write_ok(&*open_any(&settings), tenants(300)).await;
+            write_ok(&*open_as(layout, &settings), tenants(300)).await;
         }
         return;
     }

@@ -29,7 +29,7 @@ pub(in crate::sinks::iceberg) struct CatalogSettings {
     /// The URL of a REST catalog without `/v1`, or `sqlite:` and the path of a file that jetsink
     /// uses as the catalog. Required. Example: `"sqlite:/var/lib/jetsink/lake/catalog.db"`.
     #[serde(skip_serializing_if = "Url::is_not_set")]
-    pub(super) catalog: Url,
+    pub(in crate::sinks::iceberg) catalog: Url,
     /// For a REST catalog, the name of the warehouse. For a SQLite catalog, the directory or bucket in
     /// which new tables are created, by default the directory of the catalog file. Example: `"lake"`.
     pub(super) warehouse: Option<String>,

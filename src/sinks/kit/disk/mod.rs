@@ -70,16 +70,14 @@ pub(in crate::sinks) struct OutputDirectory {
 impl OutputDirectory {
     /// Returns the refusal that writing this message would cause: the message lacks a value for the
     /// name of its partition, or cannot be encoded as a record.
-    pub(in crate::sinks) fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
-        let record = Record::new(envelope.clone());
-        encode::BatchEncoder::new(self, &[]).add(&record).err()
+    pub(in crate::sinks) fn refuses(&self, record: &Record) -> Option<Refusal> {
+        encode::BatchEncoder::new(self, &[]).add(record).err()
     }
 }
 
 /// How records are divided into files.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum Layout {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::sinks) enum Layout {
     /// NDJSON segments.
     Segments,
     /// One file for every message.

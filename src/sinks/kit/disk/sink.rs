@@ -20,7 +20,7 @@ use super::name::STATE_DIRECTORY;
 use super::origin::{note_stream, stream_created_at};
 use super::outcome::CommitResults;
 use crate::base::clock::Timestamp;
-use crate::delivery::{
+use crate::delivery::{OlderStream, 
     BoxFuture, Guarantee, Sink, SinkLimits, SinkNotice, SinkNotices, Turn, WriteBatch, WriteReport,
 };
 use crate::diagnostics::{Code, Finding};
@@ -30,9 +30,6 @@ use crate::message::envelope::{Identity, SourceNames};
 use crate::message::record::Record;
 use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
 use crate::sinks::{DestinationCheck, OpenError};
-
-/// Log filters name this target, so it does not follow the module path.
-const LOG_TARGET: &str = "jetsink::sinks::disk::sink";
 
 /// The one writer of a directory. Every call blocks.
 pub(in crate::sinks) trait Store: Debug + Send + 'static {
@@ -150,7 +147,7 @@ pub(in crate::sinks) fn check_directory_for(path: &Path, owner: &Owner) -> Desti
 pub(in crate::sinks) async fn save_stream(path: PathBuf, created: i64) {
     let saved = tokio::task::spawn_blocking(move || note_stream(&path, created)).await;
     if let Ok(Err(error)) = saved {
-        tracing::warn!(target: LOG_TARGET, %error, "jetsink cannot save which stream this directory belongs to; it still stores messages, and tries again at the next start");
+        tracing::warn!(%error, "jetsink cannot save which stream this directory belongs to; it still stores messages, and tries again at the next start");
     }
 }
 
@@ -295,7 +292,7 @@ impl<S: Store> Sink for DiskSink<S> {
         })
     }
 
-    fn note_stream(&self, created: i64) -> BoxFuture<'_, ()> {
+    fn note_stream(&self, created: i64, _older: Option<OlderStream>) -> BoxFuture<'_, ()> {
         // This does not wait for the store. Otherwise a write that hangs would keep jetsink from
         // binding the durable.
         Box::pin(save_stream(self.directory.path.clone(), created))

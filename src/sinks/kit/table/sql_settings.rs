@@ -27,7 +27,7 @@ use crate::message::record::Record;
 use crate::sinks::catalog::TableCatalog;
 use crate::sinks::connection_limits::{ServerLimits, SinkConnections};
 use crate::sinks::sql_failure::SqlFailure;
-use crate::sinks::sql_sink::{OpenFailure, PayloadUpdate, SinkCheck, SqlSink};
+use crate::sinks::sql_sink::{PayloadUpdate, SqlSink};
 use crate::sinks::{
     BatchDefaults, ColumnFill, ColumnLimits, DestinationCheck, OpenError, ReadBack, ReadBackError,
     ReadScope, RecordKey, RowValue, Shorthand, SinkSettings, TableOutline, TableRows,
@@ -227,11 +227,7 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
         self.table().keys_reading_body()
     }
 
-    fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
-        self.refuses_record(&Record::new(envelope.clone()))
-    }
-
-    fn refuses_record(&self, record: &Record) -> Option<Refusal> {
+    fn refuses(&self, record: &Record) -> Option<Refusal> {
         self.table().refuses(record)
     }
 
@@ -255,12 +251,6 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
         self.table_mut().note_max_retry_delay(delay);
     }
 
-    fn row(&self, record: &Record) -> Result<Vec<RowValue>, Refusal> {
-        self.dialect()
-            .preview(self.table(), record)
-            .map(TableRows::into_first)
-    }
-
     fn rows(&self, record: &Record) -> Result<Option<TableRows>, Refusal> {
         self.dialect().preview(self.table(), record).map(Some)
     }
@@ -273,7 +263,23 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
         &'a self,
         source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, DestinationCheck> {
-        Box::pin(async move { self.check_with_cause(source).await.destination })
+        Box::pin(async move {
+            let results = match ledger(self) {
+                Some(ledger) => vec![ledger.check(source).await],
+                None => check_each_table(self, source).await,
+            };
+            let mut failures = results.iter().filter_map(|result| result.as_ref().err());
+            let first = failures.clone().next();
+            let failure = failures.find(|failure| failure.is_connection_limit());
+            let cause = failure.or(first).map(|failure| failure.cause.clone());
+            let mut check = join_checks(results.into_iter().map(|result| {
+                result.unwrap_or_else(|failure| DestinationCheck::down(failure.detail()))
+            }));
+            if let Some(outage) = &mut check.outage {
+                outage.cause = cause;
+            }
+            check
+        })
     }
 
     fn read_back(&self, source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError> {
@@ -314,38 +320,6 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
         &'a self,
         source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
-        Box::pin(async move {
-            let opened = self.open_with_cause(source).await;
-            opened.map_err(|failure| failure.error)
-        })
-    }
-}
-
-impl<S: SqlSettings + Clone> SqlSink for S {
-    fn catalog(&self) -> Option<Arc<dyn TableCatalog>> {
-        (!self.table().has_sql()).then(|| Arc::new(SqlCatalog(Arc::new(self.clone()))) as _)
-    }
-
-    /// A sink has a connection for each table, or a single one if it has a ledger.
-    fn table_name(&self) -> String {
-        self.table().shown_name().clone()
-    }
-
-    fn connections(&self) -> SinkConnections {
-        let table = self.table();
-        let count = match (table.ledger(), table.of_parents()) {
-            (Some(_), _) => 1,
-            (None, Some(_)) => 2 * table.table_names().len(),
-            (None, None) => table.table_names().len(),
-        };
-        let server = Arc::new(SqlCatalog(Arc::new(self.clone())));
-        SinkConnections { server, count }
-    }
-
-    fn open_with_cause<'a>(
-        &'a self,
-        source: &'a Arc<SourceNames>,
-    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenFailure>> {
         if let Some(ledger) = ledger(self) {
             return Box::pin(ledger.open(source));
         }
@@ -358,25 +332,27 @@ impl<S: SqlSettings + Clone> SqlSink for S {
             Ok(Arc::new(TableSink::new(databases, self, source)) as _)
         })
     }
+}
 
-    fn check_with_cause<'a>(&'a self, source: &'a SourceNames) -> BoxFuture<'a, SinkCheck> {
-        Box::pin(async move {
-            let results = match ledger(self) {
-                Some(ledger) => vec![ledger.check(source).await],
-                None => check_each_table(self, source).await,
-            };
-            let mut failures = results.iter().filter_map(|result| result.as_ref().err());
-            let first = failures.clone().next();
-            let failure = failures.find(|failure| failure.is_connection_limit());
-            let cause = failure.or(first).map(|failure| failure.cause.clone());
-            let checks = results.into_iter().map(|result| {
-                result.unwrap_or_else(|failure| DestinationCheck::down(failure.detail()))
-            });
-            SinkCheck {
-                destination: join_checks(checks),
-                cause,
-            }
-        })
+impl<S: SqlSettings + Clone> SqlSink for S {
+    fn catalog(&self) -> Option<Arc<dyn TableCatalog>> {
+        (!self.table().has_sql()).then(|| Arc::new(SqlCatalog(Arc::new(self.clone()))) as _)
+    }
+
+    fn table_name(&self) -> String {
+        self.table().shown_name().clone()
+    }
+
+    /// A sink has a connection for each table, or a single one if it has a ledger.
+    fn connections(&self) -> SinkConnections {
+        let table = self.table();
+        let count = match (table.ledger(), table.of_parents()) {
+            (Some(_), _) => 1,
+            (None, Some(_)) => 2 * table.table_names().len(),
+            (None, None) => table.table_names().len(),
+        };
+        let server = Arc::new(SqlCatalog(Arc::new(self.clone())));
+        SinkConnections { server, count }
     }
 
     fn add_columns<'a>(&'a self, source: &'a SourceNames) -> BoxFuture<'a, Result<(), SqlFailure>> {

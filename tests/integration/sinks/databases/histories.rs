@@ -149,7 +149,7 @@ impl<'a> Pipeline<'a> {
             self.created.get_or_init(create_without_time).await;
         }
         let sink = open(&settings).await;
-        sink.note_stream(created).await;
+        sink.note_stream(created, None).await;
         sink.note_history(Arc::<Stream>::clone(stream)).await;
         sink
     }

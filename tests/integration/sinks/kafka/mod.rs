@@ -104,7 +104,7 @@ fn to_topic(client: KafkaClient, topic: &str, more: &str) -> String {
 }
 
 async fn try_open(lines: &str, durable: &str) -> Result<Arc<dyn Sink>, OpenError> {
-    let sink = configuration(lines).unwrap().settings.sink;
+    let sink = configuration(lines).unwrap().settings.into_sink();
     let source = SourceNames::shared("ORDERS", durable);
     sink.chosen().open(&source).await
 }
@@ -119,7 +119,7 @@ pub(super) async fn open(lines: &str, durable: &str) -> Arc<dyn Sink> {
 }
 
 async fn check(lines: &str, durable: &str) -> DestinationCheck {
-    let sink = configuration(lines).unwrap().settings.sink;
+    let sink = configuration(lines).unwrap().settings.into_sink();
     let source = SourceNames::shared("ORDERS", durable);
     sink.chosen().check_destination(&source).await
 }

@@ -173,7 +173,7 @@ async fn the_newest_message_of_a_key_wins() {
             .sql("SELECT place, n, stream_sequence FROM state ORDER BY place")
             .await
     };
-    sink.note_stream(1_000_000).await;
+    sink.note_stream(1_000_000, None).await;
     assert_eq!(write_now(&*sink, messages(1..7)).await, []);
     assert_eq!(
         write_now(&*sink, messages([2, 4])).await,
@@ -184,7 +184,7 @@ async fn the_newest_message_of_a_key_wins() {
         rows().await,
         ["orders.0|6|6", "orders.1|4|4", "orders.2|5|5"]
     );
-    sink.note_stream(2_000_000).await;
+    sink.note_stream(2_000_000, None).await;
     assert_eq!(
         write_now(&*sink, messages([1])).await,
         [],

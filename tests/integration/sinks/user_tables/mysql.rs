@@ -210,7 +210,7 @@ async fn the_newest_message_wins_in_every_order(server: &Mysql) {
         let mut left = versions.to_vec();
         for choice in [id / 6, id % 6 / 2, id % 2, 0] {
             let (created, sequence) = left.remove(choice);
-            sink.note_stream(created).await;
+            sink.note_stream(created, None).await;
             let body = json!({ "id": id, "n": format!("{created}/{sequence}") }).to_string();
             assert_refused(&write(&*sink, sequence, &[&body]).await, &[]);
         }

@@ -23,7 +23,6 @@ use crate::sinks::catalog::CascadingKey;
 use crate::sinks::kit::table::lifecycle::in_time;
 use crate::sinks::kit::table::{BatchRows, Dialect, LedgerDialect, SqlSettings, TableSink};
 use crate::sinks::sql_failure::SqlFailure;
-use crate::sinks::sql_sink::OpenFailure;
 use crate::sinks::table_features::TableFeatures;
 use crate::sinks::{DestinationCheck, OpenError};
 
@@ -99,7 +98,7 @@ impl LedgerSetup {
     pub(in crate::sinks) async fn open(
         self,
         source: &Arc<SourceNames>,
-    ) -> Result<Arc<dyn Sink>, OpenFailure> {
+    ) -> Result<Arc<dyn Sink>, OpenError> {
         let context = LedgerContext::new(&self, source);
         let connection = self.settings.open_ledger(ConnectionPurpose::Write).await?;
         let mut session = LedgerSession::new(connection);
@@ -112,7 +111,7 @@ impl LedgerSetup {
         });
         let (is_new, state) = prepared.await?;
         if let Err(refusal) = context.tables.read_state(&state) {
-            return Err(OpenError::Refused(refusal.text().into()).into());
+            return Err(OpenError::Refused(refusal.text().into()));
         }
         let ledger = Ledger::new(context, session, is_new);
         Ok(Arc::new(TableSink::new(

@@ -186,7 +186,7 @@ impl TableSink {
         let correction = stream.correction.as_ref();
         let mut epochs = Epochs::since(stream.created);
         let mut in_table = Vec::new();
-        if let Some((age, end)) = correction
+        if let Some(OlderStream { age, end }) = correction
             && !self.layout.key.is_empty()
         {
             let scanned = self.scan(database).await;

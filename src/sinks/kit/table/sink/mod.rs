@@ -41,7 +41,7 @@ use super::sql_settings::{SqlSettings, SqlSinkProfile};
 use super::version::RowVersion;
 use crate::base::clock::Timestamp;
 use crate::delivery::{
-    BoxFuture, Guarantee, Sink, SinkLimits, SinkNotice, SinkNotices, StreamAge, StreamEnd,
+    BoxFuture, Guarantee, Sink, SinkLimits, SinkNotice, SinkNotices, OlderStream,
     StreamHistory, Turn, WriteBatch, WriteReport,
 };
 use crate::disposition::{Destination, Fault, Refusal};
@@ -210,7 +210,7 @@ struct BoundStream {
     created: Timestamp,
     /// The stream's true age and a reader of its last sequence, if the stream is older than
     /// `created`.
-    correction: Option<(StreamAge, Arc<dyn StreamEnd>)>,
+    correction: Option<OlderStream>,
     /// For each table, the creation times and steps back in its rows. They are read on first use.
     histories: OnceCell<Vec<TableHistory>>,
 }
@@ -431,27 +431,19 @@ impl Sink for TableSink {
         })
     }
 
-    fn note_stream(&self, created: i64) -> BoxFuture<'_, ()> {
-        self.note_bind(Timestamp(created));
+    fn note_stream(&self, created: i64, older: Option<OlderStream>) -> BoxFuture<'_, ()> {
+        let created = Timestamp(created);
+        self.note_bind(older.as_ref().map_or(created, |older| older.age.existed_at));
         let mut stream = self.stream.lock();
         // Keep the histories of an unchanged stream: messages stored before this bind can prove a
         // step back.
-        if stream.created != Timestamp(created) || stream.correction.is_some() {
+        if stream.created != created || stream.correction.is_some() || older.is_some() {
             *stream = Arc::new(BoundStream {
-                created: Timestamp(created),
+                created,
+                correction: older,
                 ..BoundStream::default()
             });
         }
-        Box::pin(std::future::ready(()))
-    }
-
-    fn note_older_stream(&self, age: StreamAge, end: Arc<dyn StreamEnd>) -> BoxFuture<'_, ()> {
-        self.note_bind(age.existed_at);
-        *self.stream.lock() = Arc::new(BoundStream {
-            created: age.created,
-            correction: Some((age, end)),
-            ..BoundStream::default()
-        });
         Box::pin(std::future::ready(()))
     }
 

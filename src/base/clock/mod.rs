@@ -1,10 +1,10 @@
-//! The wall clock as a port.
-//!
-//! Delays and deadlines use tokio's clock, which tests can pause. Only times that leave the process, such as `failed_at`,
-//! need the wall clock. They use this port, so that a test knows the time to expect.
+//! Times of the wall clock.
 
-use std::fmt;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+mod port;
+
+use std::time::Duration;
+
+internal! { use port::{Clock, SystemClock}; }
 
 /// Nanoseconds since 1970-01-01 UTC. Signed, since the server's own timestamps are.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -56,29 +56,6 @@ impl Timestamp {
             jiff::Timestamp::from_nanosecond(self.0.into()).ok()?,
         )
         .ok()
-    }
-}
-
-/// Tells the wall-clock time.
-pub trait Clock: Send + Sync + fmt::Debug {
-    /// The time now.
-    fn now(&self) -> Timestamp;
-}
-
-/// The machine's clock.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct SystemClock;
-
-impl Clock for SystemClock {
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "the one place that reads the wall clock"
-    )]
-    fn now(&self) -> Timestamp {
-        let since = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default();
-        Timestamp(i64::try_from(since.as_nanos()).unwrap_or(i64::MAX))
     }
 }
 
