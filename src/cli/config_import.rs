@@ -30,7 +30,7 @@ pub(super) struct Arguments {
     /// The configuration of nats-sinks, a JSON file; - is standard input
     file: PathBuf,
     /// For the sink `fanout`: write a pipeline for each named sink into this new directory
-    #[arg(short, long = "output", alias = "out", value_name = "DIRECTORY")]
+    #[arg(short, long = "output", value_name = "DIRECTORY")]
     out: Option<PathBuf>,
 }
 

@@ -45,7 +45,7 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "ID")]
     key_id: Option<String>,
     /// New file for the private or shared key; an existing file is not changed
-    #[arg(short, long = "output", alias = "out", value_name = "FILE")]
+    #[arg(short, long = "output", value_name = "FILE")]
     out: PathBuf,
     /// New file for the public key (ed25519, x25519); without it the public key is printed
     #[arg(long, value_name = "FILE")]

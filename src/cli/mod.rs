@@ -428,7 +428,7 @@ mod tests {
                 "keygen",
                 "--algorithm",
                 "hmac-sha256",
-                "--out",
+                "--output",
                 "key",
             ],
             &[

@@ -15,7 +15,6 @@ pub(super) const NOTHING_DONE: &str = "nothing was done";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Format {
     /// For people
-    #[value(alias = "table")]
     Text,
     /// For programs; a list has one object per line
     Json,

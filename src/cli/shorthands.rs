@@ -69,13 +69,9 @@ mod tests {
         #[rustfmt::skip]
         let pairs = [
             ("dlq list -s nats://a --json", "dlq ls --server nats://a --format json"),
-            ("dlq ls --consumer a", "dlq ls --durable a"),
             ("dlq redrive -y", "dlq redrive --yes"),
-            ("dlq export --out a", "dlq export --output a"),
             ("consumer info --json", "consumer show --format json"),
             ("check --connect --json", "check --connect --format json"),
-            ("init --out a --consumer b", "init --output a --durable b"),
-            ("run --until-time 2026-01-01", "run --until 2026-01-01"),
         ];
         for (other, usual) in pairs {
             assert_eq!(parsed(other), parsed(usual));

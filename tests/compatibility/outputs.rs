@@ -50,7 +50,7 @@ const CASES: &str = r#"
 "#;
 
 const BEFORE_THE_DAEMON: &[&str] = &[
-    "keygen --algorithm hmac-sha256 --key-id k --out k.key",
+    "keygen --algorithm hmac-sha256 --key-id k --output k.key",
     "check -c jetsink.toml",
     "check -c invalid.toml",
     "check -c missing.toml",

@@ -7,7 +7,7 @@ use crate::cli::output::Format;
 use crate::sinks::setting_flags::FORMATS;
 
 /// The values of `--format` that are for the report. Files of `text` cannot be audited anyway.
-const REPORT_FORMATS: [&str; 3] = ["text", "table", "json"];
+const REPORT_FORMATS: [&str; 2] = ["text", "json"];
 
 #[derive(Debug, Args)]
 pub(super) struct FormatFlags {
@@ -22,10 +22,7 @@ pub(super) struct FormatFlags {
 }
 
 fn formats() -> PossibleValuesParser {
-    let of_report = [
-        PossibleValue::new("text").alias("table"),
-        PossibleValue::new("json"),
-    ];
+    let of_report = REPORT_FORMATS.map(PossibleValue::new);
     let of_files = FORMATS.into_iter().filter(|format| is_of_files(format));
     let of_files = of_files.map(|format| PossibleValue::new(format).hide(true));
     PossibleValuesParser::new(of_report.into_iter().chain(of_files))
@@ -60,6 +57,6 @@ pub(super) struct IgnoredFlags {
     until_end: bool,
     #[arg(long, hide = true, requires = "to")]
     until_sequence: Option<u64>,
-    #[arg(long, alias = "until-time", hide = true, requires = "to")]
+    #[arg(long, hide = true, requires = "to")]
     until: Option<String>,
 }

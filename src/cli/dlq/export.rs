@@ -14,7 +14,7 @@ use crate::operations::dead_letters::export::{export, export_to_file};
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {
     /// Write to this new file instead of standard output; the file is synced at the end
-    #[arg(short = 'o', long, alias = "out", value_name = "FILE")]
+    #[arg(short = 'o', long, value_name = "FILE")]
     output: Option<PathBuf>,
     #[command(flatten)]
     keys: Keys,

@@ -53,7 +53,7 @@ pub(super) struct SelectionFlags {
     #[arg(long, value_name = "NAME", help_heading = heading::FILTERS)]
     from_stream: Vec<String>,
     /// Durable that delivered the original
-    #[arg(long = "durable", alias = "consumer", value_name = "NAME")]
+    #[arg(long = "durable", value_name = "NAME")]
     #[arg(help_heading = heading::FILTERS)]
     consumer: Vec<String>,
     /// Sequence of the dead letter: 7, 7.., ..9 or 7..9 (both ends included)

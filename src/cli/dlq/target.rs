@@ -39,9 +39,6 @@ pub(super) struct Target {
     pub(super) stream: Option<String>,
     #[command(flatten)]
     connection: ConnectionFlags,
-    /// Has no effect: each message is read with a request of its own
-    #[arg(long, hide = true)]
-    one_by_one: bool,
 }
 
 fn without_wildcard(flag: Arg) -> Arg {

@@ -27,7 +27,7 @@ const PAYLOAD_MODES: &[PayloadMode] = &[
 pub(super) struct OutputFlags {
     /// The file to write: *.ndjson, *.csv or *.txt, optionally with .gz or .zst, or *.parquet; by default
     /// standard output
-    #[arg(short, long, value_name = "FILE", visible_alias = "to", alias = "out")]
+    #[arg(short, long, value_name = "FILE", visible_alias = "to")]
     #[arg(help_heading = heading::OUTPUT)]
     output: Option<PathBuf>,
     /// Replace the file if it exists

@@ -22,7 +22,7 @@ pub(super) struct RangeFlags {
     #[arg(long, value_name = "TIME", value_parser = parse_time, help_heading = heading::FILTERS)]
     since: Option<Timestamp>,
     /// Stored before this time
-    #[arg(long, value_name = "TIME", alias = "until-time", value_parser = parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
     #[arg(help_heading = heading::FILTERS)]
     until: Option<Timestamp>,
     /// Stream sequences: 7, 7.., ..9 or 7..9 (both ends included)

@@ -95,7 +95,7 @@ pub(super) struct PipelineFlags {
     key: Vec<String>,
     /// The name of the durable consumer; by default it is derived from the stream, the subjects, --where and
     /// the destination
-    #[arg(long, alias = "consumer", value_name = "NAME", help_heading = heading::PIPELINE)]
+    #[arg(long, value_name = "NAME", help_heading = heading::PIPELINE)]
     durable: Option<String>,
     /// Start a new durable at a time such as 2026-11-30, "2026-11-30 14:00" (UTC), yesterday or 2h
     #[arg(long, value_name = "TIME", value_parser = WrittenTime::parse)]

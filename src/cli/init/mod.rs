@@ -42,7 +42,7 @@ use crate::pipeline::changes::{check_letters, check_meaning, check_settings};
 pub(super) struct Arguments {
     /// The file to write, which must not exist; `-` for standard output. With --watch '*': a directory,
     /// by default `watchers`. With --stream '*' or --table '*': a directory, by default `pipelines`
-    #[arg(short, long = "output", alias = "out", value_name = "FILE", default_value = DEFAULT_CONFIG)]
+    #[arg(short, long = "output", value_name = "FILE", default_value = DEFAULT_CONFIG)]
     out: PathBuf,
     /// Instead of --to: make dead letters for this durable of an application; '*' watches all
     /// durables of --stream, or of the whole account if no stream is named

@@ -55,7 +55,7 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "TIME", value_parser = parse_time, help_heading = heading::FILTERS)]
     since: Option<Timestamp>,
     /// Only messages stored before this time
-    #[arg(long, value_name = "TIME", value_parser = parse_time, alias = "until-time")]
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
     #[arg(help_heading = heading::FILTERS)]
     until: Option<Timestamp>,
     /// Only these stream sequences: 7, 7.., ..9 or 7..9 (both ends included)
@@ -66,7 +66,7 @@ pub(super) struct Arguments {
     #[arg(help_heading = heading::FILTERS)]
     subject: Vec<SubjectPattern>,
     /// Publish to this stream, which must exist
-    #[arg(long, value_name = "STREAM", alias = "to-stream", value_parser = parse_stream)]
+    #[arg(long, value_name = "STREAM", value_parser = parse_stream)]
     to: Option<String>,
     /// The subject to publish to, as a template such as 'restored.{subject}'
     #[arg(

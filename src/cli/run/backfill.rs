@@ -25,7 +25,7 @@ pub(super) struct EndFlags {
     until_sequence: Option<u64>,
     /// Stop when the messages from before this time are settled, such as 2026-12-01,
     /// "2026-12-01 14:00" (UTC), today or 1h
-    #[arg(long = "until", alias = "until-time", value_name = "TIME", value_parser = parse_time)]
+    #[arg(long = "until", value_name = "TIME", value_parser = parse_time)]
     #[arg(help_heading = heading::BACKFILL)]
     until_time: Option<Timestamp>,
 }

@@ -1,4 +1,4 @@
-//! `config import --out`: the folder that it writes routes messages as nats-sinks does.
+//! `config import --output`: the folder that it writes routes messages as nats-sinks does.
 
 use std::fs;
 use std::path::Path;
@@ -63,7 +63,7 @@ async fn each_sink_gets_the_messages_of_its_routes() {
         code == Some(78) && err.contains("--output DIRECTORY"),
         "{err}"
     );
-    let (code, out, err) = run_in(rig.folder(), "config import theirs.json --out p");
+    let (code, out, err) = run_in(rig.folder(), "config import theirs.json --output p");
     assert_eq!((code, out.lines().count()), (Some(1), 5), "{out}{err}");
     for line in [
         "a new durable",
@@ -72,7 +72,7 @@ async fn each_sink_gets_the_messages_of_its_routes() {
     ] {
         assert!(err.contains(line), "{err}");
     }
-    let (code, _, err) = run_in(rig.folder(), "config import theirs.json --out p");
+    let (code, _, err) = run_in(rig.folder(), "config import theirs.json --output p");
     assert!(code == Some(1) && err.contains("it is not empty"), "{err}");
 
     let (priority, labels) = ("Nats-Sinks-Priority", "Nats-Sinks-Labels");
@@ -125,7 +125,7 @@ fn untranslatable_key_is_named_with_its_sink() {
         fs::write(root.path().join("theirs.json"), theirs.to_string()).unwrap();
         run_in(
             root.path(),
-            &format!("config import theirs.json --out {out}"),
+            &format!("config import theirs.json --output {out}"),
         )
     };
     let (code, _, err) = import(json!({ "subject": "a.b" }), "p");

@@ -57,7 +57,7 @@ fn keys() -> (TempDir, Table) {
             "ed25519",
             "--key-id",
             "k1",
-            "--out",
+            "--output",
             "k1.key",
             "--public",
             "k1.pub",
@@ -82,7 +82,7 @@ fn a_key_is_written_once_and_for_its_owner_only() {
     for algorithm in ["ed25519", "hmac-sha256"] {
         let said = run_in(
             folder.path(),
-            &["keygen", "--algorithm", algorithm, "--out", "k1.key"],
+            &["keygen", "--algorithm", algorithm, "--output", "k1.key"],
             "",
         );
         assert_eq!(said.code, 65, "{said:?}");
@@ -94,7 +94,7 @@ fn a_key_is_written_once_and_for_its_owner_only() {
             "keygen",
             "--algorithm",
             "hmac-sha256",
-            "--out",
+            "--output",
             "shared.key",
         ],
         "",
@@ -519,7 +519,7 @@ fn a_message_signed_by_python_verifies() {
             "hmac-sha256",
             "--key-id",
             "k1",
-            "--out",
+            "--output",
             "shared.key",
         ],
         "",

@@ -65,7 +65,7 @@ async fn stored(rules: &str, messages: &[(&str, &[u8])]) -> Vec<String> {
 async fn rules_choose_the_format_and_decrypt_names_each_line_that_does_not_open() {
     let keys = Keys::new().await;
     let keygen = format!(
-        "keygen --algorithm aes-256-gcm --out {}",
+        "keygen --algorithm aes-256-gcm --output {}",
         keys.path("shared.key")
     );
     let shared = keys

@@ -25,7 +25,7 @@ impl Keys {
     pub(crate) async fn new() -> Self {
         let keys = Self(tempfile::tempdir().unwrap());
         for id in ["a", "b"] {
-            let line = format!("keygen --algorithm x25519 --out {id}.key --public {id}.pub");
+            let line = format!("keygen --algorithm x25519 --output {id}.key --public {id}.pub");
             keys.run(&line).await.assert_success();
         }
         keys

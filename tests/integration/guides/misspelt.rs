@@ -175,9 +175,9 @@ impl Site {
     async fn write_files(&self) -> [(&'static str, SigningKey); 2] {
         let folder = self.rig.folder();
         for keygen in [
-            "x25519 --out a.key --public archive-2027.pub",
-            "x25519 --out b.key --public recovery.pub",
-            "aes-256-gcm --out orders-1.key",
+            "x25519 --output a.key --public archive-2027.pub",
+            "x25519 --output b.key --public recovery.pub",
+            "aes-256-gcm --output orders-1.key",
         ] {
             let (is_done, output) =
                 outcome_in(folder, &format!("keygen --algorithm {keygen}")).await;

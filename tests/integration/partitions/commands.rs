@@ -184,7 +184,7 @@ async fn the_tools_see_subjects_as_they_were_published() {
 
     // The letters have no bodies, so both ways read the originals from the stream.
     settings.unset("size_policy");
-    let through = "dlq redrive --through-pipeline --yes --consumer p-0";
+    let through = "dlq redrive --through-pipeline --yes --durable p-0";
     let refused = run_command(&settings, through).await;
     assert!(refused.err.contains("--partition 0"), "{}", refused.err);
     says(
@@ -194,7 +194,7 @@ async fn the_tools_see_subjects_as_they_were_published() {
     );
     let running = daemon(&settings, 0);
     rig.client.api("CONSUMER.DELETE.SRC.w", &Value::Null).await;
-    let published = "dlq redrive --yes --wait --partition 1 --consumer p-1";
+    let published = "dlq redrive --yes --wait --partition 1 --durable p-1";
     says(
         &run_command(&settings, published).await,
         0,

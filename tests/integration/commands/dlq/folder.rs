@@ -105,7 +105,7 @@ async fn the_copy_of_an_earlier_redrive_serves_a_letter_unless_its_pipeline_may_
                 &folder,
                 "--yes",
                 "--allow-repeats",
-                "--consumer",
+                "--durable",
                 durable,
             ],
         )

@@ -92,55 +92,51 @@ async fn ls(rig: &Rig, filters: &[&str]) -> CommandOutput {
 async fn letters_of_every_form_are_listed_newest_first_and_filtered() {
     let rig = Rig::start().await;
     fill(&rig).await;
-    // `--one-by-one` is still accepted, but has no effect.
-    for way in [&[][..], &["--one-by-one"]] {
-        let all = ls(&rig, way).await;
-        assert_eq!(sequences(&all), [7, 4, 3, 2, 1]);
+    let all = ls(&rig, &[]).await;
+    assert_eq!(sequences(&all), [7, 4, 3, 2, 1]);
+    assert!(
+        all.err.contains("message 6 is not a dead letter"),
+        "{}",
+        all.err
+    );
+    assert!(all.err.ends_with("nats stream get DLQ 6\n"), "{}", all.err);
+    let lines = all.lines();
+    assert_eq!(lines[0]["form"], "nats-sinks");
+    assert_eq!(lines[1]["second_part_sequence"], 5);
+    assert_eq!(lines[4]["failed_at"], "2025-11-30T22:37:27.000000000Z");
+    for (filters, expected) in [
+        (&["--stage", "sink"][..], &[3, 2][..]),
+        (&["--reason", "payload_too_large"], &[4, 1]),
+        (&["--reason", "PolicyViolationError"], &[7]),
+        (&["--subject", "src.*"], &[4, 3, 2, 1]),
+        (&["--subject", "src.b", "--subject", "old.>"], &[7, 2]),
+        (&["--from-stream", "OTHER"], &[3]),
+        (&["--durable", "w"], &[4, 2, 1]),
+        // A dead letter in two parts has the sequence of its first part.
+        (&["--sequence", "2..4"], &[4, 3, 2]),
+        (&["--sequence", "5..6"], &[]),
+        (&["--original-sequence", "..2"], &[2, 1]),
+        (
+            &[
+                "--since",
+                "2025-11-30T22:39:00Z",
+                "--until",
+                "2025-11-30T22:40:00Z",
+            ],
+            &[3],
+        ),
+        (&["--header", "Tenant=a"], &[3, 1]),
+        (&["--header", "tenant=c"], &[4]),
+        (&["--key", "stream-sequence:SRC:2"], &[2]),
+        (&["--limit", "2"], &[7, 4]),
+    ] {
+        let listed = ls(&rig, filters).await;
+        assert_eq!(sequences(&listed), expected, "{filters:?}");
         assert!(
-            all.err.contains("message 6 is not a dead letter"),
-            "{}",
-            all.err
+            !listed.err.contains("are missing"),
+            "{filters:?}: {}",
+            listed.err
         );
-        assert!(all.err.ends_with("nats stream get DLQ 6\n"), "{}", all.err);
-        let lines = all.lines();
-        assert_eq!(lines[0]["form"], "nats-sinks");
-        assert_eq!(lines[1]["second_part_sequence"], 5);
-        assert_eq!(lines[4]["failed_at"], "2025-11-30T22:37:27.000000000Z");
-        for (filters, expected) in [
-            (&["--stage", "sink"][..], &[3, 2][..]),
-            (&["--reason", "payload_too_large"], &[4, 1]),
-            (&["--reason", "PolicyViolationError"], &[7]),
-            (&["--subject", "src.*"], &[4, 3, 2, 1]),
-            (&["--subject", "src.b", "--subject", "old.>"], &[7, 2]),
-            (&["--from-stream", "OTHER"], &[3]),
-            (&["--consumer", "w"], &[4, 2, 1]),
-            // A dead letter in two parts has the sequence of its first part.
-            (&["--sequence", "2..4"], &[4, 3, 2]),
-            (&["--sequence", "5..6"], &[]),
-            (&["--original-sequence", "..2"], &[2, 1]),
-            (
-                &[
-                    "--since",
-                    "2025-11-30T22:39:00Z",
-                    "--until",
-                    "2025-11-30T22:40:00Z",
-                ],
-                &[3],
-            ),
-            (&["--header", "Tenant=a"], &[3, 1]),
-            (&["--header", "tenant=c"], &[4]),
-            (&["--key", "stream-sequence:SRC:2"], &[2]),
-            (&["--limit", "2"], &[7, 4]),
-        ] {
-            let filters: Vec<&str> = way.iter().chain(filters).copied().collect();
-            let listed = ls(&rig, &filters).await;
-            assert_eq!(sequences(&listed), expected, "{filters:?}");
-            assert!(
-                !listed.err.contains("are missing"),
-                "{filters:?}: {}",
-                listed.err
-            );
-        }
     }
     assert_eq!(
         rig.client.stream_info("DLQ").await["state"]["consumer_count"],

@@ -56,7 +56,7 @@ async fn a_pipeline_takes_only_the_letters_of_its_own_durable() {
     for words in [
         &["--yes"][..],
         &["2", "--yes"],
-        &["--consumer", "billing", "--yes"],
+        &["--durable", "billing", "--yes"],
     ] {
         let ran = through(words).await;
         assert!(
@@ -68,9 +68,7 @@ async fn a_pipeline_takes_only_the_letters_of_its_own_durable() {
         (sequences(&rig.sink()), rig.dead_letters().await),
         (vec![1], vec![2])
     );
-    through(&["--consumer", "w", "--yes"])
-        .await
-        .assert_success();
+    through(&["--durable", "w", "--yes"]).await.assert_success();
 }
 
 #[tokio::test]

@@ -22,7 +22,7 @@ const SIGNATURES: &str = "[message_authenticity]\nenabled = true\nunmatched_subj
 async fn publish_seeded(shell: &Shell, count: u64) {
     std::fs::write(shell.path("body"), SIGNED_BODY).unwrap();
     let keygen =
-        "jetsink keygen --algorithm ed25519 --key-id shop --out shop.key --public shop.pub";
+        "jetsink keygen --algorithm ed25519 --key-id shop --output shop.key --public shop.pub";
     shell.run(keygen).await.assert_success();
     let sign = "jetsink sign --algorithm ed25519 --key-id shop --key-file shop.key \
         --subject orders.signed -H 'Nats-Msg-Id: signed-1' --payload body --format lines";

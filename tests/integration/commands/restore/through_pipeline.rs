@@ -180,7 +180,7 @@ async fn a_transformed_record_passes_a_pipeline_with_masks_only_with_a_token() {
 #[tokio::test]
 async fn a_second_encryption_is_warned_of_and_can_be_avoided() {
     let shell = Shell::new(ServerKind::New).await;
-    let keygen = "jetsink keygen --algorithm x25519 --key-id a --out a.key --public a.pub";
+    let keygen = "jetsink keygen --algorithm x25519 --key-id a --output a.key --public a.pub";
     shell.run(keygen).await.assert_success();
     for subject in ["orders.plain", "orders.secret"] {
         shell.client.publish(subject, "\"hello\"").await;
@@ -219,9 +219,9 @@ async fn a_second_encryption_is_warned_of_and_can_be_avoided() {
 async fn encrypted_bodies_are_opened_and_need_no_signature() {
     let shell = Shell::new(ServerKind::New).await;
     for keygen in [
-        "--algorithm x25519 --key-id a --out a.key --public a.pub",
-        "--algorithm x25519 --key-id a --out wrong.key --public wrong.pub",
-        "--algorithm ed25519 --key-id s --out s.key --public s.pub",
+        "--algorithm x25519 --key-id a --output a.key --public a.pub",
+        "--algorithm x25519 --key-id a --output wrong.key --public wrong.pub",
+        "--algorithm ed25519 --key-id s --output s.key --public s.pub",
     ] {
         shell
             .run(&format!("jetsink keygen {keygen}"))

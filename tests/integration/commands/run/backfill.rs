@@ -1,4 +1,4 @@
-//! `--until-end`, `--until-sequence` and `--until-time`.
+//! `--until-end`, `--until-sequence` and `--until`.
 
 use futures_util::StreamExt as _;
 use rustix::process::Signal;
@@ -41,7 +41,7 @@ async fn ranges_follow_each_other_without_a_gap_or_a_repeat() {
         let request = json!({ "seq": 201 });
         let message = shell.client.api("STREAM.MSG.GET.ORDERS", &request).await;
         let time = message["message"]["time"].as_str().unwrap();
-        let before_201 = run(&format!("--until-time {time}")).await;
+        let before_201 = run(&format!("--until {time}")).await;
         // Message 100 was deleted after the first run had created the durable.
         assert_ended(&before_201, 1, "ended with a loss: 100 stored");
         assert_ended(&run("--until-end").await, 0, ": 99 stored");

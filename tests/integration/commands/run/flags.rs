@@ -142,7 +142,7 @@ async fn a_backfill_stores_nothing_from_before_its_absolute_start() {
     let line = "jetsink run --stream ORDERS --to -";
     let period = |number: usize| {
         let since = &marks[number - 1];
-        format!("{line} --since {since} --until-time {}", marks[number])
+        format!("{line} --since {since} --until {}", marks[number])
     };
     assert_eq!(
         shell.run(&period(1)).await.assert_success().lines().len(),

@@ -76,7 +76,7 @@ async fn a_redrive_and_a_restore_give_the_rows_of_the_first_delivery() {
         let stream = json!({ "name": "ORDERS", "subjects": ["orders.>"] });
         shell.client.create_stream(&stream).await;
         let line = format!(
-            "jetsink restore --from archive --stream ORDERS --to-stream ORDERS {flags} --yes && \
+            "jetsink restore --from archive --stream ORDERS --to ORDERS {flags} --yes && \
              jetsink run --stream ORDERS --to sqlite:{name}.db {COLUMNS} --until-end"
         );
         shell.run(&line).await.assert_success();
