@@ -127,9 +127,9 @@ pub struct DeadLetters {
     /// When the daemon last read that number.
     #[serde(default)]
     pub read: Option<String>,
-    /// Dead letters that this pipeline has published since the start. `None`: an older daemon.
+    /// Dead letters that this pipeline has published since the start.
     #[serde(default)]
-    pub published: Option<u64>,
+    pub published: u64,
     /// The stored dead letters of this durable. `None`: unknown, as for `in_stream`.
     #[serde(default)]
     pub depth: Option<u64>,
@@ -255,7 +255,7 @@ impl Status {
                     .is_some()
                     .then(|| non_negative(metrics.dead_letter_depth.value())),
                 read: letters_read,
-                published: Some(metrics.dead_letters_published.value()),
+                published: metrics.dead_letters_published.value(),
             },
             stream: Stream {
                 read: time(metrics.stream_read.value()),

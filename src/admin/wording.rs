@@ -94,21 +94,12 @@ impl Status {
             .collect()
     }
 
-    /// Whether the daemon reports `totals` and `rates`. Older versions do not.
-    pub(crate) fn has_counts(&self) -> bool {
-        !self.now.is_empty()
-    }
-
     /// `76/s`
     pub(crate) fn stored_rate(&self) -> String {
         if self.watches {
             return or_dash(None);
         }
-        human::rate(if self.has_counts() {
-            self.rates.stored
-        } else {
-            self.flow.stored_per_second
-        })
+        human::rate(self.rates.stored)
     }
 
     /// How many messages wait, or for a watcher how many failures. A dash if the daemon cannot know.
@@ -156,13 +147,8 @@ impl Status {
     /// The reasons for rejections, the most frequent first.
     pub(crate) fn rejections(&self) -> Vec<Rejections<'_>> {
         let letters = &self.dead_letters;
-        // An older daemon reports only the last hour.
-        let all = if letters.since_start.is_empty() {
-            &letters.last_hour
-        } else {
-            &letters.since_start
-        };
-        let mut rejections: Vec<_> = all
+        let mut rejections: Vec<_> = letters
+            .since_start
             .iter()
             .map(|(reason, count)| Rejections {
                 reason,

@@ -133,9 +133,10 @@ fn of_directory(verdict: &str, pipelines: &[(&str, &Status)]) -> Vec<String> {
         line.push_str(&shortened(summary, room.max(MIN_SUMMARY_WIDTH)));
         lines.push(line.trim_end().to_owned());
     }
-    if pipelines.iter().any(|(_, status)| {
-        status.dead_letters.depth.is_some() && status.dead_letters.published > Some(0)
-    }) {
+    if pipelines
+        .iter()
+        .any(|(_, status)| status.dead_letters.depth.is_some() && status.dead_letters.published > 0)
+    {
         lines.push(
             "DEAD LETTERS is counted periodically, so it can lag behind REJECTED.".to_owned(),
         );
@@ -228,15 +229,6 @@ pub(super) fn facts(status: &Status) -> Vec<(&'static str, String)> {
     ];
     if status.partition.is_some() {
         facts.insert(1, ("role", status.summary()));
-    }
-    if !status.has_counts() {
-        facts.push(("waiting", waiting));
-        facts.push(("stored", status.stored_rate()));
-        facts.push((
-            "totals",
-            "unknown: the daemon is an older version".to_owned(),
-        ));
-        return facts;
     }
     facts.push((
         "waiting",
