@@ -1,6 +1,7 @@
 """Renders deploy/helm with various values. tests/manifests.sh runs it; no cluster is involved.
 
-previous-chart is the first released chart, unchanged. Its releases must stay upgradable.
+previous-chart makes the objects of chart 0.10.0. Its releases must stay upgradable, because
+selectors and the names of volumes lead to stored files.
 """
 
 import re
@@ -32,9 +33,13 @@ PARTITIONS = "[consumer]\npartitions = { count = 12, daemons = 3 }\n"
 PARTITIONED: Object = MINIMAL | {"config": CONFIG + PARTITIONS}
 DAEMONS_VARIABLE = "JETSINK_CONSUMER__PARTITIONS__DAEMONS"
 
-# Between them, these use every value of the previous chart.
+ALL_VALUES: Object = yaml.safe_load((HERE / "all-values.yaml").read_text())
+
 PREVIOUS_VALUES: list[Object] = [
     MINIMAL,
+    FOLDER,
+    PARTITIONED,
+    ALL_VALUES,
     MINIMAL
     | {
         "existingSecret": "credentials",
@@ -112,33 +117,19 @@ class ChartTest(unittest.TestCase):
         file.write_text(yaml.safe_dump_all(o for k, o in objects.items() if k != "PodMonitor"))
         subprocess.run([TOOLS / "kubernetes-validate", "--quiet", "--strict", file], check=True)
 
-    def test_an_upgrade_only_adds_labels_and_a_strategy(self) -> None:
+    def test_an_upgrade_changes_only_the_version_labels(self) -> None:
         """So names, selectors, serviceName and volumeClaimTemplates, which are immutable, stay."""
-        # This is what `helm upgrade --reuse-values` renders.
-        reusing = self.copy_of_chart()
-        shutil.copy(PREVIOUS / "values.yaml", reusing)
         for values in PREVIOUS_VALUES:
             with self.subTest(values=values):
                 before, after = render(values, PREVIOUS), render(values)
-                self.assertEqual(render(values, reusing), after)
-                for found in after.values():
-                    found["metadata"].pop("labels", None)
-                old_labels = template_of(before)["metadata"].pop("labels")
-                new_labels = template_of(after)["metadata"].pop("labels")
-                self.assertLessEqual(old_labels.items(), new_labels.items())
-                if "Deployment" in after:
-                    surge = after["Deployment"]["spec"].pop("strategy")["rollingUpdate"]
-                    self.assertEqual(surge, {"maxSurge": 0, "maxUnavailable": 1})
+                for objects in before, after:
+                    for found in *objects.values(), template_of(objects):
+                        for label in "app.kubernetes.io/version", "helm.sh/chart":
+                            found["metadata"].get("labels", {}).pop(label, None)
                 self.assertEqual(after, before)
 
-        new_values = MINIMAL | {
-            "networkPolicy": {"enabled": False},
-            "resources": {"limits": {"memory": "1Gi"}},
-        }
-        self.assertEqual(render(new_values, reusing), render(new_values))
-
     def test_each_value_reaches_its_field(self) -> None:
-        values = yaml.safe_load((HERE / "all-values.yaml").read_text())
+        values = ALL_VALUES
         objects = render(values)
         self.validate(objects)
         workload, template = objects["StatefulSet"]["spec"], template_of(objects)

@@ -1,4 +1,3 @@
-{{- include "jetsink.completeReusedValues" . }}
 {{- include "jetsink.completePipelines" . }}
 {{- if eq (include "jetsink.workloadKind" .) "Deployment" }}
 apiVersion: apps/v1

@@ -1,4 +1,3 @@
-{{- include "jetsink.completeReusedValues" . }}
 {{- if .Values.podDisruptionBudget.enabled }}
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -1,4 +1,3 @@
-{{- include "jetsink.completeReusedValues" . }}
 {{- if .Values.serviceAccount.create }}
 apiVersion: v1
 kind: ServiceAccount

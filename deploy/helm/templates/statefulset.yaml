@@ -1,4 +1,3 @@
-{{- include "jetsink.completeReusedValues" . }}
 {{- include "jetsink.completePipelines" . }}
 {{- if include "jetsink.partitionDaemons" . }}
 {{- include "jetsink.checkPartitions" . }}

@@ -1,4 +1,7 @@
 apiVersion: v2
 name: jetsink
 description: Brings NATS JetStream messages into files, databases and HTTP endpoints without losing one
-version: 0.2.0
+type: application
+version: 0.10.0
+appVersion: "0.10.0"
+keywords: [nats, jetstream, sink, archive]
