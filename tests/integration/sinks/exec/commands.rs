@@ -60,6 +60,16 @@ async fn plugin_test_passes_the_example_and_names_what_others_do_wrong() {
 }
 
 #[tokio::test]
+async fn a_missing_greeting_names_the_command_sink() {
+    for line in ["plugin test true", "plugin test --timeout=1s cat"] {
+        let ran = Jetsink::line(line).run().await;
+        let output = ran.combined();
+        assert_eq!(ran.code, Some(1), "{output}");
+        assert!(output.contains("command:PROGRAM"), "{output}");
+    }
+}
+
+#[tokio::test]
 async fn only_check_with_connect_starts_the_plug_in() {
     let (rig, plugin) = (RigPlan::unlimited_deliveries().start().await, Plugin::new());
     let configure = |settings: &Settings| plugin.set("jetsink.toml", &settings.text());

@@ -3,7 +3,6 @@
 pub(super) mod command_sink;
 mod commands;
 mod conformance;
-mod each_message;
 mod faults;
 mod kills;
 
