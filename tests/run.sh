@@ -42,5 +42,5 @@ cat <<TEXT
 
 All passed in $SECONDS s. Only \`tests/run.sh full\` covers the sinks that need a server, other NATS
 versions and clusters, authentication, most commands and guides, full disks, promises about time,
-compatibility with earlier releases, the Helm chart, and more seeds of the simulation.
+the stored data of earlier releases, the Helm chart, and more seeds of the simulation.
 TEXT
