@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use indicatif::HumanCount;
 
+use crate::base::text;
+
 /// `1,234,567`
 pub(crate) fn count(count: u64) -> String {
     HumanCount(count).to_string()
@@ -11,8 +13,7 @@ pub(crate) fn count(count: u64) -> String {
 
 /// `1 message`, `1,400 messages`
 pub(crate) fn counted(number: u64, thing: &str) -> String {
-    let plural = if number == 1 { "" } else { "s" };
-    format!("{} {thing}{plural}", count(number))
+    text::counted(count(number), thing)
 }
 
 /// `0.4/s`, `76/s`, `116,000/s`

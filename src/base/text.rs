@@ -3,9 +3,11 @@
 use std::fmt::Display;
 
 use sha2::{Digest as _, Sha256};
+use uuid::Uuid;
+use uuid::fmt::Hyphenated;
 
 /// A number of things in words: `1 message`, `2 messages`.
-pub(crate) fn counted(count: impl Copy + Display, thing: &str) -> String {
+pub(crate) fn counted(count: impl Display, thing: &str) -> String {
     let plural = if count.to_string() == "1" { "" } else { "s" };
     format!("{count} {thing}{plural}")
 }
@@ -30,14 +32,7 @@ pub(crate) fn nearest<T: AsRef<str>>(
 
 /// Whether the text is a UUID in the usual five groups.
 pub(crate) fn is_uuid(text: &str) -> bool {
-    text.len() == 36
-        && text.bytes().enumerate().all(|(position, sign)| {
-            if matches!(position, 8 | 13 | 18 | 23) {
-                sign == b'-'
-            } else {
-                sign.is_ascii_hexdigit()
-            }
-        })
+    text.len() == Hyphenated::LENGTH && Uuid::try_parse(text).is_ok()
 }
 
 /// The SHA-256 digest in lower-case hex.

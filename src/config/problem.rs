@@ -73,10 +73,12 @@ pub enum ConfigError {
         source: std::io::Error,
     },
     /// The file is not text.
-    #[error("the configuration {} is not UTF-8 or UTF-16 text; check that it is the right file, and save it as UTF-8", path.display())]
+    #[error("cannot read the configuration {}: {cause}", path.display())]
     NotText {
         /// The file.
         path: PathBuf,
+        /// The line, what is wrong with it, and the remedy.
+        cause: String,
     },
     /// The file is larger than any configuration.
     #[error("the configuration {} is larger than {limit} bytes; is it the right file?", path.display())]

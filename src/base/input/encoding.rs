@@ -1,83 +1,51 @@
-//! Recognises and decodes UTF-8 and UTF-16.
+//! Turns bytes into text. A byte order mark selects UTF-16; anything else must be UTF-8.
 
+use encoding_rs::{DecoderResult, UTF_8};
 use zeroize::Zeroizing;
 
 use super::InputError;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Encoding {
-    Utf8,
-    Utf16Le,
-    Utf16Be,
+/// Why bytes are not text. The message continues "line N ".
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum TextFault {
+    #[error("is not UTF-8 or UTF-16 text")]
+    Malformed,
+    #[error("has a NUL, as UTF-32 and UTF-16 without a byte order mark have")]
+    Nul,
 }
 
-/// The text of a whole file.
-pub(super) fn decode(bytes: &[u8]) -> Result<Zeroizing<String>, InputError> {
-    let (encoding, rest) = Encoding::detect(bytes);
-    encoding.decode(rest, 1)
-}
+/// Decodes one input, piece by piece. It never replaces a character.
+pub(super) struct Decoder(encoding_rs::Decoder);
 
-impl Encoding {
-    /// How many bytes [`Self::detect`] looks at.
-    pub(super) const PREFIX: u64 = 3;
-
-    /// The encoding of a text that begins with these bytes, and the bytes after the byte order mark.
-    pub(super) fn detect(bytes: &[u8]) -> (Self, &[u8]) {
-        match bytes {
-            [0xEF, 0xBB, 0xBF, rest @ ..] => (Self::Utf8, rest),
-            [0xFF, 0xFE, rest @ ..] => (Self::Utf16Le, rest),
-            [0xFE, 0xFF, rest @ ..] => (Self::Utf16Be, rest),
-            // Without a mark: every input begins with an ASCII character, whose other byte is zero in UTF-16.
-            [1..=0x7F, 0, ..] => (Self::Utf16Le, bytes),
-            [0, 1..=0x7F, ..] => (Self::Utf16Be, bytes),
-            _ => (Self::Utf8, bytes),
-        }
+impl Decoder {
+    pub(super) fn new() -> Self {
+        Self(UTF_8.new_decoder())
     }
 
-    pub(super) const fn line_feed(self) -> &'static [u8] {
-        match self {
-            Self::Utf8 => b"\n",
-            Self::Utf16Le => b"\n\0",
-            Self::Utf16Be => b"\0\n",
+    /// Returns the text of the next piece up to the first fault, and that fault.
+    pub(super) fn decode(&mut self, piece: &[u8], is_last: bool) -> (String, Option<TextFault>) {
+        // The library never grows the buffer, so it leaves no copy of a secret behind.
+        let room = self.0.max_utf8_buffer_length(piece.len());
+        let mut text = String::with_capacity(room.unwrap_or_default());
+        let (result, _) = self
+            .0
+            .decode_to_string_without_replacement(piece, &mut text, is_last);
+        if let Some(nul) = text.find('\0') {
+            text.truncate(nul);
+            return (text, Some(TextFault::Nul));
         }
-    }
-
-    /// Decodes bytes that begin at the line `first_line` of their file.
-    pub(super) fn decode(
-        self,
-        bytes: &[u8],
-        first_line: u64,
-    ) -> Result<Zeroizing<String>, InputError> {
-        let mut text = Zeroizing::new(String::new());
-        let is_valid = match self {
-            Self::Utf8 => {
-                text.push_str(bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid()));
-                text.len() == bytes.len()
-            }
-            Self::Utf16Le => push_utf16(&mut text, bytes, u16::from_le_bytes),
-            Self::Utf16Be => push_utf16(&mut text, bytes, u16::from_be_bytes),
-        };
-        if is_valid {
-            return Ok(text);
-        }
-        let line_feeds = u64::try_from(text.matches('\n').count()).unwrap_or(0);
-        Err(InputError::NotText {
-            line: first_line + line_feeds,
-        })
+        let is_complete = result == DecoderResult::InputEmpty;
+        (text, (!is_complete).then_some(TextFault::Malformed))
     }
 }
 
-/// Appends characters up to the first invalid one. Returns whether all were valid.
-fn push_utf16(text: &mut String, bytes: &[u8], unit: fn([u8; 2]) -> u16) -> bool {
-    let (pairs, rest) = bytes.as_chunks::<2>();
-    // A unit becomes three bytes at most. A buffer that grows would leave copies of a secret behind.
-    text.reserve_exact(pairs.len() * 3);
-    for character in char::decode_utf16(pairs.iter().copied().map(unit)) {
-        match character {
-            // Zeros are a sign of UTF-32 or of binary data.
-            Ok('\0') | Err(_) => return false,
-            Ok(character) => text.push(character),
-        }
-    }
-    rest.is_empty()
+/// The text of a whole file, without its byte order mark.
+pub(crate) fn decode(bytes: &[u8]) -> Result<Zeroizing<String>, InputError> {
+    let (text, fault) = Decoder::new().decode(bytes, true);
+    let text = Zeroizing::new(text);
+    let Some(fault) = fault else {
+        return Ok(text);
+    };
+    let line = text.split('\n').count() as u64;
+    Err(InputError::NotText { line, fault })
 }

@@ -1,44 +1,38 @@
 //! Reads an input of any size line by line, in bounded memory.
 
-use std::io::{self, BufRead as _, BufReader, Cursor, Read};
+use std::io::{self, BufRead as _, BufReader, Read};
 
-use super::encoding::Encoding;
+use super::encoding::{Decoder, TextFault};
 use super::{InputError, without_line_break};
 
 /// The lines of an input, without their line breaks. It ends after an error.
 pub(crate) struct Lines {
     reader: BufReader<Box<dyn Read + Send>>,
-    encoding: Encoding,
+    decoder: Decoder,
+    /// What is decoded, but in no line yet.
+    text: String,
+    /// What follows `text`. The lines before a fault are still given.
+    fault: Option<TextFault>,
     limit: u64,
     size: Option<u64>,
     bytes_read: u64,
     line: u64,
-    failed: bool,
+    has_ended: bool,
 }
 
 impl Lines {
-    pub(super) fn new(
-        mut reader: Box<dyn Read + Send>,
-        size: Option<u64>,
-        limit: u64,
-    ) -> Result<Self, InputError> {
-        let mut prefix = Vec::new();
-        reader
-            .by_ref()
-            .take(Encoding::PREFIX)
-            .read_to_end(&mut prefix)?;
-        let (encoding, rest) = Encoding::detect(&prefix);
-        let bytes_read = u64::try_from(prefix.len() - rest.len()).unwrap_or(0);
-        let reader: Box<dyn Read + Send> = Box::new(Cursor::new(rest.to_vec()).chain(reader));
-        Ok(Self {
+    pub(super) fn new(reader: Box<dyn Read + Send>, size: Option<u64>, limit: u64) -> Self {
+        Self {
             reader: BufReader::new(reader),
-            encoding,
+            decoder: Decoder::new(),
+            text: String::new(),
+            fault: None,
             limit,
             size,
-            bytes_read,
+            bytes_read: 0,
             line: 0,
-            failed: false,
-        })
+            has_ended: false,
+        }
     }
 
     /// The size of the input in bytes, if it is a regular file.
@@ -46,45 +40,46 @@ impl Lines {
         self.size
     }
 
-    /// How many bytes of the input the lines so far took.
+    /// How many bytes of the input have been read.
     pub(crate) const fn bytes_read(&self) -> u64 {
         self.bytes_read
     }
 
     fn read_line(&mut self) -> Result<Option<String>, InputError> {
         self.line += 1;
-        let bytes = self.read_encoded_line()?;
-        let length = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
-        if length == 0 {
-            return Ok(None);
+        let (line, limit) = (self.line, self.limit);
+        let mut text = String::new();
+        loop {
+            let end = self.text.find('\n').map_or(self.text.len(), |at| at + 1);
+            text.push_str(self.text.drain(..end).as_str());
+            if text.len() as u64 > limit {
+                return Err(InputError::LineTooLong { line, limit });
+            }
+            if text.ends_with('\n') {
+                text.truncate(without_line_break(&text).len());
+                return Ok(Some(text));
+            }
+            if let Some(fault) = self.fault {
+                return Err(InputError::NotText { line, fault });
+            }
+            if self.has_ended {
+                return Ok(Some(text).filter(|text| !text.is_empty()));
+            }
+            self.decode_more()?;
         }
-        if length > self.limit {
-            return Err(InputError::LineTooLong {
-                line: self.line,
-                limit: self.limit,
-            });
-        }
-        self.bytes_read += length;
-        let mut text = std::mem::take(&mut *self.encoding.decode(&bytes, self.line)?);
-        text.truncate(without_line_break(&text).len());
-        Ok(Some(text))
     }
 
-    /// The bytes up to and with the next line feed, or one byte more than the limit.
-    fn read_encoded_line(&mut self) -> io::Result<Vec<u8>> {
-        let mut bytes = Vec::new();
-        let mut bounded = self.reader.by_ref().take(self.limit + 1);
-        let line_feed = self.encoding.line_feed();
-        while bounded.read_until(b'\n', &mut bytes)? > 0 {
-            // In UTF-16 this byte is half of a unit, and other characters have it too.
-            if !bytes.len().is_multiple_of(line_feed.len()) {
-                bounded.by_ref().take(1).read_to_end(&mut bytes)?;
-            }
-            if bytes.ends_with(line_feed) {
-                break;
-            }
-        }
-        Ok(bytes)
+    fn decode_more(&mut self) -> io::Result<()> {
+        let piece = match self.reader.fill_buf() {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => return Ok(()),
+            piece => piece?,
+        };
+        let length = piece.len();
+        self.has_ended = length == 0;
+        (self.text, self.fault) = self.decoder.decode(piece, self.has_ended);
+        self.reader.consume(length);
+        self.bytes_read += length as u64;
+        Ok(())
     }
 }
 
@@ -92,11 +87,12 @@ impl Iterator for Lines {
     type Item = Result<String, InputError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.failed {
-            return None;
-        }
         let line = self.read_line();
-        self.failed = line.is_err();
+        if line.is_err() {
+            self.text.clear();
+            self.fault = None;
+            self.has_ended = true;
+        }
         line.transpose()
     }
 }

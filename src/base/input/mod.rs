@@ -1,6 +1,6 @@
 //! The one reader of input files: configurations, secrets, certificates, schemas, test cases and imports.
 //!
-//! Text is UTF-8 or UTF-16, with or without a byte order mark, and its lines end with LF or CRLF. Every read has a size limit.
+//! Text is UTF-8, or UTF-16 with a byte order mark, and its lines end with LF or CRLF. Every read has a size limit.
 //! Errors name neither the file nor its content, since either can be a secret: the caller names the place.
 
 mod encoding;
@@ -14,7 +14,10 @@ use std::path::Path;
 
 use zeroize::Zeroizing;
 
-pub(crate) use lines::Lines;
+use self::encoding::TextFault;
+pub(crate) use self::encoding::decode;
+pub(crate) use self::lines::Lines;
+use crate::base::value::size::ByteSize;
 
 /// The size limit of a file that people write: a configuration, a secret, a context.
 pub(crate) const SMALL_FILE: u64 = 1 << 20;
@@ -27,33 +30,16 @@ pub(crate) const CERTIFICATES: u64 = 16 << 20;
 pub(crate) enum InputError {
     #[error(transparent)]
     Unreadable(#[from] io::Error),
-    #[error("it is larger than the limit of {}", in_words(*limit))]
+    #[error("it is larger than the limit of {}", ByteSize(*limit))]
     TooLarge { limit: u64 },
-    #[error("line {line} is longer than the limit of {}", in_words(*limit))]
+    #[error("line {line} is longer than the limit of {}", ByteSize(*limit))]
     LineTooLong { line: u64, limit: u64 },
-    #[error("line {line} is not UTF-8 or UTF-16 text; save the file as UTF-8")]
-    NotText { line: u64 },
-}
-
-/// For public error types that carry an [`io::Error`]. The text stays the same.
-impl From<InputError> for io::Error {
-    fn from(error: InputError) -> Self {
-        match error {
-            InputError::Unreadable(source) => source,
-            InputError::TooLarge { .. } | InputError::LineTooLong { .. } => {
-                Self::new(io::ErrorKind::FileTooLarge, error)
-            }
-            InputError::NotText { .. } => Self::new(io::ErrorKind::InvalidData, error),
-        }
-    }
-}
-
-fn in_words(bytes: u64) -> String {
-    if bytes.is_multiple_of(1 << 20) {
-        format!("{} MiB", bytes >> 20)
-    } else {
-        format!("{bytes} bytes")
-    }
+    #[error("line {line} {fault}; save the file as UTF-8")]
+    NotText { line: u64, fault: TextFault },
+    #[error(
+        "it has the replacement character U+FFFD, which a failed conversion leaves; write the file again from the original"
+    )]
+    DamagedSecret,
 }
 
 /// Where an input comes from. `Display` gives the path, or "standard input".
@@ -96,7 +82,7 @@ impl<'path> Input<'path> {
 
     /// The text, without a byte order mark and with LF at the ends of its lines.
     pub(crate) fn text(self, limit: u64) -> Result<String, InputError> {
-        let text = encoding::decode(&self.bytes(limit)?)?;
+        let text = decode(&self.bytes(limit)?)?;
         Ok(text.replace("\r\n", "\n"))
     }
 
@@ -107,7 +93,10 @@ impl<'path> Input<'path> {
     pub(crate) fn secret(self) -> Result<Zeroizing<String>, InputError> {
         let mut bytes = Zeroizing::new(Vec::new());
         self.read_into(&mut bytes, SMALL_FILE)?;
-        let mut text = encoding::decode(&bytes)?;
+        let mut text = decode(&bytes)?;
+        if text.contains(char::REPLACEMENT_CHARACTER) {
+            return Err(InputError::DamagedSecret);
+        }
         let kept = match text.split_once('\n') {
             Some((first, rest)) if rest.trim().is_empty() => first.trim_end_matches('\r').len(),
             _ => without_line_break(&text).len(),
@@ -116,10 +105,10 @@ impl<'path> Input<'path> {
         Ok(text)
     }
 
-    /// The lines of an input of any size, one at a time. A line has at most `limit` bytes.
+    /// The lines of an input of any size, one at a time. A line has at most `limit` bytes in UTF-8.
     pub(crate) fn lines(self, limit: u64) -> Result<Lines, InputError> {
         let (reader, size) = self.open()?;
-        Lines::new(reader, size, limit)
+        Ok(Lines::new(reader, size, limit))
     }
 
     /// The reader, and the size if it is known: pipes and devices have none.

@@ -54,7 +54,7 @@ impl fmt::Display for Secret {
 /// Where a secret is read from. It is read again at every use.
 #[derive(Clone, PartialEq, Eq)]
 pub enum SecretSource {
-    /// A file in UTF-8 or UTF-16. A byte order mark, and line breaks and blank lines at its end, are ignored.
+    /// A text file. A byte order mark, and line breaks and blank lines at its end, are ignored.
     File(PathBuf),
     /// An environment variable. One line break at its end is ignored.
     Environment(String),
@@ -73,13 +73,7 @@ pub enum SecretError {
         /// The file, in words.
         place: String,
         /// The cause.
-        source: std::io::Error,
-    },
-    /// The file is not text.
-    #[error("{place} is not UTF-8 or UTF-16 text; save it as UTF-8")]
-    NotText {
-        /// The file, in words.
-        place: String,
+        source: InputError,
     },
     /// The variable is not set.
     #[error("{place} is not set, or is not UTF-8 text")]
@@ -130,12 +124,9 @@ impl SecretSource {
     fn read_file(&self, path: &Path) -> Result<Secret, SecretError> {
         match Input::File(path).secret() {
             Ok(mut text) => Ok(Secret(std::mem::take(&mut text))),
-            Err(InputError::NotText { .. }) => Err(SecretError::NotText {
+            Err(source) => Err(SecretError::File {
                 place: self.place(),
-            }),
-            Err(error) => Err(SecretError::File {
-                place: self.place(),
-                source: error.into(),
+                source,
             }),
         }
     }
@@ -301,7 +292,13 @@ mod tests {
             SecretSource::File(path.clone()).refusal_hint(),
             "; it is empty"
         );
-        assert!(matches!(read(b"s\xe4"), Err(SecretError::NotText { .. })));
+        assert!(matches!(
+            read(b"s\xe4"),
+            Err(SecretError::File {
+                source: InputError::NotText { .. },
+                ..
+            })
+        ));
         assert!(matches!(
             read(&vec![b'a'; 2 << 20]),
             Err(SecretError::File { .. })

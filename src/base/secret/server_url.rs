@@ -2,6 +2,8 @@
 
 use std::net::Ipv6Addr;
 
+use percent_encoding::percent_decode_str;
+
 use super::{REDACTED, Secret, kind_of};
 
 /// A server, and the authentication of its URL.
@@ -160,26 +162,16 @@ fn check_authority(text: &str) -> Result<(), ServerError> {
     }
 }
 
-/// Strict percent-decoding.
+/// Refuses a stray `%`, which the library would keep. It shows that the text is not encoded, so
+/// that decoding would change a `%41` elsewhere in it.
 fn decode(text: &str) -> Result<String, ServerError> {
-    let mut decoded = Vec::with_capacity(text.len());
-    let mut bytes = text.bytes();
-    while let Some(byte) = bytes.next() {
-        if byte != b'%' {
-            decoded.push(byte);
-            continue;
-        }
-        let digit = |byte: Option<u8>| {
-            char::from(byte?)
-                .to_digit(16)
-                .and_then(|digit| u8::try_from(digit).ok())
-        };
-        let (Some(high), Some(low)) = (digit(bytes.next()), digit(bytes.next())) else {
-            return Err(ServerError::Encoding);
-        };
-        decoded.push(high << 4 | low);
-    }
-    String::from_utf8(decoded).map_err(|_| ServerError::Encoding)
+    let decoded = percent_decode_str(text).decode_utf8().ok();
+    // Each escape becomes two bytes shorter.
+    let escapes = text.matches('%').count();
+    decoded
+        .filter(|decoded| decoded.len() + 2 * escapes == text.len())
+        .map(String::from)
+        .ok_or(ServerError::Encoding)
 }
 
 #[cfg(test)]
@@ -243,6 +235,8 @@ mod tests {
             ("u:@h", ServerError::EmptyUserInfo),
             ("@h", ServerError::EmptyUserInfo),
             ("u:%4@h", ServerError::Encoding),
+            ("u:%41%@h", ServerError::Encoding),
+            ("u:%%41@h", ServerError::Encoding),
             ("u:%+1@h", ServerError::Encoding),
             ("u:%ff@h", ServerError::Encoding),
         ] {

@@ -1,7 +1,6 @@
 //! Says what a restore would do, and what it has done.
 
-use indicatif::HumanBytes;
-
+use crate::admin::human;
 use crate::base::text::counted;
 use crate::cli::output::{on_one_line, to_stderr};
 use crate::operations::restore::{
@@ -112,7 +111,7 @@ fn of_archive(summary: &RestoreSummary) -> Vec<String> {
         "the archive has {} of stream {} in this selection ({})",
         counted(summary.messages, "message"),
         summary.stream,
-        HumanBytes(summary.bytes)
+        human::bytes(summary.bytes)
     )];
     for (end, message) in [("first", summary.first), ("last", summary.last)] {
         let time = message.stored_at.rfc3339();

@@ -23,7 +23,10 @@ pub(super) fn read(input: Input<'_>) -> Result<String, ConfigError> {
         InputError::TooLarge { limit } | InputError::LineTooLong { limit, .. } => {
             ConfigError::TooLarge { path, limit }
         }
-        InputError::NotText { .. } => ConfigError::NotText { path },
+        InputError::NotText { .. } | InputError::DamagedSecret => ConfigError::NotText {
+            path,
+            cause: error.to_string(),
+        },
     })
 }
 

@@ -208,7 +208,7 @@ fn a_file_that_is_not_a_configuration_is_told_apart() {
     std::fs::write(&latin, b"# gr\xfc\xdfe").unwrap();
     let error = super::load(&latin, &nothing).unwrap_err();
     assert!(matches!(error, ConfigError::NotText { .. }));
-    assert!(error.to_string().contains("save it as UTF-8"), "{error}");
+    assert!(error.to_string().contains("line 1 is not UTF-8"), "{error}");
     let missing = super::load(std::path::Path::new("/nonexistent/c.toml"), &nothing);
     assert!(
         missing

@@ -2,9 +2,10 @@
 
 use std::ops::Range;
 
-use indicatif::{HumanBytes, HumanCount};
+use indicatif::HumanCount;
 
 use super::indent::indent;
+use crate::admin::human;
 use crate::base::text::on_one_line;
 use crate::console::mark::Mark;
 
@@ -48,7 +49,7 @@ impl Body {
     }
 
     pub(super) fn of(body: &[u8], mark: Option<&Mark>) -> Self {
-        let mut extent = HumanBytes(body.len() as u64).to_string();
+        let mut extent = human::bytes(body.len() as u64);
         let marked = mark.map_or(0..0, |mark| whole_characters(body, mark.bytes.clone()));
         let indented = indent(body, &marked).filter(|indented| indented.text != body);
         let (body, marked) = match &indented {

@@ -10,7 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 
-use crate::base::input::Input;
+use crate::base::input::{Input, SMALL_FILE};
 use crate::base::json;
 use crate::base::secret::server_url::{self, ServerError};
 use crate::base::secret::{Secret, SecretSource, kind_of};
@@ -76,7 +76,8 @@ pub fn apply_urls(urls: &str, settings: &mut ConnectionSettings) -> Result<(), N
 
 /// The context that `nats context select` has chosen.
 pub(crate) fn selected_context() -> Option<String> {
-    let name = std::fs::read_to_string(directory()?.with_extension("txt")).ok()?;
+    let path = directory()?.with_extension("txt");
+    let name = Input::File(&path).text(SMALL_FILE).ok()?;
     Some(name.trim().to_owned()).filter(|name| !name.is_empty())
 }
 

@@ -4,12 +4,12 @@
 use std::path::Path;
 
 use rustls::crypto::aws_lc_rs;
-use rustls::pki_types::pem::{PemObject as _, SectionKind};
+use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use zeroize::Zeroizing;
 
-use crate::base::input::{CERTIFICATES, Input, InputError};
+use crate::base::input::{CERTIFICATES, Input, InputError, decode};
 use crate::base::secret::SecretSource;
 use crate::base::tls::client_certificate_fault;
 use crate::nats::error::NatsError;
@@ -61,22 +61,11 @@ fn read(name: &str, file: &Path) -> Result<Zeroizing<Vec<u8>>, NatsError> {
     let unreadable =
         |error: InputError| file_error(name, file, &format!("cannot be read: {error}"));
     let bytes = Zeroizing::new(Input::File(file).bytes(CERTIFICATES).map_err(unreadable)?);
-    // The library skips a PEM section that follows a byte order mark, and finds no section in
-    // UTF-16.
-    let fault = if bytes.starts_with(b"\xef\xbb\xbf-----BEGIN") {
-        "begins with a byte order mark"
-    } else if bytes.windows(4).any(|window| window == b"-\0-\0") {
-        "is UTF-16"
-    } else {
-        return Ok(bytes);
-    };
-    let fault = format!(
-        "{fault}, which the NATS client cannot read; save it as UTF-8 without a byte order mark"
-    );
-    if <(SectionKind, Vec<u8>)>::from_pem_slice(&bytes).is_err() {
-        return Err(file_error(name, file, &fault));
+    // The library would silently skip the PEM section that follows a byte order mark.
+    if decode(&bytes).map_err(unreadable)?.as_bytes() != bytes.as_slice() {
+        let fault = "begins with a byte order mark, which the NATS client cannot read; save it as UTF-8 without one";
+        return Err(file_error(name, file, fault));
     }
-    tracing::warn!("{name}: the first section of the file is ignored: it {fault}");
     Ok(bytes)
 }
 
@@ -143,7 +132,11 @@ mod tests {
                 format!("\u{feff}{pem}").into_bytes(),
                 "begins with a byte order",
             ),
-            (utf16, "is UTF-16"),
+            (
+                format!("\u{feff}{pem}{pem}").into_bytes(),
+                "begins with a byte order",
+            ),
+            (utf16, "line 1 has a NUL"),
         ] {
             fs::write(&file, bytes).unwrap();
             let error = check(&tls).unwrap_err().to_string();

@@ -8,27 +8,27 @@ use std::path::{Path, PathBuf};
 
 use tempfile::NamedTempFile;
 
-use super::insert_toml_lines::with_columns;
-use crate::base::input::{Input, SMALL_FILE, expand_home};
+use super::insert_columns::with_columns;
+use crate::base::input::{Input, InputError, SMALL_FILE, decode, expand_home};
 use crate::message::proposal::column::ProposedColumn;
-
-const BYTE_ORDER_MARK: &str = "\u{feff}";
 
 /// A change of a file that is known to be possible. Nothing is changed before [`save`](Self::save).
 pub(crate) struct ConfigEdit {
     /// The file behind any symbolic links.
     path: PathBuf,
-    before: String,
+    before: Vec<u8>,
+    /// The byte order mark of the file, if it has one.
+    mark: Vec<u8>,
     after: String,
 }
 
 /// Why jetsink does not change a file.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum EditError {
-    #[error(
-        "it is not a TOML file in UTF-8 with a section for its own sink, or its columns are an empty section or part of an inline table"
-    )]
+    #[error("it is not a TOML file in UTF-8 with a section for its own sink")]
     Unsuitable,
+    #[error(transparent)]
+    Unreadable(#[from] InputError),
     #[error("it has a hard link, which would keep the old content")]
     HardLink,
     #[error("it has changed meanwhile")]
@@ -47,14 +47,16 @@ impl ConfigEdit {
             return Err(EditError::Unsuitable);
         }
         let path = expand_home(file.name()).canonicalize()?;
-        let before = read(&path)?;
-        let text = before.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&before);
-        let mark = before.strip_suffix(text).unwrap_or_default();
-        let edited = with_columns(text, sink, columns).ok_or(EditError::Unsuitable)?;
-        let after = format!("{mark}{edited}");
+        let before = Input::File(&path).bytes(SMALL_FILE)?;
+        let text = decode(&before)?;
+        // Only in UTF-8 does the file end with the bytes of its text.
+        let mark = before.strip_suffix(text.as_bytes());
+        let mark = mark.ok_or(EditError::Unsuitable)?.to_vec();
+        let after = with_columns(&text, sink, columns).ok_or(EditError::Unsuitable)?;
         let edit = Self {
             path,
             before,
+            mark,
             after,
         };
         // A rehearsal, so that a read-only file stops the command before it changes the table.
@@ -64,13 +66,12 @@ impl ConfigEdit {
 
     /// Returns the new text as the reader of configurations would give it.
     pub(crate) fn text(&self) -> String {
-        let text = self.after.trim_start_matches(BYTE_ORDER_MARK);
-        text.replace("\r\n", "\n")
+        self.after.replace("\r\n", "\n")
     }
 
     pub(crate) fn save(self) -> Result<(), EditError> {
         let copy = self.write_copy()?;
-        if read(&self.path)? != self.before {
+        if Input::File(&self.path).bytes(SMALL_FILE)? != self.before {
             return Err(EditError::Changed);
         }
         copy.persist(&self.path).map_err(io::Error::from)?;
@@ -88,6 +89,7 @@ impl ConfigEdit {
             .tempfile_in(self.directory())?;
         fchown(copy.as_file(), Some(old.uid()), Some(old.gid()))?;
         fs::set_permissions(copy.path(), old.permissions())?;
+        copy.write_all(&self.mark)?;
         copy.write_all(self.after.as_bytes())?;
         copy.as_file().sync_all()?;
         Ok(copy)
@@ -96,13 +98,6 @@ impl ConfigEdit {
     fn directory(&self) -> &Path {
         self.path.parent().unwrap_or(&self.path)
     }
-}
-
-fn read(path: &Path) -> Result<String, EditError> {
-    let bytes = Input::File(path)
-        .bytes(SMALL_FILE)
-        .map_err(io::Error::from)?;
-    String::from_utf8(bytes).map_err(|_| EditError::Unsuitable)
 }
 
 #[cfg(test)]
@@ -134,6 +129,14 @@ mod tests {
         assert_eq!(file.metadata().unwrap().mode() & 0o777, 0o640);
         assert!(link.is_symlink());
         assert_eq!(directory.path().read_dir().unwrap().count(), 2);
+    }
+
+    #[test]
+    fn a_file_in_utf16_is_not_edited() {
+        let file = NamedTempFile::new().unwrap();
+        let bytes: Vec<_> = TEXT.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        fs::write(&file, bytes).unwrap();
+        assert!(matches!(prepare(file.path()), Err(EditError::Unsuitable)));
     }
 
     #[test]

@@ -15,7 +15,7 @@
 //! `column_lines` and `text` hold and format the result, and `types` infers the types for `--column` flags.
 //!
 //! For `jetsink columns --add`, `plan_columns` plans further columns, and `config_edit` and
-//! `insert_toml_lines` write their lines into a file.
+//! `insert_columns` write their lines into a file.
 
 mod column_lines;
 mod config_edit;
@@ -26,7 +26,7 @@ mod existing_row;
 mod existing_tests;
 mod export;
 mod generated_key;
-mod insert_toml_lines;
+mod insert_columns;
 mod lines;
 mod misfit;
 mod nested_row;

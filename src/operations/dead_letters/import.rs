@@ -25,8 +25,8 @@ use crate::nats::{
     find_capturing_stream, found,
 };
 
-/// The longest line. No server accepts a message above 64 MiB, which is 86 MiB in base64, and twice
-/// that in UTF-16.
+/// The longest line. No server accepts a message above 64 MiB, which is 86 MiB in base64. The rest
+/// is room for the escapes of JSON.
 pub(crate) const MAX_LINE_BYTES: u64 = 192 << 20;
 /// Lines are published in groups. A group ends at this many lines, or at `GROUP_BYTES`.
 const GROUP_LINES: usize = 256;
@@ -170,13 +170,11 @@ impl LetterImporter<'_> {
             *number += 1;
             let text = text.map_err(|error| unreadable(source, &error))?;
             self.session.reporter.advance(lines.bytes_read() / 1024);
-            // Files that were joined keep their byte order marks.
-            let text = text.trim_start_matches('\u{feff}');
             if text.trim().is_empty() {
                 continue;
             }
             bytes += text.len();
-            group.push((*number, separate_kept(self.entry(text, *number, to))?));
+            group.push((*number, separate_kept(self.entry(&text, *number, to))?));
         }
         Ok(true)
     }

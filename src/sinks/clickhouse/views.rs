@@ -4,11 +4,14 @@
 //! keep the whole batch while the view gets none of it. So jetsink first runs the query of each
 //! view on the batch, which stores nothing.
 
+use std::mem;
+
 use super::error::Failure;
 use super::schema::{Schema, json_rows};
 use super::session::Server;
 use crate::diagnostics::{Code, Finding};
 use crate::sinks::kit::table::{TableSchema, quoted};
+use crate::sinks::sql_text::Grammar;
 
 /// ClickHouse's default for `max_query_size`.
 pub(super) const DEFAULT_QUERY_SIZE: usize = 256 << 10;
@@ -196,7 +199,7 @@ fn structure(table: &TableSchema) -> String {
 
 /// The query before and after the name of the table. ClickHouse gives it in one standard spelling.
 fn split_at_table<'a>(query: &'a str, database: &str, table: &str) -> Option<(&'a str, &'a str)> {
-    let mut found = unquoted(query).filter_map(|at| {
+    let mut found = token_starts(query).into_iter().filter_map(|at| {
         let (before, remainder) = query.split_at_checked(at)?;
         let remainder = Some(remainder).filter(|_| before.ends_with(" FROM "))?;
         let after = strip_name(strip_name(remainder, database)?.strip_prefix('.')?, table)?;
@@ -207,8 +210,9 @@ fn split_at_table<'a>(query: &'a str, database: &str, table: &str) -> Option<(&'
 
 /// The table behind `TO` in `CREATE MATERIALIZED VIEW view TO table (…`.
 fn target(definition: &str) -> Option<&str> {
-    let mut spaces =
-        unquoted(definition).filter(|at| definition.as_bytes().get(*at) == Some(&b' '));
+    let mut spaces = token_starts(definition)
+        .into_iter()
+        .filter(|at| definition.as_bytes().get(*at) == Some(&b' '));
     let after_view = spaces.nth(3)?;
     let start = spaces.next()?;
     let is_target = definition.get(after_view..start) == Some(" TO");
@@ -217,21 +221,13 @@ fn target(definition: &str) -> Option<&str> {
         .filter(|_| is_target)
 }
 
-/// The positions in SQL that are not within a string or a quoted name. An opening quote is one.
-fn unquoted(sql: &str) -> impl Iterator<Item = usize> {
-    let mut quote = None;
-    let mut is_escaped = false;
-    sql.char_indices().filter_map(move |(at, character)| {
-        let is_outside = quote.is_none();
-        match (quote, character) {
-            _ if is_escaped => is_escaped = false,
-            (Some(_), '\\') => is_escaped = true,
-            (Some(open), _) if character == open => quote = None,
-            (None, '\'' | '`') => quote = Some(character),
-            _ => {}
-        }
-        is_outside.then_some(at)
-    })
+/// Where each token begins. A string or a quoted name is one token.
+fn token_starts(sql: &str) -> Vec<usize> {
+    // ClickHouse prints SQL as MySQL does, except that a backslash escapes in a quoted name too.
+    let sql = sql.replace(r"\\", "__").replace(r"\`", "__");
+    let tokens = Grammar::Mysql.tokens(&sql).map_while(Result::ok);
+    let starts = tokens.scan(0, |at, (_, text)| Some(mem::replace(at, *at + text.len())));
+    starts.collect()
 }
 
 /// The SQL after `name`, if it begins with that name.
@@ -282,6 +278,8 @@ mod tests {
     fn the_target_of_a_view_is_found() {
         let definition = "CREATE MATERIALIZED VIEW d.`a TO b` TO d.`n m` (`x` Int32) AS SELECT 1";
         assert_eq!(target(definition), Some("d.`n m`"));
+        let escaped = r"CREATE MATERIALIZED VIEW d.`a\` b` TO d.`n\\` (`x` Int32) AS SELECT 1";
+        assert_eq!(target(escaped), Some(r"d.`n\\`"));
         assert_eq!(
             target("CREATE MATERIALIZED VIEW d.v (`x` Int32) ENGINE = Memory AS SELECT 1"),
             None

@@ -121,11 +121,7 @@ fn parse_keys(text: &str) -> Option<Vec<Hmac<Sha256>>> {
             .ok()?;
         Hmac::new_from_slice(&key).ok().filter(|_| !key.is_empty())
     };
-    let keys: Vec<_> = text
-        .trim_start_matches('\u{feff}')
-        .split_whitespace()
-        .map(key)
-        .collect::<Option<_>>()?;
+    let keys: Vec<_> = text.split_whitespace().map(key).collect::<Option<_>>()?;
     (!keys.is_empty()).then_some(keys)
 }
 

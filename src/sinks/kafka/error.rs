@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use rdkafka::error::RDKafkaErrorCode as Code;
 
+use crate::base::error::chain;
 use crate::base::secret::SecretError;
 use crate::disposition::Fault;
 
 /// A failure for which no message is to blame.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum KafkaSinkError {
-    #[error("the password of sink.kafka: {0}")]
+    #[error("the password of sink.kafka: {}", chain(.0))]
     Password(#[from] SecretError),
     #[error("cannot create a Kafka client: {0}")]
     Client(String),

@@ -232,16 +232,10 @@ impl Verifier {
     }
 }
 
-/// Decodes a key from base64. White space and byte order marks are ignored, since `openssl` breaks
-/// lines and some editors add the mark.
+/// Decodes a key from base64. White space is ignored, since `openssl` breaks lines.
 pub(super) fn decoded(text: &Secret) -> Result<Zeroizing<Vec<u8>>, KeyError> {
-    let is_ignored = |letter: &char| letter.is_whitespace() || *letter == '\u{feff}';
-    let text: Zeroizing<String> = Zeroizing::new(
-        text.expose()
-            .chars()
-            .filter(|letter| !is_ignored(letter))
-            .collect(),
-    );
+    let mut text = Zeroizing::new(text.expose().to_owned());
+    text.retain(|letter| !letter.is_whitespace());
     STANDARD
         .decode(text.as_bytes())
         .map(Zeroizing::new)

@@ -7,7 +7,6 @@
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
-use std::io;
 use std::path::Path;
 
 use jsonschema::error::ValidationErrorKind;
@@ -30,7 +29,7 @@ const MAX_POINTER_BYTES: usize = 256;
 pub enum SchemaError {
     /// The file cannot be read.
     #[error("the file cannot be read")]
-    Unreadable(#[source] io::Error),
+    Unreadable(#[source] InputError),
     /// The path names a directory, a pipe or a device.
     #[error("it is not a regular file")]
     NoFile,
@@ -197,7 +196,7 @@ fn shown_place(pointer: &str) -> String {
 fn read_file(path: &Path) -> Result<String, SchemaError> {
     // Checked before the file is opened, since opening a pipe would wait for a writer.
     if !std::fs::metadata(expand_home(path))
-        .map_err(SchemaError::Unreadable)?
+        .map_err(|error| SchemaError::Unreadable(error.into()))?
         .is_file()
     {
         return Err(SchemaError::NoFile);
@@ -208,7 +207,8 @@ fn read_file(path: &Path) -> Result<String, SchemaError> {
             InputError::TooLarge { .. } => SchemaError::TooLarge,
             InputError::Unreadable(_)
             | InputError::LineTooLong { .. }
-            | InputError::NotText { .. } => SchemaError::Unreadable(error.into()),
+            | InputError::NotText { .. }
+            | InputError::DamagedSecret => SchemaError::Unreadable(error),
         })
 }
 

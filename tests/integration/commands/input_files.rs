@@ -55,7 +55,6 @@ fn forms(clean: &str) -> Vec<Vec<u8>> {
         format!("\u{feff}{clean}").into(),
         marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
         marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-        clean.encode_utf16().flat_map(u16::to_le_bytes).collect(),
         windows.into(),
     ]
 }
@@ -75,15 +74,23 @@ fn each_form_of_each_input_gives_the_result_of_the_clean_file() {
 
 #[test]
 fn an_input_that_cannot_be_read_is_refused_with_the_cause() {
-    for (name, _, command) in INPUTS {
+    for (name, text, command) in INPUTS {
         let folder = folder();
         let path = folder.path().join(name);
-        fs::write(&path, b"# gr\xf6\xdfe\n").unwrap();
-        let (code, said) = shell(&folder, command);
-        assert!(
-            code > 2 && said.contains(name) && said.contains("not UTF-8 or UTF-16"),
-            "{name}: {said}"
-        );
+        let unmarked: Vec<_> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let causes: [(&[u8], _); 3] = [
+            (b"\n# gr\xf6\xdfe\n", "line 2 is not UTF-8 or UTF-16"),
+            (b"\xff\xfe#\0\x3d\xd8\n\0", "line 1 is not UTF-8 or UTF-16"),
+            (&unmarked, "line 1 has a NUL"),
+        ];
+        for (bytes, cause) in causes {
+            fs::write(&path, bytes).unwrap();
+            let (code, said) = shell(&folder, command);
+            assert!(
+                code > 2 && said.contains(name) && said.contains(cause),
+                "{name}: {said}"
+            );
+        }
         fs::File::create(&path).unwrap().set_len(1 << 30).unwrap();
         let (code, said) = shell(&folder, command);
         assert!(

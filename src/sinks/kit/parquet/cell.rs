@@ -3,6 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use jiff::SignedDuration;
 use jiff::civil::{Date, DateTime, Time, date};
+use uuid::Uuid;
 
 use super::field::Type;
 use crate::sinks::kit::table::ColumnValue;
@@ -133,13 +134,7 @@ impl Cell {
             (Self::Double(value), _) => format!("{value:?}"),
             (Self::Decimal(value), Type::Decimal(digits)) => with_point(*value, digits.scale),
             (Self::Decimal(value), _) => value.to_string(),
-            (Self::Uuid(id), _) => {
-                let mut text = format!("{id:032x}");
-                for position in [20, 16, 12, 8] {
-                    text.insert(position, '-');
-                }
-                text
-            }
+            (Self::Uuid(id), _) => Uuid::from_u128(*id).to_string(),
             (Self::Bytes(bytes), _) => std::str::from_utf8(bytes)
                 .map_or_else(|_| bytes.escape_ascii().to_string(), str::to_owned),
             (Self::List(items), _) => {

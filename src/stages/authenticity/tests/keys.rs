@@ -110,7 +110,7 @@ fn white_space_in_a_key_is_ignored() {
     for text in [
         format!(" {good}\n\n"),
         format!("{first}\n{second}\n"),
-        format!("\u{feff}{first}\r\n\t{second}\r\n"),
+        format!("{first}\r\n\t{second}\r\n"),
     ] {
         let key = SigningKey::parse(Algorithm::HmacSha256, &Secret::new(text.clone())).unwrap();
         assert_eq!(key.secret_text().expose(), good);

@@ -286,10 +286,7 @@ async fn an_export_is_read_as_editors_save_it() {
     assert_eq!(left(&rig, "COPY").await, 4);
     let endless = import("/dev/zero").await;
     assert!(
-        endless.code == Some(1)
-            && endless
-                .err
-                .contains("line 1 is longer than the limit of 192 MiB"),
+        endless.code == Some(1) && endless.err.contains("line 1 has a NUL"),
         "{endless:?}"
     );
 }

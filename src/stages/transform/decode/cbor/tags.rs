@@ -1,6 +1,8 @@
 //! Converts CBOR's tagged times, big integers, decimals and UUIDs to JSON. Any other tag is an
 //! error, since its content would mean something else without the tag.
 
+use uuid::Uuid;
+
 use super::item::{self, CborItem};
 use crate::stages::transform::decode::error::DecodeCause;
 use crate::stages::transform::decode::reader::ByteCursor;
@@ -107,12 +109,6 @@ fn decimal(mantissa: i128, exponent: i128) -> Result<String, DecodeCause> {
 }
 
 fn uuid(bytes: &[u8]) -> Result<String, DecodeCause> {
-    let bytes = bytes
-        .try_into()
-        .map_err(|_| DecodeCause::TagContent(UUID))?;
-    let mut text = format!("{:032x}", u128::from_be_bytes(bytes));
-    for position in [20, 16, 12, 8] {
-        text.insert(position, '-');
-    }
-    Ok(text)
+    let id = Uuid::from_slice(bytes).map_err(|_| DecodeCause::TagContent(UUID))?;
+    Ok(id.to_string())
 }
