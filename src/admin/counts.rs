@@ -10,7 +10,6 @@ use crate::telemetry::Metrics;
 /// What has passed each stage since the start, and what is there now.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Totals {
     /// Deliveries received, redeliveries included.
     pub received: u64,
@@ -35,7 +34,6 @@ pub struct Totals {
 /// Messages per second, over the last five seconds.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Rates {
     /// Deliveries received.
     pub received: f64,

@@ -12,7 +12,6 @@ const MAX_NAMED: usize = 5;
 
 /// The response of `/status` when the daemon runs a directory.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct FolderStatus {
     /// Whether all pipelines are ready.
     pub ready: bool,

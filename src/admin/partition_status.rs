@@ -14,7 +14,6 @@ use crate::telemetry::{Holder, Role};
 
 /// What a daemon does for one partition.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct PartitionRole {
     /// The role of this daemon.
     pub role: Role,
@@ -28,7 +27,6 @@ pub struct PartitionRole {
 
 /// One daemon among those that share the partitions.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Fleet {
     /// The names as the configuration has them.
     pub pipeline: Pipeline,
@@ -40,7 +38,6 @@ pub struct Fleet {
 
 /// The response of `/status` when the daemon runs partitions.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct PartitionedStatus {
     /// Whether the daemon's home partitions are ready.
     pub ready: bool,

@@ -5,7 +5,6 @@ use std::fmt;
 /// Where in a message the cause of a rejection is. A dead letter has it as text, such as `byte:17`
 /// (docs/reference/formats.md#dead-letters).
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Position {
     /// The offset in the body at which parsing stopped.
     Byte(usize),

@@ -6,7 +6,6 @@ use crate::sinks::SinkTable;
 
 /// What the partitions need beside `[consumer]`.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct Partitioned {
     /// `consumer.partitions.daemons`.
     pub(crate) daemons: u32,

@@ -88,14 +88,6 @@ pub enum ConfigError {
         /// The largest size.
         limit: u64,
     },
-    /// Not returned any more: a file can have any name.
-    #[error("the configuration {} is not a TOML file; {remedy}", path.display())]
-    NotToml {
-        /// The file.
-        path: PathBuf,
-        /// What to do.
-        remedy: String,
-    },
     /// Everything that is wrong, in order of place.
     #[error("{}", list(.0))]
     Invalid(Vec<Problem>),

@@ -3,7 +3,6 @@
 /// A way to lose less time to round trips. The sink's settings choose the strategy, which applies
 /// only to the default batches (docs/internals/performance.md#at-a-distance).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum BacklogStrategy {
     /// The limits in `[delivery]` apply as they are.
     #[default]

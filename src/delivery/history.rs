@@ -47,7 +47,6 @@ pub trait StreamHistory: Send + Sync {
 /// The stream cannot be read now. A later request can succeed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{detail}")]
-#[non_exhaustive]
 pub struct StreamUnavailable {
     /// The cause.
     pub detail: String,

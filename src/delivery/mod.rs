@@ -40,9 +40,9 @@ pub(crate) use admitted::{LookupResult, write_paced};
 pub(crate) use batch::{FaultContext, NewerWrites, Origin};
 pub(crate) use in_flight::{InFlight, LateResult};
 pub(crate) use key_claim::{KeyClaim, WeakKeyClaim};
-pub(crate) use skipped::SkipProof;
 pub use ports::{Effect, Gate, Judgement, Verdict};
 pub use rejected::Rejection;
+pub(crate) use skipped::SkipProof;
 
 internal! {
     use {

@@ -7,7 +7,6 @@ const CAPACITY: usize = 64;
 
 /// Something that a sink has noticed. No text has a secret or a value of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum SinkNotice {
     /// The sink has just created a destination, or has found that it never had a record. jetsink
     /// warns if the durable has settled messages. Not for a destination that a template names.

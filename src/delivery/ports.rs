@@ -220,7 +220,6 @@ pub struct Judgement {
 
 /// What transform and encryption do with a message that has passed the checks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Effect {
     /// The sink gets the message as it came.
     #[default]
@@ -402,7 +401,6 @@ pub trait Sink: Send + Sync {
 
 /// Shows that the server has changed the creation time of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct StreamAge {
     /// When the server says that the stream was created.
     pub created: Timestamp,

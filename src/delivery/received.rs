@@ -170,7 +170,6 @@ impl Received {
 /// What the gate has made of a delivery.
 #[derive(Debug)]
 #[must_use = "a delivery that is dropped comes back after the ack wait"]
-#[non_exhaustive]
 pub enum Screened {
     /// It can be written.
     Admitted(Admitted),

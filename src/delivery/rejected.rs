@@ -162,7 +162,12 @@ impl Rejected {
         publisher: &dyn DeadLetterPublisher,
         failed_at: Timestamp,
     ) -> Result<DeadLettered, (Box<Self>, DeadLetterError)> {
-        let published = publisher.publish(&self.envelope, &self.rejection, self.had_unclear_try, failed_at);
+        let published = publisher.publish(
+            &self.envelope,
+            &self.rejection,
+            self.had_unclear_try,
+            failed_at,
+        );
         match published.await {
             Ok(receipt) => Ok(DeadLettered {
                 handle: self.handle,

@@ -7,7 +7,6 @@ use crate::message::envelope::Identity;
 /// A delivery that passed the checks, and for which the `keep` of a transform is false.
 #[derive(Debug)]
 #[must_use = "a delivery that is dropped comes back after the ack wait"]
-#[non_exhaustive]
 pub struct Skipped {
     handle: Handle,
 }

@@ -184,7 +184,6 @@ impl Refusal {
 /// Where in a sink a message goes: its URL, topic or partition. Only messages for the same
 /// destination show whether it works. The default stands for a sink with a single destination.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[non_exhaustive]
 pub struct Destination(u64);
 
 impl Destination {
@@ -210,7 +209,6 @@ impl Destination {
 /// The start of a destination's own explanation of a failure. It can quote the payload, so it goes
 /// only into dead letters that carry the payload, and never into the log.
 #[derive(Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Quote(Box<str>);
 
 impl Quote {

@@ -21,7 +21,6 @@ pub(crate) const MAX_IN_A_ROW: usize = 16;
 
 /// The value of `delivery.give_up_after`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum GiveUpAfter {
     /// Messages wait without limit.
     Never,
@@ -31,7 +30,6 @@ pub enum GiveUpAfter {
 
 /// The properties of a sink that decide how jetsink treats the failure of only some messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct PartialOutages {
     /// A template gives messages different destinations: URLs, topics, tables or directories.
     pub has_template: bool,

@@ -38,4 +38,3 @@ pub(crate) use next_step::{
 pub(crate) use retry_limit::RetryLimit;
 
 pub use crate::base::backoff::{Backoff, Rng};
-

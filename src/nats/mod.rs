@@ -87,4 +87,3 @@ pub use streams::setup::{create_stream, stream_configuration};
 pub(crate) use streams::setup::{stream_names, stream_subjects, update_stream};
 pub(crate) use streams::stored::found;
 pub use streams::stored::{StreamMessage, StreamReader};
-

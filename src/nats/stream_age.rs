@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::Connection;
 use super::stream_history::ServerHistory;
 use crate::base::clock::Timestamp;
-use crate::delivery::{OlderStream, BoxFuture, Sink, StreamAge, StreamEnd};
+use crate::delivery::{BoxFuture, OlderStream, Sink, StreamAge, StreamEnd};
 use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
 
 /// The clocks of the servers of a cluster can differ by this time.

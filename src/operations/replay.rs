@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use crate::base::clock::SystemClock;
 use crate::base::error::chain;
 use crate::config::Settings;
-use crate::delivery::{OlderStream, BoxFuture, Gate, Order, Sink, StreamAge, StreamEnd};
+use crate::delivery::{BoxFuture, Gate, OlderStream, Order, Sink, StreamAge, StreamEnd};
 use crate::diagnostics::{NotReady, ROWS_SET_BACK};
 use crate::message::envelope::SourceNames;
 use crate::nats::Connection;
@@ -99,7 +99,8 @@ impl OpenReplay {
         let consumer = &settings.consumer;
         if let ReplayPurpose::Restore(Some(age)) = purpose {
             let end = Arc::new(UnknownEnd);
-            sink.note_stream(age.created.0, Some(OlderStream { age, end })).await;
+            sink.note_stream(age.created.0, Some(OlderStream { age, end }))
+                .await;
         } else {
             connection
                 .read_and_describe_stream(&*sink, &consumer.stream, &consumer.durable)

@@ -88,7 +88,6 @@ const RELOADABLE: [&str; 8] = [
 
 /// Why a pipeline cannot be made from its settings.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum SetupError {
     /// `nats.context` cannot be used.
     #[error(transparent)]

@@ -2,7 +2,6 @@
 
 /// Where a pipeline is in its life. It only moves forward, and can skip states.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum State {
     /// It has not been started.
     Created,
@@ -18,7 +17,6 @@ pub enum State {
 
 /// Why a pipeline ended other than by a graceful stop. The log has the details.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum PipelineError {
     /// Somebody must change the configuration: in the file, at the server or at the destination.
     #[error("the configuration does not fit the server or the destination")]

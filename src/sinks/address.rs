@@ -232,7 +232,8 @@ impl SinkTable {
             }
             #[cfg(feature = "elasticsearch")]
             SinkType::elasticsearch => {
-                let cluster = location(&self.elasticsearch).unwrap_or_else(|| self.elasticsearch.frozen_address());
+                let cluster = location(&self.elasticsearch)
+                    .unwrap_or_else(|| self.elasticsearch.frozen_address());
                 vec![cluster, self.elasticsearch.index.to_string()]
             }
             #[cfg(feature = "http")]

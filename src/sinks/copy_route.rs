@@ -7,7 +7,6 @@ use crate::jetstream::api::StreamInfo;
 
 /// The stream to which a sink publishes copies, and their subjects.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct CopyRoute {
     pub(super) target: Box<StreamInfo>,
     /// A pattern for all subjects that the template can give.

@@ -18,7 +18,6 @@ pub trait ColumnFill: Send {
 
 /// The result of [`ColumnFill::fill`].
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Filled {
     /// How many rows have got a value.
     pub rows: u64,

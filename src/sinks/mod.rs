@@ -84,12 +84,11 @@ pub use read_back::{
     StoredRecord,
 };
 pub use settings::{
-    BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, Outage, RecordKey, RowCheck, RowValue,
-    SinkSettings, TableRows,
+    BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, Outage, RecordKey, RowCheck,
+    RowValue, SinkSettings, TableRows,
 };
 pub use shorthand::{Address, Destination, Shorthand};
 pub(crate) use stored_sequences::{SequenceCollector, stored_sequences};
-
 
 registry::sinks! {
     file: file::FileSettings,

@@ -12,7 +12,6 @@ use crate::message::record::FieldPath;
 
 /// The settings of a table, and the limits of its database.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct TableOutline {
     /// The setting `rows`: an expression for the items of a message that get one row each.
     pub(crate) rows: Option<RowExpression>,

@@ -71,7 +71,6 @@ pub trait RecordVisitor: Send {
 
 /// The table and the key of a message, in a form that shows which messages share a row.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum RowKey {
     /// jetsink knows the value that the destination has made of the key.
     Known {
@@ -87,7 +86,6 @@ pub enum RowKey {
 
 /// How messages map to records.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum RecordShape {
     /// Each message has one record.
     OnePerMessage,
@@ -99,7 +97,6 @@ pub enum RecordShape {
 
 /// The records to read.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ReadScope {
     /// Their stream sequences.
     pub sequences: RangeInclusive<u64>,
@@ -112,7 +109,6 @@ pub struct ReadScope {
 
 /// The record of one message, or all rows of its items.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct StoredRecord {
     /// The stream sequence of the message.
     pub sequence: u64,
@@ -149,7 +145,6 @@ impl From<Identity> for StoredRecord {
 /// The timestamp of a message, as a record has it. It tells messages with the same sequence apart
 /// after a stream was recreated or restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum RecordTime {
     /// With nanoseconds.
     Exact(Timestamp),
@@ -176,7 +171,6 @@ impl RecordTime {
 
 /// Why a destination cannot be read back.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum ReadBackError {
     /// This kind of sink has no reader.
     #[error("this sink cannot be read back")]

@@ -119,8 +119,7 @@ impl super::SinkTable {
 
     /// If the sink runs a command for each message, says what that command gets.
     pub(crate) fn input_of_command(&self) -> Option<&'static str> {
-        let runs_commands =
-            self.kind == super::SinkType::exec && self.exec.each_message;
+        let runs_commands = self.kind == super::SinkType::exec && self.exec.each_message;
         runs_commands.then_some(
             "The command gets the payload on standard input, and only the variables PATH, HOME and MESSAGE_*;\n\
              sink.exec.pass_environment adds others.",

@@ -226,7 +226,6 @@ pub trait SinkSettings: Send + Sync {
 
 /// The result of [`SinkSettings::rows`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TableRows {
     /// The name of the table, if the sink gives it.
     pub table: Option<String>,
@@ -253,7 +252,6 @@ impl TableRows {
 
 /// What jetsink must know about the key of a sink to check the rest of the configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RecordKey {
     /// The key, or the name of the table or index, takes a value from the subject.
     pub separates_subjects: bool,
@@ -263,7 +261,6 @@ pub struct RecordKey {
 
 /// The result of [`SinkSettings::exclusive_use`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ExclusiveUse {
     /// The key of the sink that names the resource.
     pub key: &'static str,
@@ -300,7 +297,6 @@ impl ExclusiveUse {
 
 /// One column of [`SinkSettings::rows`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct RowValue {
     /// The name of the column.
     pub column: String,
@@ -365,7 +361,6 @@ type TryRecord = dyn Fn(&Record) -> Result<Vec<Finding>, Refusal> + Send + Sync;
 
 /// Says whether an existing table would refuse a message. The default knows no table.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct RowCheck {
     tables: Vec<(String, Arc<TryRecord>)>,
 }
@@ -405,7 +400,10 @@ impl std::fmt::Debug for RowCheck {
 impl DestinationCheck {
     /// Whether an SQL database has refused the check, because it admits no further connection.
     pub(crate) fn has_met_connection_limit(&self) -> bool {
-        let cause = self.outage.as_ref().and_then(|outage| outage.cause.as_ref());
+        let cause = self
+            .outage
+            .as_ref()
+            .and_then(|outage| outage.cause.as_ref());
         matches!(cause, Some(SqlFailureCause::ConnectionLimit))
     }
 

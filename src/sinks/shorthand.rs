@@ -17,7 +17,6 @@ use crate::base::value::{InvalidValue, PostgresUrl};
 
 /// How `--to` names a sink.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Shorthand {
     /// The form, for a person: `sqlite:FILE`.
     pub form: &'static str,
@@ -28,7 +27,6 @@ pub struct Shorthand {
 }
 
 /// What the command line says about the destination.
-#[non_exhaustive]
 pub struct Address<'a> {
     /// The value of `--to`. It can contain a secret.
     pub text: &'a str,

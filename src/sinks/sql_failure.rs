@@ -8,8 +8,8 @@
     allow(dead_code, reason = "only PostgreSQL reports every cause")
 )]
 
-use super::{OpenError, Outage, ReadBackError};
 use super::catalog::ExistingTable;
+use super::{OpenError, Outage, ReadBackError};
 use crate::disposition::Fault;
 
 /// What keeps an SQL sink from opening.

@@ -180,7 +180,6 @@ impl<L: Label> GaugeBy<L> {
 
 /// One series with the value 1, whose labels name the stream and the durable of a pipeline.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct PipelineInfo(IntGaugeVec);
 
 impl PipelineInfo {

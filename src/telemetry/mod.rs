@@ -32,4 +32,3 @@ pub use settings::{AdminSettings, LogFormat, LoggingSettings};
 pub use spans::{EndedSpan, Span, SpanEnd, Spans};
 pub(crate) use terminal::TerminalView;
 pub(crate) use totals::MessageTotals;
-

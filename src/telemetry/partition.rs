@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 /// The role of a daemon for one partition. The texts never change once released.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Role {
     /// The partition belongs to this daemon.
     Home,
@@ -18,7 +17,6 @@ pub enum Role {
 /// Who uses the durable of a partition. The server does not name its clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Holder {
     /// This daemon has the pin, or waits for messages.
     ThisDaemon,

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::base::clock::Timestamp;
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
-use crate::delivery::{Screened, Admitted, Gate, Judgement, Received, Rejection, Verdict};
+use crate::delivery::{Admitted, Gate, Judgement, Received, Rejection, Screened, Verdict};
 use crate::message::envelope::{Body, Envelope, Incarnation, SourceNames};
 use crate::message::record::Record;
 
@@ -93,7 +93,10 @@ impl EnvelopeBuilder {
     /// # Panics
     /// Never: the gate permits everything.
     pub fn admitted(self) -> Admitted {
-        self.received().screen(&OpenGate).admitted().unwrap_or_else(|| unreachable!("the gate is open"))
+        self.received()
+            .screen(&OpenGate)
+            .admitted()
+            .unwrap_or_else(|| unreachable!("the gate is open"))
     }
 }
 

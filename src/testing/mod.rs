@@ -35,7 +35,11 @@ pub fn is_quiet(health: &crate::telemetry::Health) -> bool {
 }
 
 /// Continues with this binding, whose pulls have at most `pull_bytes`. It keeps no notes of stops.
-pub fn bind(runner: &mut crate::runner::Runner, binding: crate::runner::Binding, pull_bytes: usize) {
+pub fn bind(
+    runner: &mut crate::runner::Runner,
+    binding: crate::runner::Binding,
+    pull_bytes: usize,
+) {
     runner.bind(binding, pull_bytes, None);
 }
 

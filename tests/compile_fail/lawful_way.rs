@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use jetsink::base::clock::Timestamp;
 use jetsink::delivery::{
-    BatchOrder, DeadLetterPublisher, Gate, Received, Rejected, Screened, Settlement, Sink, Turn, write,
+    BatchOrder, DeadLetterPublisher, Gate, Received, Rejected, Screened, Settlement, Sink, Turn,
+    write,
 };
 
 pub(crate) async fn sink_way(

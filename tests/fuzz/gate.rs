@@ -40,24 +40,26 @@ pub(crate) fn settings() -> GateSettings {
     rule.allowed_mission_metadata_keys = Some(vec!["name".into()]);
     rule.require_encrypted_payload = true;
     let metadata = MetadataSettings {
-            security_labels: Some(SecurityLabelSettings {
-                header: "Nats-Sinks-Security-Labels".into(),
-                rules: Vec::new(),
-                default: None,
-                allowed: AllowedLabels {
-                    releasability: vec!["A".into(), "B".into()],
-                    ..AllowedLabels::default()
-                },
-                max_bytes: 8192,
-            }),
-            ..MetadataSettings::default()
-        };
-        let policy = Policy::Required(PolicySettings {
-            only_warns: false,
-            allow_unmatched: false,
-            rules: vec![rule],
-        });
-    GateSettings::default().with_metadata(metadata).with_policy(policy)
+        security_labels: Some(SecurityLabelSettings {
+            header: "Nats-Sinks-Security-Labels".into(),
+            rules: Vec::new(),
+            default: None,
+            allowed: AllowedLabels {
+                releasability: vec!["A".into(), "B".into()],
+                ..AllowedLabels::default()
+            },
+            max_bytes: 8192,
+        }),
+        ..MetadataSettings::default()
+    };
+    let policy = Policy::Required(PolicySettings {
+        only_warns: false,
+        allow_unmatched: false,
+        rules: vec![rule],
+    });
+    GateSettings::default()
+        .with_metadata(metadata)
+        .with_policy(policy)
 }
 
 fn rule(subject: &str, algorithm: Algorithm, key: &str) -> AuthenticityRule {
@@ -97,8 +99,8 @@ pub(crate) fn signed_settings() -> GateSettings {
     ];
     let headers = AuthenticityHeaders::default();
     settings().with_authenticity(Authenticity::Required(AuthenticitySettings {
-            headers,
-            rules,
-            allow_unmatched: false,
-        }))
+        headers,
+        rules,
+        allow_unmatched: false,
+    }))
 }

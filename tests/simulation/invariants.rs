@@ -31,9 +31,9 @@ use std::fmt;
 use std::hash::Hash;
 use std::time::Duration;
 
+use jetsink::base::reason::ReasonCode;
 use jetsink::delivery::SettlementKind;
 use jetsink::message::envelope::Identity;
-use jetsink::base::reason::ReasonCode;
 use jetsink::testing::{Entry, Step};
 
 /// What may happen in a run.

@@ -149,7 +149,7 @@ impl Life {
             };
             self.connection.renew();
             let binding = binding(&self.setup, &self.connection, facts, None);
- testing::bind(&mut runner, binding, self.setup.settings.batch_bytes);
+            testing::bind(&mut runner, binding, self.setup.delivery.batch_bytes);
         }
     }
 
@@ -384,7 +384,7 @@ impl World {
             in_hand_limit,
         });
         let binding = binding(&self.setup, &connection, facts, left_behind);
- testing::bind(&mut runner, binding, self.setup.settings.batch_bytes);
+        testing::bind(&mut runner, binding, self.setup.delivery.batch_bytes);
         let life = Life {
             setup: self.setup.clone(),
             server: self.server.clone(),

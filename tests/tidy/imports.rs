@@ -145,9 +145,8 @@ fn layers_import_only_what_they_may() {
             .map(|import| layer_of(import))
             .collect();
         for layer in layers {
-            let is_allowed = layer == importer
-                || GROUND.contains(&&*layer)
-                || allowed.contains(&&*layer);
+            let is_allowed =
+                layer == importer || GROUND.contains(&&*layer) || allowed.contains(&&*layer);
             if !is_allowed {
                 broken.push(format!("{}: {importer} imports {layer}", path.display()));
             }
@@ -198,10 +197,7 @@ fn only_the_list_of_sinks_names_them() {
     assert!(sinks.len() > 1, "{sinks:?}");
     let mut broken = Vec::new();
     // The last one translates the keys of another program.
-    let may = [
-        "src/sinks",
-        "src/operations/config_import/keys.rs",
-    ];
+    let may = ["src/sinks", "src/operations/config_import/keys.rs"];
     let others = rust_files("src").into_iter();
     for path in others.filter(|path| !may.iter().any(|folder| path.starts_with(folder))) {
         let imports = imports(&path)

@@ -25,8 +25,7 @@ fn names_use_the_words_of_the_field() {
         "Wrong",
     ];
     let mut broken = Vec::new();
-    for path in rust_files("src")
-    {
+    for path in rust_files("src") {
         // Every second piece is a text, which can have any word.
         let code = code(&path).replace("\\\"", "").replace("'\"'", "");
         let pieces = code.split('"').step_by(2);

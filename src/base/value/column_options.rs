@@ -12,7 +12,6 @@ const BASE64: &str = "base64";
 /// What the long form of a column says beside its value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 #[cfg_attr(
     not(feature = "_table"),
     allow(unreachable_pub, reason = "only the sinks with tables export it")

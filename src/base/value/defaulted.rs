@@ -2,7 +2,6 @@
 
 /// Each field is true if neither the file nor the environment sets the key of that name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Defaulted {
     /// `consumer.mode`.
     pub mode: bool,

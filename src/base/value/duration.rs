@@ -6,7 +6,6 @@ use jiff::SpanRelativeTo;
 use jiff::fmt::friendly::{Spacing, SpanParser, SpanPrinter};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-
 /// The longest duration. NATS sends durations as a signed 64-bit number of nanoseconds.
 const MAX_DURATION: Duration = Duration::from_nanos(i64::MAX.unsigned_abs());
 

@@ -29,7 +29,6 @@ pub use size::ByteSize;
 pub(crate) use url::PostgresUrl;
 pub use url::Url;
 
-
 /// Whether a path is not set. For `#[serde(skip_serializing_if)]` on a path that has no default.
 #[must_use]
 pub fn is_not_set(path: &Path) -> bool {

@@ -50,8 +50,7 @@ impl Draft {
             return Ok(());
         }
         let settings = self.for_run().load()?.settings;
-        let findings = block_on(Box::pin(check_sink(&settings)))?
-            .findings;
+        let findings = block_on(Box::pin(check_sink(&settings)))?.findings;
         match findings
             .iter()
             .find(|finding| finding.code == Code::IndexOfRecords)

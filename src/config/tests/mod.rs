@@ -37,8 +37,7 @@ fn load_text(text: &str, environment: &Environment) -> Result<Loaded, ConfigErro
         }
         ConfigError::Unreadable { .. }
         | ConfigError::NotText { .. }
-        | ConfigError::TooLarge { .. }
-        | ConfigError::NotToml { .. } => error,
+        | ConfigError::TooLarge { .. } => error,
     })
 }
 

@@ -280,7 +280,9 @@ fn the_instance_stands_in_the_directory() {
 #[test]
 fn the_error_for_a_file_layout_names_the_step() {
     for layout in ["segments", "one_file_per_message"] {
-        let error = with(&[("sink.file.layout", layout)]).unwrap_err().to_string();
+        let error = with(&[("sink.file.layout", layout)])
+            .unwrap_err()
+            .to_string();
         assert!(error.contains("remove it if it is \"segments\""), "{error}");
         assert!(error.contains("sink.type = \"files\""), "{error}");
     }

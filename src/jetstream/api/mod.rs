@@ -21,7 +21,6 @@ pub use stream::{
 };
 pub(crate) use transform::SubjectTransform;
 
-
 /// The prefix of the account's own API. Domains and imported APIs have other prefixes.
 pub const OWN_API: &str = "$JS.API";
 

@@ -55,7 +55,6 @@ pub(crate) use watcher::{never_exhausts, unwatchable};
 
 use crate::diagnostics;
 
-
 /// Why the server would refuse the durable that is to be created or changed.
 #[must_use]
 pub fn refused_by_server(plan: &Plan, facts: &Facts) -> Vec<diagnostics::Finding> {

@@ -24,7 +24,6 @@ pub(crate) use self::lost::{
 use crate::diagnostics::Warning;
 use crate::jetstream::api::StreamSnapshot;
 
-
 /// A line for the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {

@@ -10,7 +10,6 @@ use crate::message::envelope::{Envelope, Headers};
 /// Other headers, another body, or both. A change is nothing else, so the subject and the identity
 /// of a message always stay.
 #[derive(Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Content {
     /// `None`: they stay.
     pub headers: Option<Headers>,

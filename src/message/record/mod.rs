@@ -53,7 +53,6 @@ use crate::message::envelope::{Envelope, SharedMetadata};
 /// Stages, field paths and sinks share that parse. A record dereferences to its [`Envelope`], but
 /// never mutably, so the body cannot change behind the parse.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct Record {
     envelope: Envelope,
     cache: ParseCache,

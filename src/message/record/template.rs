@@ -55,7 +55,6 @@ pub enum TemplateError {
     TooManyValues,
     /// The text in braces is not a valid expression.
     #[error("the expression in braces is wrong: {cause}")]
-    #[non_exhaustive]
     Expression {
         /// What is wrong, and where in the expression.
         cause: String,

@@ -121,7 +121,9 @@ impl DeadLetterPublisher for AwaitedPublisher {
     ) -> BoxFuture<'a, Result<PublishReceipt, DeadLetterError>> {
         Box::pin(async move {
             let publisher = self.for_letter().await;
-            publisher.publish(envelope, rejection, had_unclear_try, failed_at).await
+            publisher
+                .publish(envelope, rejection, had_unclear_try, failed_at)
+                .await
         })
     }
 

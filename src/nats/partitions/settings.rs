@@ -10,7 +10,6 @@ use crate::nats::settings::{AckPolicy, ConsumerSettings};
 /// How many partitions and daemons there are.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct PartitionSettings {
     /// The number of partitions, which must equal the number in the stream's subject transform.
     /// Each partition has its own durable, such as `archive-7` for partition 7 with

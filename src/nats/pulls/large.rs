@@ -34,7 +34,7 @@ impl PullSource {
     /// Why a message that was pulled alone must be dead-lettered; `None` if it exceeds no limit
     /// that somebody has set.
     pub(super) fn too_large(&self, length: usize) -> Option<Rejection> {
-        // The limit of a pipeline always gives way. A user of the library can choose.
+        // The limit of a pipeline gives way, but that of the reader of advisories does not.
         let of_file = (!self.settings.bytes_give_way)
             .then_some((self.settings.bytes, "delivery.batch_bytes"));
         let max_bytes = saturating_usize(self.bound.info.config.max_bytes);

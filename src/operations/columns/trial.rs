@@ -42,9 +42,7 @@ impl ColumnProposer {
         let check = Box::pin(check_sink(proposed)).await;
         let mut trial = ProposalTrial::default();
         let add = |record: &Record| {
-            if record.looks_like_a_marker()
-                || proposed.sink.chosen().refuses(record).is_some()
-            {
+            if record.looks_like_a_marker() || proposed.sink.chosen().refuses(record).is_some() {
                 return;
             }
             trial.messages += 1;

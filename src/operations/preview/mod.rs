@@ -214,9 +214,7 @@ impl Previewer {
         match check {
             SinkCheck::Nothing => Ok(None),
             SinkCheck::Refusals => sink.refuses(record).map_or(Ok(None), Err),
-            SinkCheck::DeclaredTypes => sink
-                .refuses(record)
-                .map_or_else(|| sink.rows(record), Err),
+            SinkCheck::DeclaredTypes => sink.refuses(record).map_or_else(|| sink.rows(record), Err),
         }
     }
 }

@@ -20,6 +20,8 @@
 //! | `gone` | what has gone from outside, and makes a pipeline hold |
 //! | `start`, `keeper`, `update` | decide on a pipeline's start and reloads, and keep its record |
 
+#[cfg(test)]
+mod address_tests;
 mod destination;
 mod gaps;
 mod gone;

@@ -11,7 +11,7 @@ const HEAD: &str =
 const COMMAND: &str = "sink = { type = 'exec', exec.command = ['cat'] }\n";
 const KEY: &str = "recipients = [{ key_id = 'k', public_key_file = 'k.pub' }]";
 
-fn settings(text: &str) -> Settings {
+pub(super) fn settings(text: &str) -> Settings {
     let sink = if text.contains("sink") { "" } else { COMMAND };
     let text = format!("{HEAD}{sink}{text}");
     let loaded = parse(&text, Path::new("a.toml"), &Environment::with([]));
@@ -37,7 +37,7 @@ fn stored(record: &str) -> PipelineRecord {
     PipelineRecord::read(&durable).unwrap()
 }
 
-fn record_of(settings: &Settings) -> PipelineRecord {
+pub(super) fn record_of(settings: &Settings) -> PipelineRecord {
     stored(&PipelineRecord::of(settings).encode())
 }
 

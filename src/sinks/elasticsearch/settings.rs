@@ -22,8 +22,8 @@ use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::kit::web;
 use crate::sinks::{
-    BatchDefaults, DestinationCheck, OpenError, Outage, ReadBack, ReadBackError, RecordKey, RowValue,
-    Shorthand, SinkSettings, TableRows,
+    BatchDefaults, DestinationCheck, OpenError, Outage, ReadBack, ReadBackError, RecordKey,
+    RowValue, Shorthand, SinkSettings, TableRows,
 };
 
 secret_setting! {
@@ -39,7 +39,6 @@ secret_setting! {
 /// docs/guides/elasticsearch-sink.md.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct ElasticsearchSettings {
     /// The cluster's REST API, with the user for basic authentication. Required, unless `url_file`,
     /// `url_env`, `url_credential` or `cloud_id` is set.

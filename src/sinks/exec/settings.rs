@@ -30,7 +30,6 @@ const MAX_START_TIMEOUT: Duration = Duration::from_secs(3600);
 /// docs/guides/exec-sink.md.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct ExecSettings {
     /// The program and its arguments. No shell reads them. A program without a slash is searched
     /// in `PATH`. Required. Example: `["python3", "/etc/jetsink/dbapi.py", "orders.db"]`.

@@ -13,7 +13,7 @@ use crate::base::value::{ByteSize, Checks, ConfigDuration, is_not_set};
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
-use crate::message::record::{Record, PayloadMode, RecordContent};
+use crate::message::record::{PayloadMode, Record, RecordContent};
 use crate::sinks::kit::disk::{self, Layout, OutputDirectory, Partition};
 use crate::sinks::{
     BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, ReadBack, ReadBackError, Shorthand,

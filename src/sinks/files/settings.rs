@@ -12,7 +12,7 @@ use crate::base::value::{Checks, is_not_set};
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
-use crate::message::record::{Record, PayloadMode, RecordContent};
+use crate::message::record::{PayloadMode, Record, RecordContent};
 use crate::sinks::kit::disk::{self, Layout, OutputDirectory, Partition};
 use crate::sinks::{
     DestinationCheck, ExclusiveUse, OpenError, ReadBack, ReadBackError, SinkSettings,

@@ -419,11 +419,7 @@ impl SinkSettings for HttpSettings {
 
     fn refuses(&self, record: &Record) -> Option<Refusal> {
         Draft::new(self)
-            .add(
-                self,
-                &self.url_template().ok()?,
-                record,
-            )
+            .add(self, &self.url_template().ok()?, record)
             .err()
     }
 

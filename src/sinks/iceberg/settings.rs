@@ -23,8 +23,8 @@ use crate::sinks::kit::parquet::{
 };
 use crate::sinks::kit::table::DeclaredColumns;
 use crate::sinks::{
-    BatchDefaults, DestinationCheck, OpenError, ReadBack, ReadBackError, TableRows, Shorthand,
-    SinkSettings, TableOutline,
+    BatchDefaults, DestinationCheck, OpenError, ReadBack, ReadBackError, Shorthand, SinkSettings,
+    TableOutline, TableRows,
 };
 
 /// The day on which the stream stored the message.
@@ -34,7 +34,6 @@ const DEFAULT_PARTITION: &str = "day(timestamp)";
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 #[schemars(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct IcebergSettings {
     #[serde(flatten)]
     pub(super) catalog: CatalogSettings,
@@ -215,7 +214,7 @@ impl SinkSettings for IcebergSettings {
     }
 
     fn rows(&self, record: &Record) -> Result<Option<TableRows>, Refusal> {
-        let Ok(encoder) = self.declared_encoder() else {
+        let Some(encoder) = self.declared_encoder() else {
             return Ok(None);
         };
         Ok(Some(TableRows::single(encoder.preview(record)?)))

@@ -35,7 +35,6 @@ const JOURNAL_SIZES: std::ops::RangeInclusive<u64> = 64 << 10..=1 << 30;
 /// `--features kafka`. See docs/guides/kafka-sink.md.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct KafkaSettings {
     /// The bootstrap brokers, separated by commas. Required.
     /// Example: `"kafka-1:9092,kafka-2:9092"`.

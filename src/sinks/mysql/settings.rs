@@ -28,7 +28,6 @@ use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError}
 /// Writes each message as a row of a table in MySQL or MariaDB. See docs/guides/databases.md#mysql-and-mariadb.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct MysqlSettings {
     /// The server and the database: `mysql://user@host:3306/database`. Without `ssl-mode`,
     /// connections to other machines use TLS with `VERIFY_IDENTITY`.

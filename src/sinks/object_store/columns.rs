@@ -122,9 +122,7 @@ impl LongKeys {
                 let options = self.options.clone().with_type(data_type);
                 Ok(ParsedColumn::From(from.clone(), options))
             }
-            (None, Some(_)) if !is_default(&self.options) => {
-                Err(ColumnError::OptionWithValue)
-            }
+            (None, Some(_)) if !is_default(&self.options) => Err(ColumnError::OptionWithValue),
             (None, Some(value)) => {
                 let name = type_name.unwrap_or("text").trim().to_lowercase();
                 let kind = serde_json::from_value(name.into());
@@ -168,11 +166,14 @@ impl ObjectStoreSettings {
 
     /// All columns as if they had `from`, and the names that no further column can have.
     pub(super) fn outline(&self) -> TableOutline {
-        let with_value = self.value_columns().into_iter().map(|(name, column)| DeclaredColumn {
-            name,
-            from: column.value.into(),
-            options: ColumnOptions::default().with_type(Some(column.kind.data_type())),
-        });
+        let with_value = self
+            .value_columns()
+            .into_iter()
+            .map(|(name, column)| DeclaredColumn {
+                name,
+                from: column.value.into(),
+                options: ColumnOptions::default().with_type(Some(column.kind.data_type())),
+            });
         let declared = self.declared_columns();
         let mut table = outline(&with_value.chain(declared.iter().cloned()).collect());
         let directories = self.partition.columns();
@@ -198,7 +199,8 @@ impl ObjectStoreSettings {
             .chain(self.partition.columns())
             .chain(value_names.clone())
             .collect();
-        if let Some(name) = value_names.clone()
+        if let Some(name) = value_names
+            .clone()
             .find(|name| !is_valid_name(name, &all_names))
         {
             checks.refuse(

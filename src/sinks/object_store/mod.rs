@@ -48,8 +48,9 @@ use self::trial::Access;
 use self::writer::BatchWriter;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::text::on_one_line;
-use crate::delivery::{OlderStream, 
-    BoxFuture, Guarantee, Sink, SinkLimits, SinkNotice, SinkNotices, Turn, WriteBatch, WriteReport,
+use crate::delivery::{
+    BoxFuture, Guarantee, OlderStream, Sink, SinkLimits, SinkNotice, SinkNotices, Turn, WriteBatch,
+    WriteReport,
 };
 use crate::disposition::Fault;
 use crate::message::envelope::{Identity, SourceNames};

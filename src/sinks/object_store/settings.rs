@@ -34,7 +34,7 @@ use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::kit::web;
 use crate::sinks::{
     BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, Partition, ReadBack, ReadBackError,
-    TableRows, Shorthand, SinkSettings, TableOutline,
+    Shorthand, SinkSettings, TableOutline, TableRows,
 };
 
 /// The default partitioning: by day and hour, in the form that DuckDB, Athena, Trino and Spark

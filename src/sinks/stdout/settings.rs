@@ -10,7 +10,7 @@ use crate::base::value::Checks;
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::Refusal;
 use crate::message::envelope::{Envelope, SourceNames};
-use crate::message::record::{Record, PayloadMode, RecordContent, RecordEncoder};
+use crate::message::record::{PayloadMode, Record, RecordContent, RecordEncoder};
 use crate::sinks::{OpenError, Shorthand, SinkSettings};
 
 /// Writes each message to standard output.

@@ -44,7 +44,6 @@ const PRIVATE: PemFormat = PemFormat {
 
 /// Why a key for encryption cannot be used.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum EncryptionKeyError {
     /// It cannot be read.
     #[error(transparent)]

@@ -34,11 +34,9 @@ use crate::message::record::Content;
 
 /// Why the rules of encryption cannot be used.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum EncryptionError {
     /// A key of a rule.
     #[error("the key {key_id} of encryption.rules[{rule}] cannot be used")]
-    #[non_exhaustive]
     Key {
         /// The index of the rule.
         rule: usize,

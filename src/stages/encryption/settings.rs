@@ -91,7 +91,6 @@ struct RecipientTable {
 
 /// The checked rules of `[encryption]`. The default has none; others come from the configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct EncryptionSettings {
     pub(super) rules: Vec<EncryptionRuleSettings>,
     /// The names of the signature headers, which are removed from an encrypted message.

@@ -10,7 +10,7 @@ use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::base::subject::SubjectPattern;
 use crate::delivery::{Gate as _, Verdict};
 use crate::message::envelope::{Body, Envelope, Metadata};
-use crate::stages::{Gate, GateError, StageError, GateSettings};
+use crate::stages::{Gate, GateError, GateSettings, StageError};
 use crate::testing::builders;
 
 const FIELDS: &str = "the payload is not an object with exactly the fields of the envelope";

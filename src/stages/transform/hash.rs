@@ -13,7 +13,6 @@ const MIN_KEY_BYTES: usize = 32;
 
 /// Why the key of `hash` cannot be used.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum HashKeyError {
     /// It cannot be read.
     #[error(transparent)]

@@ -51,14 +51,12 @@ use crate::message::record::Record;
 
 /// Why the rules of the transform cannot be used.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum TransformError {
     /// The key of `hash`.
     #[error("the hash key of transform cannot be used")]
     HashKey(#[from] HashKeyError),
     /// The Protobuf schema of a rule.
     #[error("transform.rules[{rule}].protobuf.{cause}")]
-    #[non_exhaustive]
     Protobuf {
         /// The index of the rule.
         rule: usize,

@@ -136,7 +136,6 @@ impl Default for RuleTable {
 
 /// The checked rules of `[transform]`. The default has none; others come from the configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TransformSettings {
     /// The setting `where`.
     pub(super) filter: Option<Expression>,

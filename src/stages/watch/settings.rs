@@ -7,7 +7,6 @@ use crate::message::record::Template;
 
 /// The field paths that the sink reads, and the sections that come from a shared file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RuleContext {
     /// The key of each sink setting that takes values from messages, with the field paths that it
     /// reads.

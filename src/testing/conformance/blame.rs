@@ -13,7 +13,6 @@ use crate::delivery::{BoxFuture, Guarantee};
 
 /// How the destination treats the messages of [`message`](super::message).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Behaviour {
     /// It stores them all.
     Works,

@@ -11,7 +11,6 @@ use crate::testing::Step;
 
 /// How one destination responds to every request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum DestinationFault {
     /// With an unclear error, such as 404.
     Unclear,

@@ -86,7 +86,9 @@ fn signed(name: &'static str, target: u64, algorithm: Algorithm) -> Case {
         rules: vec![rule],
         allow_unmatched: false,
     };
-    let settings = GateSettings::default().with_authenticity(Authenticity::Required(authenticity)).with_policy(policy(true));
+    let settings = GateSettings::default()
+        .with_authenticity(Authenticity::Required(authenticity))
+        .with_policy(policy(true));
     let reader = open(GateSettings::default());
     let envelopes = (1..=MESSAGES)
         .map(|number| sign(&key, &reader, message(number, true)))

@@ -260,7 +260,7 @@ fn assert_lines_are_named(log: &str) {
         let targets = lines.iter().map(|line| line["target"].as_str().unwrap());
         targets.map(str::to_owned).collect()
     };
-    let of_process = ["jetsink::daemon", "jetsink::telemetry::admin"];
+    let of_process = ["jetsink::daemon", "jetsink::admin::listener"];
     assert_eq!(targets(&unnamed), of_process.map(String::from).into());
     let named = targets(&named);
     assert!(named.contains("async_nats"), "{named:?}");

@@ -39,7 +39,8 @@ fn only_default_batches_without_row_locks_or_an_order_change_in_a_backlog() {
         std::fs::write(&path, format!("{source}\n{sink}\n{more}")).unwrap();
         let loaded = load(&path, &Environment::default()).unwrap();
         assert_eq!(
-            loaded.settings.delivery().backlog_strategy, expected,
+            loaded.settings.delivery().backlog_strategy,
+            expected,
             "{more}"
         );
     }

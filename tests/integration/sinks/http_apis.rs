@@ -219,7 +219,8 @@ fn urls_keep_their_order_only_for_put_and_patch_without_another_choice() {
         std::fs::write(&file, Settings::parse(base).set(key, value.clone()).text()).unwrap();
         let loaded = load(file.path(), &Environment::default()).unwrap();
         assert_eq!(
-            loaded.settings.delivery().keeps_key_order, expected,
+            loaded.settings.delivery().keeps_key_order,
+            expected,
             "{key} = {value}"
         );
         let shown = loaded.effective.to_toml();

@@ -151,7 +151,8 @@ impl Player {
 
 async fn ack(delivery: Received) -> Settlement {
     let admitted = delivery
-        .screen(&builders::OpenGate).admitted()
+        .screen(&builders::OpenGate)
+        .admitted()
         .expect("the gate is open");
     let warehouse = Warehouse::new(Journal::open(), Guarantee::AtLeastOnce);
     warehouse.set_latency(Duration::ZERO);

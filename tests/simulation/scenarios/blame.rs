@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use jetsink::base::reason::ReasonCode;
 use jetsink::delivery::Guarantee;
 use jetsink::diagnostics::NotReady;
-use jetsink::base::reason::ReasonCode;
 use jetsink::runner::DeliverySettings;
 use jetsink::testing::model_stream::DurableConfig;
 use jetsink::testing::{Conduct, RecordFault};

@@ -3,10 +3,10 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use jetsink::base::reason::ReasonCode;
 use jetsink::delivery::Guarantee;
 use jetsink::disposition::Rng;
 use jetsink::message::envelope::Identity;
-use jetsink::base::reason::ReasonCode;
 use jetsink::testing::model_stream::{DurableConfig, Network};
 use jetsink::testing::{Conduct, Step};
 use tokio::time::{Instant, sleep};

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use jetsink::base::reason::ReasonCode;
 use jetsink::delivery::Guarantee;
 use jetsink::diagnostics::NotReady;
 use jetsink::disposition::GiveUpAfter;
-use jetsink::base::reason::ReasonCode;
 use jetsink::runner::{DeliverySettings, Order};
 use jetsink::testing::{Conduct, DestinationFault, RecordFault};
 

@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use jetsink::delivery::Guarantee;
 use jetsink::base::reason::ReasonCode;
+use jetsink::delivery::Guarantee;
 use jetsink::testing::model_stream::DurableConfig;
 use jetsink::testing::{Conduct, RecordFault};
 

@@ -163,7 +163,8 @@ impl ProvisionRequest {
             let plan = &advisories.plan;
             commands.push_str(&command("stream", &plan.name, &plan.config()));
             for durable in &advisories.durables {
-                let durable = advisory_durable_configuration(advisories.source, durable, advisories.watches);
+                let durable =
+                    advisory_durable_configuration(advisories.source, durable, advisories.watches);
                 commands.push_str(&command("consumer", &plan.name, &durable));
             }
         }

@@ -221,10 +221,13 @@ async fn a_subject_whose_directory_cannot_be_written_stops_no_other() {
         assert!(bound.unwrap().success());
         let _bound = Bound(partition.clone());
         disk.remount("ro");
-        let sink = open_as(layout, &FileSettings {
-            partition: Partition::parse("subject").unwrap(),
-            ..settings(outer.path())
-        });
+        let sink = open_as(
+            layout,
+            &FileSettings {
+                partition: Partition::parse("subject").unwrap(),
+                ..settings(outer.path())
+            },
+        );
         let is_of_place = |failed: &[(u64, Fault)]| matches!(failed, [(_, Fault::PlaceDown { place, .. })] if place == "tenant.1");
         for _ in 0..2 {
             let failed = write_now(&*sink, tenants(3)).await;
@@ -304,10 +307,13 @@ async fn a_read_only_directory_stops_no_other() {
         assert!(mount.status().unwrap().success());
         let _bound = Bound(partition);
         disk.remount("ro");
-        let sink = open_as(layout, &FileSettings {
-            partition: Partition::parse("subject").unwrap(),
-            ..settings(outer.path())
-        });
+        let sink = open_as(
+            layout,
+            &FileSettings {
+                partition: Partition::parse("subject").unwrap(),
+                ..settings(outer.path())
+            },
+        );
         let repair = async || disk.remount("rw");
         let expected = conformance::destinations::run(sink.into(), repair).await;
         let mut stored = sequences(outer.path());

@@ -308,10 +308,13 @@ async fn a_day_behind_a_link_is_nobodys_fault() {
     for layout in [Layout::Segments, Layout::OneFilePerMessage] {
         let directory = TempDir::new().unwrap();
         let archive = TempDir::new().unwrap();
-        let sink = open_as(layout, &FileSettings {
-            partition: Partition::parse("day").unwrap(),
-            ..settings(directory.path())
-        });
+        let sink = open_as(
+            layout,
+            &FileSettings {
+                partition: Partition::parse("day").unwrap(),
+                ..settings(directory.path())
+            },
+        );
         symlink(archive.path(), directory.path().join("2026-11-30")).unwrap();
         let failed = write_now(&*sink, vec![message(3)]).await;
         assert!(

@@ -20,8 +20,9 @@ use super::name::STATE_DIRECTORY;
 use super::origin::{note_stream, stream_created_at};
 use super::outcome::CommitResults;
 use crate::base::clock::Timestamp;
-use crate::delivery::{OlderStream, 
-    BoxFuture, Guarantee, Sink, SinkLimits, SinkNotice, SinkNotices, Turn, WriteBatch, WriteReport,
+use crate::delivery::{
+    BoxFuture, Guarantee, OlderStream, Sink, SinkLimits, SinkNotice, SinkNotices, Turn, WriteBatch,
+    WriteReport,
 };
 use crate::diagnostics::{Code, Finding};
 use crate::disposition::{Destination, Fault, Refusal};

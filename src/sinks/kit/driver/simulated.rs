@@ -23,7 +23,6 @@ pub type Endpoint = dyn Fn(Envelope) -> BoxFuture<'static, Result<(), Fault>> + 
 pub type Gateway = dyn Fn(&[&Record]) -> Result<(), Fault> + Send + Sync;
 
 /// A sink whose requests are calls of an [`Endpoint`] function.
-#[non_exhaustive]
 pub struct SimulatedHttp {
     endpoint: Arc<Endpoint>,
     /// `None`: each message is a request.

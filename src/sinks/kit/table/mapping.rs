@@ -11,7 +11,6 @@ use crate::message::expression::RowExpression;
 /// The keys `rows`, `parent_key`, `tables`, `delete_when`, `ledger` and `sql`, and the columns
 /// whose value is no bare field path.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RowMapping {
     /// The expression of each column whose value is no bare field path.
     pub(super) computed: BTreeMap<String, RowExpression>,

@@ -41,8 +41,8 @@ use super::sql_settings::{SqlSettings, SqlSinkProfile};
 use super::version::RowVersion;
 use crate::base::clock::Timestamp;
 use crate::delivery::{
-    BoxFuture, Guarantee, Sink, SinkLimits, SinkNotice, SinkNotices, OlderStream,
-    StreamHistory, Turn, WriteBatch, WriteReport,
+    BoxFuture, Guarantee, OlderStream, Sink, SinkLimits, SinkNotice, SinkNotices, StreamHistory,
+    Turn, WriteBatch, WriteReport,
 };
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::envelope::{Identity, SourceNames};
