@@ -10,7 +10,7 @@ use crate::telemetry::Metrics;
 /// What has passed each stage since the start, and what is there now.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Totals {
+pub(crate) struct Totals {
     /// Deliveries received, redeliveries included.
     pub received: u64,
     /// Redeliveries received.
@@ -34,7 +34,7 @@ pub struct Totals {
 /// Messages per second, over the last five seconds.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Rates {
+pub(crate) struct Rates {
     /// Deliveries received.
     pub received: f64,
     /// Messages that the sink has stored.

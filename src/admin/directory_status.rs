@@ -12,7 +12,7 @@ const MAX_NAMED: usize = 5;
 
 /// The response of `/status` when the daemon runs a directory.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct FolderStatus {
+pub(crate) struct FolderStatus {
     /// Whether all pipelines are ready.
     pub ready: bool,
     /// The state in a sentence.

@@ -28,7 +28,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::description::PipelineDescription;
 use super::history::History;
-use super::status::{Pipeline, Status};
+use super::status::Status;
 use super::{hosts, page, trends};
 use crate::telemetry::{Health, Metrics, MetricsError};
 
@@ -42,7 +42,7 @@ pub(super) const STANDS_STILL: &str = "the main loop has made no progress for 30
 
 /// Why the listener could not start.
 #[derive(Debug, thiserror::Error)]
-pub enum AdminError {
+pub(crate) enum AdminError {
     /// The listener cannot use the address.
     #[error(
         "cannot listen on {listen}: {source}; set admin.listen to a free address of this machine"
@@ -57,20 +57,15 @@ pub enum AdminError {
 
 /// The running listener.
 #[derive(Debug)]
-pub struct Admin {
+pub(crate) struct Admin {
+    #[cfg(test)]
     address: SocketAddr,
     task: JoinHandle<io::Result<()>>,
 }
 
 impl Admin {
-    /// The address that it listens on, with the real port if port 0 was configured.
-    #[must_use]
-    pub const fn address(&self) -> SocketAddr {
-        self.address
-    }
-
     /// Returns when the listener has ended, at most ten seconds after the request to shut down.
-    pub async fn closed(self) {
+    pub(crate) async fn closed(self) {
         if let Err(error) = self.task.await.map_err(io::Error::from).flatten() {
             tracing::warn!(%error, "the listener for metrics and health failed before this stop; after that nobody could read them");
         }
@@ -144,7 +139,11 @@ pub(super) async fn start(
     let serving = axum::serve(listener, routes).with_graceful_shutdown(shutdown.cancelled_owned());
     let task = tokio::spawn(serving.into_future());
     tracing::info!(%address, "admin listener started");
-    Ok(Admin { address, task })
+    Ok(Admin {
+        #[cfg(test)]
+        address,
+        task,
+    })
 }
 
 async fn show_metrics(State(view): State<PipelineView>) -> Response {
@@ -399,6 +398,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
+    use crate::admin::Pipeline;
     use crate::diagnostics::{NotReady, Warning};
 
     fn description() -> watch::Receiver<PipelineDescription> {
@@ -459,7 +459,7 @@ mod tests {
     async fn readiness_tells_its_reasons_line_by_line() {
         let (admin, health, shutdown) = started().await;
         health.not_ready(NotReady::SinkDown, "disk\r\nfull");
-        let response = get_path(admin.address(), "/readyz").await;
+        let response = get_path(admin.address, "/readyz").await;
         assert!(response.starts_with("HTTP/1.1 503 "), "{response}");
         assert!(
             response.ends_with("\r\n\r\nstarting\nsink_down: disk  full\n"),
@@ -467,7 +467,7 @@ mod tests {
         );
         health.clear(NotReady::Starting);
         health.clear(NotReady::SinkDown);
-        let response = get_path(admin.address(), "/readyz").await;
+        let response = get_path(admin.address, "/readyz").await;
         assert!(response.starts_with("HTTP/1.1 200 "), "{response}");
         assert!(response.ends_with("\r\n\r\nready\n"), "{response}");
         health.warn(
@@ -475,9 +475,9 @@ mod tests {
             "for 5 s".into(),
             CONNECTION_LIFETIME,
         );
-        let response = get_path(admin.address(), "/readyz").await;
+        let response = get_path(admin.address, "/readyz").await;
         assert!(response.ends_with("\r\n\r\nready\n"), "{response}");
-        let response = get_path(admin.address(), "/readyz?verbose").await;
+        let response = get_path(admin.address, "/readyz?verbose").await;
         assert!(response.starts_with("HTTP/1.1 200 "), "{response}");
         assert!(
             response.ends_with("\r\n\r\nready\nwarning durable_paused: for 5 s\n"),
@@ -490,7 +490,7 @@ mod tests {
     #[tokio::test]
     async fn metrics_and_liveness_are_shown_and_nothing_else() {
         let (admin, _health, shutdown) = started().await;
-        let response = get_path(admin.address(), "/metrics").await;
+        let response = get_path(admin.address, "/metrics").await;
         assert!(response.starts_with("HTTP/1.1 200 "), "{response}");
         assert!(
             response.contains("content-type: text/plain; version=0.0.4"),
@@ -501,21 +501,17 @@ mod tests {
             "{response}"
         );
         assert!(
-            get_path(admin.address(), "/livez")
+            get_path(admin.address, "/livez")
                 .await
                 .ends_with("\r\n\r\nalive\n")
         );
         assert!(
-            get_path(admin.address(), "/other")
+            get_path(admin.address, "/other")
                 .await
                 .starts_with("HTTP/1.1 404 ")
         );
         let post = "POST /readyz HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n";
-        assert!(
-            ask(admin.address(), post)
-                .await
-                .starts_with("HTTP/1.1 405 ")
-        );
+        assert!(ask(admin.address, post).await.starts_with("HTTP/1.1 405 "));
         shutdown.cancel();
         admin.closed().await;
     }
@@ -523,7 +519,7 @@ mod tests {
     #[tokio::test]
     async fn the_state_is_told_to_nobody_who_asks_by_a_name() {
         let (admin, _health, shutdown) = started().await;
-        let address = admin.address();
+        let address = admin.address;
         for (host, status) in [
             ("localhost:9464", 200),
             ("127.0.0.1", 200),
@@ -550,10 +546,10 @@ mod tests {
         let (admin, _health, shutdown) = started().await;
         let mut silent = Vec::new();
         for _ in 0..2 * MAX_CONNECTIONS {
-            silent.push(TcpStream::connect(admin.address()).await.unwrap());
+            silent.push(TcpStream::connect(admin.address).await.unwrap());
         }
         let probe =
-            tokio::time::timeout(CONNECTION_LIFETIME / 2, get_path(admin.address(), "/livez"));
+            tokio::time::timeout(CONNECTION_LIFETIME / 2, get_path(admin.address, "/livez"));
         assert!(probe.await.unwrap().ends_with("\r\n\r\nalive\n"));
         drop(silent);
         shutdown.cancel();
@@ -565,7 +561,7 @@ mod tests {
         let (admin, _health, shutdown) = started().await;
         let metrics = Arc::new(Metrics::new().unwrap());
         let error = serve_pipeline(
-            admin.address(),
+            admin.address,
             &[],
             metrics,
             Health::new(),
@@ -575,7 +571,7 @@ mod tests {
         .await
         .unwrap_err();
         assert!(
-            error.to_string().contains(&admin.address().to_string()),
+            error.to_string().contains(&admin.address.to_string()),
             "{error}"
         );
         shutdown.cancel();

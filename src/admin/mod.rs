@@ -22,13 +22,11 @@ mod status;
 mod trends;
 mod wording;
 
-pub use counts::{Rates, Totals};
 pub(crate) use description::PipelineDescription;
 pub(crate) use directory_routes::{Pipelines, serve_directory};
-pub use directory_status::FolderStatus;
-pub(crate) use listener::serve_pipeline;
-pub use listener::{Admin, AdminError, serve};
+pub(crate) use directory_status::FolderStatus;
+pub(crate) use listener::{Admin, AdminError, serve_pipeline};
 pub(crate) use partition_routes::serve_partitions;
-pub use partition_status::{Fleet, PartitionRole, PartitionedStatus};
-pub use status::{Change, DeadLetters, Flow, Pipeline, Reason, Series, Status, Stream};
+pub(crate) use partition_status::{Fleet, PartitionedStatus};
+pub(crate) use status::{Pipeline, Reason, Status};
 pub(crate) use wording::Tone;

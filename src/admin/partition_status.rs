@@ -14,7 +14,7 @@ use crate::telemetry::{Holder, Role};
 
 /// What a daemon does for one partition.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct PartitionRole {
+pub(crate) struct PartitionRole {
     /// The role of this daemon.
     pub role: Role,
     /// Whether this daemon has the pin. The server gives it with the first message.
@@ -27,7 +27,7 @@ pub struct PartitionRole {
 
 /// One daemon among those that share the partitions.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Fleet {
+pub(crate) struct Fleet {
     /// The names as the configuration has them.
     pub pipeline: Pipeline,
     /// The number of this daemon.
@@ -38,7 +38,7 @@ pub struct Fleet {
 
 /// The response of `/status` when the daemon runs partitions.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct PartitionedStatus {
+pub(crate) struct PartitionedStatus {
     /// Whether the daemon's home partitions are ready.
     pub ready: bool,
     /// The state in a sentence.

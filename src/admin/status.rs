@@ -18,7 +18,7 @@ use crate::telemetry::{ActiveCondition, Health, Metrics, Role, VERSION};
 
 /// What never changes while the daemon runs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Pipeline {
+pub(crate) struct Pipeline {
     /// The stream.
     pub stream: String,
     /// The durable.
@@ -32,7 +32,7 @@ pub struct Pipeline {
 
 /// The response of `/status`. Times have the form of RFC 3339.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Status {
+pub(crate) struct Status {
     /// Whether the daemon is ready.
     pub ready: bool,
     /// The state in a sentence.
@@ -82,7 +82,7 @@ pub struct Status {
 
 /// Why the daemon is not ready, or a warning.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Reason {
+pub(crate) struct Reason {
     /// The code, as in `/readyz`.
     pub reason: String,
     /// Since when.
@@ -95,7 +95,7 @@ pub struct Reason {
 
 /// What moves and what waits. Rates are about the last half minute.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Flow {
+pub(crate) struct Flow {
     /// Messages that the sink stores each second.
     pub stored_per_second: f64,
     /// Messages for this durable that are published each second.
@@ -112,7 +112,7 @@ pub struct Flow {
 
 /// Rejected messages.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct DeadLetters {
+pub(crate) struct DeadLetters {
     /// Messages rejected in the last hour, by reason.
     pub last_hour: BTreeMap<String, u64>,
     /// Rejected messages that wait for the dead-letter stream.
@@ -137,7 +137,7 @@ pub struct DeadLetters {
 
 /// The stream, as the daemon last saw it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Stream {
+pub(crate) struct Stream {
     /// When the daemon last read these numbers.
     pub read: Option<String>,
     /// Messages that it stores.
@@ -150,7 +150,7 @@ pub struct Stream {
 
 /// A change.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Change {
+pub(crate) struct Change {
     /// When.
     pub at: String,
     /// What.
@@ -159,7 +159,7 @@ pub struct Change {
 
 /// The last hour, the oldest first.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Series {
+pub(crate) struct Series {
     /// The time between two values.
     pub every_seconds: u64,
     /// Messages that the sink stored.
@@ -173,7 +173,7 @@ pub struct Series {
 impl Status {
     /// Whether the daemon knows how many messages wait.
     #[must_use]
-    pub fn knows_waiting(&self) -> bool {
+    pub(crate) fn knows_waiting(&self) -> bool {
         !self.watches
             && self.role() != Some(Role::Standby)
             && !self.reasons.iter().any(Reason::hides_waiting)

@@ -16,6 +16,7 @@ macro_rules! closed_set {
 
         impl $Set {
             /// All members, in the order of their declaration.
+            #[allow(dead_code, reason = "only some sets are ever listed")]
             $visibility const ALL: &'static [Self] = &[$(Self::$Member,)*];
 
             /// The stable text.

@@ -4,11 +4,11 @@
 //! |---|---|
 //! | [`clock`] | timestamps, and a clock that tests can replace |
 //! | [`reason`] | the stable codes that say why a message was rejected |
-//! | [`subject`] | subject patterns |
-//! | [`value`] | the types of configuration values (durations, sizes, URLs) and their validation |
-//! | [`secret`] | values that never appear in output, and the sources they are read from |
-//! | [`json`] | strict parsing and writing of JSON |
-//! | [`error`] | an error and its causes as one line |
+//! | `subject` | subject patterns |
+//! | `value` | the types of configuration values (durations, sizes, URLs) and their validation |
+//! | `secret` | values that never appear in output, and the sources they are read from |
+//! | `json` | strict parsing and writing of JSON |
+//! | `error` | an error and its causes as one line |
 //! | `time` | reads the times that publishers write |
 //! | `activity` | slows the timers of a pipeline that has nothing to do |
 //! | `backoff`, `log_throttle` | the delays between retries; log lines that would repeat |

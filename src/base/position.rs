@@ -5,7 +5,7 @@ use std::fmt;
 /// Where in a message the cause of a rejection is. A dead letter has it as text, such as `byte:17`
 /// (docs/reference/formats.md#dead-letters).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Position {
+pub(crate) enum Position {
     /// The offset in the body at which parsing stopped.
     Byte(usize),
     /// The offset of the first byte of the body that is beyond a limit.

@@ -18,7 +18,7 @@ use crate::base::value::{Form, Url};
 
 /// Every key with its value and origin. In sinks that are not chosen, only the keys that the user has set have a value.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Effective {
+pub(crate) struct Effective {
     /// Shared, because a daemon keeps several copies of each pipeline's configuration.
     entries: Arc<[Entry]>,
     /// The whole value of each key of which `entries` hides a part, such as the path of a URL.
@@ -31,7 +31,7 @@ pub struct Effective {
 
 /// One key.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Entry {
+pub(crate) struct Entry {
     /// The path of the key, `delivery.batch_size` for instance.
     pub path: String,
     /// The value of the key; `None` = not set.
@@ -42,7 +42,7 @@ pub struct Entry {
 
 /// Where a value comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Origin {
+pub(crate) enum Origin {
     /// The value is written in the file or in an environment variable.
     Written(Place),
     /// The value is the default.
@@ -157,13 +157,13 @@ impl Effective {
 
     /// Every key, sorted.
     #[must_use]
-    pub fn entries(&self) -> &[Entry] {
+    pub(crate) fn entries(&self) -> &[Entry] {
         &self.entries
     }
 
     /// The keys whose values differ. A secret that is written in the file counts as equal to another one.
     #[must_use]
-    pub fn changed(&self, other: &Self) -> Vec<String> {
+    pub(crate) fn changed(&self, other: &Self) -> Vec<String> {
         let differs = |one: &Self, other: &Self| {
             let value_of = |path| {
                 other
@@ -200,7 +200,7 @@ impl Effective {
     /// As TOML, each value with its origin as a comment. Keys without a value are comments, and so are tables without a
     /// value: an empty `[dead_letter]` is not valid.
     #[must_use]
-    pub fn to_toml(&self) -> String {
+    pub(crate) fn to_toml(&self) -> String {
         let mut text = String::new();
         let mut current = None;
         for entry in self.by_table() {
@@ -239,7 +239,7 @@ impl Effective {
     /// As JSON: `{"delivery": {"batch_size": {"value": 500, "origin": "default"}}}`; keys without a value have the value
     /// null.
     #[must_use]
-    pub fn to_json(&self) -> Value {
+    pub(crate) fn to_json(&self) -> Value {
         let mut root = Map::new();
         for entry in self.entries() {
             insert(

@@ -16,7 +16,7 @@ const WITH_VARIABLES: &str = " with the daemon's JETSINK_ variables";
 ///
 /// All locations compare as equal, so that two [`Settings`] are equal if their settings are.
 #[derive(Clone, Debug, Default)]
-pub struct Location {
+pub(crate) struct Location {
     source: Source,
     /// The file that was read, even if `--set` changes it.
     file: Option<PathBuf>,

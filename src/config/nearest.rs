@@ -125,7 +125,7 @@ pub(crate) fn synonyms_of(word: &str) -> impl Iterator<Item = &'static str> {
 
 /// The candidate that `text` is a synonym of; else the most similar one, if it is similar enough to be a typing error.
 #[must_use]
-pub fn choice<'text>(text: &str, candidates: &'text [String]) -> Option<&'text str> {
+pub(crate) fn choice<'text>(text: &str, candidates: &'text [String]) -> Option<&'text str> {
     let text = text.to_lowercase();
     let mut meant = synonyms_of(&text);
     if let Some(found) =

@@ -6,7 +6,7 @@ use crate::sinks::SinkTable;
 
 /// What the partitions need beside `[consumer]`.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Partitioned {
+pub(crate) struct Partitioned {
     /// `consumer.partitions.daemons`.
     pub(crate) daemons: u32,
     /// The number of this daemon, if its name has one.

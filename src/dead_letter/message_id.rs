@@ -12,13 +12,6 @@ const USUAL_LENGTH: usize = 112;
 pub enum PartNumber {
     /// The dead letter is one message.
     Whole,
-    /// The same as [`Part`](Self::Part) with `of: 2`.
-    Half {
-        /// 1 or 2.
-        number: usize,
-        /// Bytes of the data that both carry.
-        size: usize,
-    },
     /// The dead letter is several messages.
     Part {
         /// Which of them, from 1.
@@ -49,7 +42,6 @@ pub fn message_id(identity: Identity, stream: &str, durable: &str, part: PartNum
     let _written = write!(id, "{}.{}", identity.sequence, identity.stored_at.0);
     let _written = match part {
         PartNumber::Whole => Ok(()),
-        PartNumber::Half { number, size } => write!(id, ".{number}of2.{size}"),
         PartNumber::Part { number, of, size } => write!(id, ".{number}of{of}.{size}"),
     };
     id
@@ -87,7 +79,11 @@ mod tests {
                 identity,
                 "ORDERS",
                 "sink",
-                PartNumber::Half { number: 2, size: 5 }
+                PartNumber::Part {
+                    number: 2,
+                    of: 2,
+                    size: 5
+                }
             ),
             "jetsink.dlq.ORDERS.sink.7.9.2of2.5"
         );
@@ -114,9 +110,39 @@ mod tests {
             id(1, 1, "", "A.b", PartNumber::Whole),
             id(1, 1, "A", "c", PartNumber::Whole),
             id(1, 1, "A", "ü", PartNumber::Whole),
-            id(1, 1, "A", "b", PartNumber::Half { number: 1, size: 3 }),
-            id(1, 1, "A", "b", PartNumber::Half { number: 1, size: 4 }),
-            id(1, 1, "A", "b", PartNumber::Half { number: 2, size: 3 }),
+            id(
+                1,
+                1,
+                "A",
+                "b",
+                PartNumber::Part {
+                    number: 1,
+                    of: 2,
+                    size: 3,
+                },
+            ),
+            id(
+                1,
+                1,
+                "A",
+                "b",
+                PartNumber::Part {
+                    number: 1,
+                    of: 2,
+                    size: 4,
+                },
+            ),
+            id(
+                1,
+                1,
+                "A",
+                "b",
+                PartNumber::Part {
+                    number: 2,
+                    of: 2,
+                    size: 3,
+                },
+            ),
             id(
                 1,
                 1,

@@ -28,7 +28,6 @@ pub use read::{
     Form, ParseError, PartId, Recovered, Summary, carries_the_same, parse, part, summarise,
 };
 pub(crate) use read::{is_newer, part_number};
-pub use redact::REDACTED;
 pub use settings::{Format, RecordSettings, Redaction, SubjectToken};
 pub use subject::LetterSubject;
 
@@ -118,10 +117,11 @@ pub struct TooLarge {
     pub max_payload: usize,
 }
 
-/// Renders the dead letter: one message, or several that must all be confirmed before the original is settled.
+/// Renders the dead letter of a message without encryption or other circumstances.
 ///
 /// # Errors
-/// [`TooLarge`] when no permitted form fits. The original must not be settled then.
+/// No permitted form fits.
+#[cfg(feature = "testing")]
 pub fn render(
     letter: &Letter<'_>,
     settings: &RecordSettings,
@@ -130,8 +130,11 @@ pub fn render(
     render_with(letter, None, Circumstances::default(), settings, budget)
 }
 
-/// As [`render`]. If a rule of encryption covers the message, `sealed` is its encrypted body, which
-/// is empty if it has none. The letter then has nothing else that comes from the body.
+/// Renders the dead letter: one message, or several that must all be confirmed before the original is
+/// settled. If no permitted form fits, the original must not be settled.
+///
+/// If a rule of encryption covers the message, `sealed` is its encrypted body, which is empty if it has
+/// none. The letter then has nothing else that comes from the body.
 pub(crate) fn render_with(
     letter: &Letter<'_>,
     sealed: Option<&Bytes>,

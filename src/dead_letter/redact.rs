@@ -9,7 +9,7 @@ use super::settings::Redaction;
 use crate::message::envelope::Headers;
 
 /// The mark that replaces a secret value.
-pub const REDACTED: &str = "[redacted by jetsink]";
+pub(crate) const REDACTED: &str = "[redacted by jetsink]";
 
 impl Redaction {
     /// Whether the value of this header is replaced.

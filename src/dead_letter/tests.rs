@@ -11,6 +11,7 @@ use proptest::prelude::{Just, Strategy, any, prop, prop_assert, prop_assert_eq, 
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use super::redact::REDACTED;
 use super::*;
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::base::text::sha256_hex;

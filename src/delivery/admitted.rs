@@ -215,7 +215,7 @@ impl Admitted {
 
     /// Rejects a record that the sink refused.
     pub fn refuse(self, refusal: Refusal) -> Rejected {
-        self.reject(refusal.into())
+        self.reject(Rejection::of_refusal(refusal))
     }
 
     /// Gives the delivery back for redelivery after `delay`.

@@ -10,7 +10,6 @@ use super::admitted::Admitted;
 use super::in_flight::{InFlight, LateResult};
 use crate::disposition::backpressure::{DeferReason, Pacing};
 use crate::disposition::{Destination, Fault, Quote, Refusal};
-use crate::message::envelope::Envelope;
 use crate::message::record::Record;
 
 /// The records of one write. A sink can read them, but cannot settle the messages.
@@ -75,26 +74,15 @@ impl WriteBatch {
     }
 
     /// The envelopes of the records, in order.
-    pub fn envelopes(&self) -> impl ExactSizeIterator<Item = &Envelope> {
+    #[cfg(feature = "testing")]
+    pub fn envelopes(&self) -> impl ExactSizeIterator<Item = &crate::message::envelope::Envelope> {
         self.records().map(Record::envelope)
     }
 
     /// How many records there are.
     #[must_use]
-    pub const fn len(&self) -> usize {
+    pub(crate) const fn len(&self) -> usize {
         self.records.len()
-    }
-
-    /// Whether there is no record.
-    #[must_use]
-    pub const fn is_empty(&self) -> bool {
-        self.records.is_empty()
-    }
-
-    /// Bytes in memory of all records together.
-    #[must_use]
-    pub fn weight(&self) -> usize {
-        self.envelopes().map(Envelope::weight).sum()
     }
 
     pub(super) fn into_records(self) -> Vec<Admitted> {
@@ -199,11 +187,6 @@ impl WriteReport {
     /// Reports record `index` as stored: a power cut now would not lose it.
     pub fn commit(&mut self, index: usize) {
         self.set(index, Slot::Committed);
-    }
-
-    /// The sink will never accept record `index`.
-    pub fn refuse(&mut self, index: usize, refusal: Refusal) {
-        self.fail(index, Fault::Refused(refusal));
     }
 
     /// Record `index` failed, perhaps because of another record. jetsink writes it in smaller

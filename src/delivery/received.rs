@@ -9,7 +9,6 @@ use super::ports::{Effect, Gate, Sink, Verdict};
 use super::rejected::{Rejected, Rejection};
 use super::settlement::{Handle, Lease, Settlement, SettlementKind};
 use super::skipped::Skipped;
-use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::message::envelope::{Envelope, Identity, Incarnation};
 use crate::message::record::Record;
 

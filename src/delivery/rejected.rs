@@ -35,11 +35,9 @@ impl Rejection {
         self.position = position.into();
         self
     }
-}
 
-impl From<Refusal> for Rejection {
     /// The rejection of a record that the sink refuses.
-    fn from(Refusal { reason, detail }: Refusal) -> Self {
+    pub(crate) fn of_refusal(Refusal { reason, detail }: Refusal) -> Self {
         let error_type = if reason == ReasonCode::PayloadNotJson {
             ErrorType::Serialization
         } else {

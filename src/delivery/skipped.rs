@@ -17,12 +17,6 @@ impl Skipped {
         Self { handle }
     }
 
-    /// The identity of the message.
-    #[must_use]
-    pub const fn identity(&self) -> Identity {
-        self.handle.identity
-    }
-
     /// Acknowledges the message: there is nothing to store.
     pub fn acknowledge(self) -> Settlement {
         self.handle.settle(SettlementKind::Ack)

@@ -37,4 +37,5 @@ pub(crate) use next_step::{
 };
 pub(crate) use retry_limit::RetryLimit;
 
+#[cfg(feature = "testing")]
 pub use crate::base::backoff::{Backoff, Rng};

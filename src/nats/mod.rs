@@ -34,9 +34,7 @@ mod stream_history;
 mod streams;
 
 pub use ack::NatsAcker;
-pub use advisories::names::{
-    advisory_durable, advisory_filter, advisory_stream, advisory_subjects,
-};
+pub use advisories::names::{advisory_durable, advisory_stream, advisory_subjects};
 pub use advisories::reader::{AdvisoryMemory, AdvisoryReader};
 pub(crate) use advisories::setup::{advisory_durable_configuration, create_advisory_durable};
 pub(crate) use advisories::watcher::Watched;
@@ -53,7 +51,7 @@ pub use durable::bind::{BindPlan, BoundConsumer, bind};
 pub use durable::fields::in_words;
 pub(crate) use durable::fields::named_fields;
 pub(crate) use durable::metadata::{ConsumerNotes, MetadataError};
-pub use durable::plan::{ConsumerPlan, FieldPlan, Verdict};
+pub use durable::plan::{ConsumerPlan, Verdict};
 pub(crate) use durable::reconcile::Outcome;
 pub use durable::reconcile::{Applied, Reconciler};
 pub(crate) use durable::sole_client::has_client;
@@ -69,10 +67,11 @@ pub(crate) use publish::{Confirmed, PublishTarget, WrongStream};
 #[cfg(feature = "testing")]
 pub(crate) use pulls::open_pulls::{End, GRACE, OpenPulls, PullLimits};
 pub use pulls::pull::PullSettings;
+#[cfg(test)]
+pub(crate) use settings::ConsumerStorage;
 pub use settings::{
-    AckPolicy, AdvisorySettings, BindMode, ConnectionSettings, ConsumerSettings, ConsumerStorage,
-    DeliverPolicy, HeadersOnly, JetStreamApi, OnGone, PartitionSettings, PublisherSettings, SignIn,
-    TlsSettings,
+    AckPolicy, BindMode, ConnectionSettings, ConsumerSettings, DeliverPolicy, HeadersOnly,
+    JetStreamApi, OnGone, PublisherSettings, SignIn, TlsSettings,
 };
 pub(crate) use streams::follow::StreamFollower;
 pub(crate) use streams::likely::{likely_streams, unknown_stream};

@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use super::client::settings::{ConnectionSettings, JetStreamApi, SignIn, TlsSettings};
-pub use super::partitions::settings::PartitionSettings;
+pub(crate) use super::partitions::settings::PartitionSettings;
 use crate::base::clock::Timestamp;
 use crate::base::subject::{SubjectError, SubjectPattern};
 use crate::base::value::{Checks, ConfigDuration, JsonTexts, Name};

@@ -11,6 +11,7 @@ use super::comparison::Comparison;
 use super::loops::review_loops;
 use super::open_sink::sink_of;
 use crate::config::Settings;
+use crate::delivery::Order;
 use crate::diagnostics::{Code, Finding, Level};
 use crate::jetstream::api::ConsumerInfo;
 use crate::jetstream::preflight::{
@@ -20,7 +21,6 @@ use crate::nats::{
     AckPolicy, BindMode, BoundConsumer, Connection, FactsReader, NatsError, PublisherSettings,
     advisory_durable,
 };
-use crate::runner::Order;
 use crate::runner::{WAITING_ROOM, ack_pending_for_large_batches};
 use crate::sinks::DestinationCheck;
 use crate::stages::Gate;

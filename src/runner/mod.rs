@@ -87,9 +87,10 @@ pub(crate) use self::limits::{WAITING_ROOM, ack_pending_for_large_batches};
 pub use self::outcome::{Ended, RunError};
 pub use self::ports::Ports;
 pub(crate) use self::replay::{Added, FailurePolicy, Flushed, Replay, WriteCheck};
-pub use self::settings::{
-    AckConfirmation, BreakerSettings, DeliverySettings, Order, RejectionSettings,
-    TemporaryFailureAction,
-};
+#[cfg(feature = "testing")]
+pub use self::settings::AckConfirmation;
+#[cfg(feature = "testing")]
+pub use self::settings::BreakerSettings;
+pub use self::settings::{DeliverySettings, RejectionSettings, TemporaryFailureAction};
 pub(crate) use self::turns::Turns;
 pub(crate) use crate::delivery::BacklogStrategy;

@@ -7,8 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::backoff::Backoff;
 use crate::base::value::{ByteSize, Checks, ConfigDuration};
-use crate::delivery::BacklogStrategy;
-pub use crate::delivery::Order;
+use crate::delivery::{BacklogStrategy, Order};
 use crate::disposition::{GiveUpAfter, PartialOutages};
 
 /// Batches, order, retries, stop.

@@ -319,7 +319,7 @@ pub struct BatchDefaults {
     /// Bytes of a batch.
     pub batch_bytes: Option<ByteSize>,
     /// How long a batch that is not full waits for more.
-    pub linger: Option<ConfigDuration>,
+    pub(crate) linger: Option<ConfigDuration>,
     /// Batches that jetsink works on at once.
     pub max_in_flight_batches: Option<u64>,
     /// The order in which the sink stores records.

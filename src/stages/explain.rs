@@ -35,7 +35,7 @@ const UNLIMITED: SizeLimits = SizeLimits {
 
 /// The result of the checks for one message.
 #[derive(Debug)]
-pub struct Explanation {
+pub(crate) struct Explanation {
     /// The metadata of the message, as far as it can be read.
     pub metadata: SharedMetadata,
     /// Where each field of the metadata comes from.
@@ -50,13 +50,11 @@ pub struct Explanation {
     pub size: Finding,
     /// The policy.
     pub policy: Finding,
-    /// The result of all checks together; an error where they cannot be opened here.
-    pub verdict: Result<Verdict, GateError>,
 }
 
 /// The result of one check alone.
 #[derive(Debug)]
-pub enum Finding {
+pub(crate) enum Finding {
     /// The message passes.
     Passes,
     /// The message passes, since the policy only warns. It would have been rejected otherwise.
@@ -72,7 +70,7 @@ pub enum Finding {
 
 /// Where the metadata of a message comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Origins {
+pub(crate) struct Origins {
     /// The priority.
     pub priority: Origin,
     /// The classification.
@@ -87,7 +85,7 @@ pub struct Origins {
 
 /// Where one field comes from. A header or a rule can also say that the field has no value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Origin {
+pub(crate) enum Origin {
     /// A header of the message.
     Header,
     /// The subject rule with this index.
@@ -100,7 +98,7 @@ pub enum Origin {
 
 /// The signature rule for a subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SignatureRuleFound {
+pub(crate) enum SignatureRuleFound {
     /// The check is off.
     NotRequired,
     /// No rule matches.
@@ -115,7 +113,7 @@ pub enum SignatureRuleFound {
 /// Explains the result of these checks for the message. Reads only the keys and schemas for its
 /// subject.
 #[must_use]
-pub fn explain(settings: &GateSettings, envelope: &Envelope) -> Explanation {
+pub(crate) fn explain(settings: &GateSettings, envelope: &Envelope) -> Explanation {
     let settings = for_subject(settings, &envelope.subject);
     let no_checks = GateSettings {
         authenticity: Authenticity::NotRequired,
@@ -146,7 +144,6 @@ pub fn explain(settings: &GateSettings, envelope: &Envelope) -> Explanation {
         authenticity: finding(Stage::Authenticity, only_authenticity, envelope),
         size: finding(Stage::Size, only_size, envelope),
         policy: finding(Stage::Policy, only_policy, envelope),
-        verdict: run_gate(settings, envelope).map(|judgement| judgement.verdict),
     }
 }
 
@@ -156,7 +153,8 @@ pub(crate) fn explain_transform(
     record: &Record,
 ) -> Result<TransformReport, GateError> {
     let settings = for_subject(settings, &record.subject);
-    let transform = Transform::open(settings.transform, settings.size.max_payload_bytes)?;
+    let transform = Transform::open(settings.transform, settings.size.max_payload_bytes)
+        .map_err(super::StageError::from)?;
     Ok(transform.explain(record))
 }
 
@@ -176,7 +174,7 @@ pub(crate) fn encrypt_for_nobody(settings: &GateSettings, record: &mut Record) {
 /// so only the keys and schemas for this subject are read. Encryption reads no key: its envelopes
 /// are for keys that nobody has.
 #[must_use]
-pub fn for_subject(settings: &GateSettings, subject: &str) -> GateSettings {
+pub(crate) fn for_subject(settings: &GateSettings, subject: &str) -> GateSettings {
     let mut settings = settings.clone();
     settings.transform.narrow_to(subject);
     settings.encryption.use_dummy_keys();
@@ -202,7 +200,7 @@ pub fn for_subject(settings: &GateSettings, subject: &str) -> GateSettings {
 ///
 /// # Errors
 /// A header is malformed. The rejection is the one that the checks would give.
-pub fn read_metadata(
+pub(crate) fn read_metadata(
     settings: &GateSettings,
     envelope: &Envelope,
 ) -> Result<SharedMetadata, Box<Rejection>> {
@@ -419,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn every_check_speaks_for_itself_and_the_verdict_is_the_gates() {
+    fn every_check_speaks_for_itself() {
         let settings = settings();
         let found = explain(&settings, &builders::envelope(1).payload("12345").build());
         assert_eq!(found.signature_rule, SignatureRuleFound::Rule(1));
@@ -444,10 +442,6 @@ mod tests {
                 (2, Some(ReasonCode::PriorityRequired))
             ]
         );
-        let verdict = found.verdict.unwrap();
-        assert!(
-            matches!(verdict, Verdict::Rejected(rejection) if rejection.stage == Stage::Authenticity)
-        );
     }
 
     #[test]
@@ -458,14 +452,16 @@ mod tests {
             .header("Nats-Sinks-Labels", "audit")
             .build();
         let found = explain(&settings(), &open);
-        assert!(matches!(found.verdict, Ok(Verdict::Permitted)));
+        for finding in [&found.authenticity, &found.size, &found.policy] {
+            assert!(matches!(finding, Finding::Passes), "{finding:?}");
+        }
         assert_eq!(found.signature_rule, SignatureRuleFound::Rule(0));
         let other = builders::envelope(1)
             .subject("other.a")
             .payload("12345")
             .build();
         let found = explain(&settings(), &other);
-        assert!(matches!(found.authenticity, Finding::CannotJudge(_)) && found.verdict.is_err());
+        assert!(matches!(found.authenticity, Finding::CannotJudge(_)));
         assert_eq!(reason(&found.size), Some(ReasonCode::PayloadTooLarge));
         let none = explain(&settings(), &builders::envelope(1).subject("x").build());
         assert_eq!(

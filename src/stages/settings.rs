@@ -15,7 +15,7 @@ use crate::base::value::{ByteSize, Checks};
 /// Limits of sizes. A value above its limit is a violation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub struct SizeLimits {
+pub(crate) struct SizeLimits {
     /// The size of the payload.
     #[serde(with = "ByteSize")]
     pub max_payload_bytes: usize,
@@ -54,7 +54,7 @@ pub struct SizeLimits {
 
 impl SizeLimits {
     /// Finds limits that do not fit together.
-    pub fn check_values(&self, checks: &mut Checks<'_>) {
+    pub(crate) fn check_values(&self, checks: &mut Checks<'_>) {
         let headers = ("max_headers_bytes", self.max_headers_bytes);
         let labels = ("max_labels_bytes", self.max_labels_bytes);
         let record = (

@@ -105,6 +105,7 @@ impl<L: Label> CounterBy<L> {
     }
 
     /// The count since the start.
+    #[cfg(feature = "testing")]
     #[must_use]
     pub fn value(&self, label: L) -> u64 {
         self.counters.with_label_values(&label.values()).get()

@@ -21,10 +21,9 @@ pub use health::Health;
 pub use labels::{
     AdvisoryOutcome, BatchEnd, Pause, PublishFailure, PullStatus, Reload, StreamLimit,
 };
-pub use measures::{
-    Counter, CounterBy, DurationHistogram, Gauge, GaugeBy, Label, PipelineInfo, SecondsBy,
-    SizeHistogram,
-};
+pub use measures::Counter;
+#[cfg(feature = "testing")]
+pub use measures::Label;
 pub use metrics::{Metrics, MetricsError};
 pub(crate) use partition::Assignment;
 pub use partition::{Holder, Role};

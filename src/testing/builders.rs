@@ -156,6 +156,24 @@ impl Gate for OpenGate {
     }
 }
 
+/// A rejection by a stage, without a position or a quote.
+#[must_use]
+pub fn rejection(
+    stage: Stage,
+    reason: ReasonCode,
+    error_type: ErrorType,
+    detail: &str,
+) -> Rejection {
+    Rejection {
+        stage,
+        reason,
+        error_type,
+        detail: detail.into(),
+        quote: None,
+        position: None,
+    }
+}
+
 /// Rejects every message that carries the header `Test-Bad`.
 #[derive(Clone, Copy, Debug)]
 pub struct HeaderGate;

@@ -47,3 +47,9 @@ pub fn bind(
 pub fn end_after(runner: &mut crate::runner::Runner, last: crate::message::envelope::Identity) {
     runner.end_after(last);
 }
+
+/// Whether the message has a valid header of the MQTT gateway.
+#[must_use]
+pub fn is_mqtt(envelope: &crate::message::envelope::Envelope) -> bool {
+    envelope.mqtt().is_some()
+}

@@ -379,7 +379,7 @@ impl ScriptedSink {
             });
             let failed = match own {
                 Some(Fault::Refused(refusal)) => {
-                    report.refuse(index, refusal);
+                    report.fail(index, Fault::Refused(refusal));
                     false
                 }
                 Some(fault) if is_individual => {

@@ -1,12 +1,26 @@
 //! The private parts of the settings, for the tests in `tests/`.
 
-use crate::config::Settings;
+use crate::config::{Loaded, Settings};
 use crate::runner::DeliverySettings;
 use crate::sinks::SinkTable;
 use crate::stages::GateSettings;
 use crate::stages::authenticity::Authenticity;
 use crate::stages::metadata::MetadataSettings;
 use crate::stages::policy::Policy;
+
+impl Loaded {
+    /// The output of `show-config`.
+    #[must_use]
+    pub fn to_toml(&self) -> String {
+        self.effective.to_toml()
+    }
+
+    /// The output of `show-config --format json`.
+    #[must_use]
+    pub fn to_json(&self) -> String {
+        self.effective.to_json().to_string()
+    }
+}
 
 impl Settings {
     /// `[delivery]`.

@@ -17,7 +17,7 @@ pub(crate) fn check(data: &[u8]) {
     let envelope = gate::envelope("orders.new", headers, b"{}");
     drop((
         envelope.message_id(),
-        envelope.mqtt(),
+        jetsink::testing::is_mqtt(&envelope),
         GATE.judge(&envelope),
     ));
 }

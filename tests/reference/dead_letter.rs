@@ -4,7 +4,6 @@ use bytes::Bytes;
 use jetsink::base::clock::Timestamp;
 use jetsink::base::reason::{ErrorType, ReasonCode, Stage};
 use jetsink::dead_letter::{Format, Letter, Part, RecordSettings, SizeBudget, render};
-use jetsink::delivery::Rejection;
 use jetsink::message::envelope::{Body, Envelope, Headers, Metadata, SharedMetadata, SourceNames};
 use serde_json::Value;
 
@@ -32,14 +31,12 @@ fn example(format: Format) -> Part {
             ..Metadata::default()
         }),
     };
-    let rejection = Rejection {
-        stage: Stage::Size,
-        reason: ReasonCode::PayloadTooLarge,
-        error_type: ErrorType::SizePolicyViolation,
-        detail: "the payload has 12 bytes, the limit is 8".into(),
-        quote: None,
-        position: None,
-    };
+    let rejection = jetsink::testing::builders::rejection(
+        Stage::Size,
+        ReasonCode::PayloadTooLarge,
+        ErrorType::SizePolicyViolation,
+        "the payload has 12 bytes, the limit is 8",
+    );
     let letter = Letter {
         envelope: &envelope,
         rejection: &rejection,

@@ -5,10 +5,10 @@ use std::collections::HashSet;
 use std::ops::Range;
 use std::time::Duration;
 
-use jetsink::delivery::Guarantee;
+use jetsink::delivery::{Guarantee, Order};
 use jetsink::disposition::{Backoff, Rng};
 use jetsink::message::envelope::Identity;
-use jetsink::runner::{DeliverySettings, Order, TemporaryFailureAction};
+use jetsink::runner::{DeliverySettings, TemporaryFailureAction};
 use jetsink::testing::model_stream::DurableConfig;
 use jetsink::testing::{Conduct, RecordFault};
 use tokio::time::Instant;

@@ -3,9 +3,10 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use jetsink::delivery::Order;
 use jetsink::disposition::{GiveUpAfter, Rng};
 use jetsink::message::envelope::Identity;
-use jetsink::runner::{DeliverySettings, Order};
+use jetsink::runner::DeliverySettings;
 use jetsink::testing::model_stream::DurableConfig;
 use jetsink::testing::{RecordFault, Step};
 use tokio::time::Instant;

@@ -4,9 +4,9 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use jetsink::delivery::Guarantee;
+use jetsink::delivery::{Guarantee, Order};
 use jetsink::disposition::{GiveUpAfter, Rng};
-use jetsink::runner::{DeliverySettings, Order};
+use jetsink::runner::DeliverySettings;
 use jetsink::testing::DestinationFault;
 use jetsink::testing::model_stream::DurableConfig;
 

@@ -5,10 +5,10 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use jetsink::delivery::Guarantee;
+use jetsink::delivery::{Guarantee, Order};
 use jetsink::disposition::{Backoff, Rng};
 use jetsink::message::envelope::Identity;
-use jetsink::runner::{DeliverySettings, Order};
+use jetsink::runner::DeliverySettings;
 use jetsink::testing::model_stream::{DeadLetterConduct, DurableConfig};
 use jetsink::testing::{Entry, RecordFault, Step};
 

@@ -4,9 +4,9 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use jetsink::delivery::Guarantee;
+use jetsink::delivery::{Guarantee, Order};
 use jetsink::disposition::{Backoff, Rng};
-use jetsink::runner::{DeliverySettings, Order};
+use jetsink::runner::DeliverySettings;
 use jetsink::testing::{Conduct, RecordFault};
 
 use crate::invariants::{Expectations, key_order_is_kept, no_good_dead_letter, trace};

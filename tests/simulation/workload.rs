@@ -6,10 +6,10 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
 use jetsink::base::reason::ReasonCode;
-use jetsink::delivery::{BacklogStrategy, Guarantee};
+use jetsink::delivery::{BacklogStrategy, Guarantee, Order};
 use jetsink::disposition::{Backoff, Rng};
 use jetsink::message::envelope::Identity;
-use jetsink::runner::{AckConfirmation, DeliverySettings, Order, TemporaryFailureAction};
+use jetsink::runner::{AckConfirmation, DeliverySettings, TemporaryFailureAction};
 use jetsink::testing::model_stream::{
     DeadLetterConduct, DurableConfig, Network, Retention, Snapshot, StreamConfig,
 };

@@ -8,7 +8,6 @@ use futures_util::StreamExt as _;
 use jetsink::base::clock::Timestamp;
 use jetsink::base::reason::{ErrorType, ReasonCode, Stage};
 use jetsink::dead_letter::{Format, Letter, Part, RecordSettings, SizeBudget, render};
-use jetsink::delivery::Rejection;
 use jetsink::message::envelope::Envelope;
 use serde_json::Value;
 use tokio::process::Child;
@@ -48,14 +47,12 @@ pub(crate) fn letter(
     format: Format,
     max_payload: usize,
 ) -> Vec<Part> {
-    let rejection = Rejection {
+    let rejection = jetsink::testing::builders::rejection(
         stage,
         reason,
-        error_type: ErrorType::PolicyViolation,
-        detail: "made by a test".into(),
-        quote: None,
-        position: None,
-    };
+        ErrorType::PolicyViolation,
+        "made by a test",
+    );
     let failed_at =
         REJECTED.plus(Duration::from_secs(60) * u32::try_from(envelope.stream_sequence).unwrap());
     let letter = Letter {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use crate::files::{fail_with, rust_files, text};
-use crate::source::{code, crate_paths, imports, module, without_comments, without_tests};
+use crate::source::{code, imports, module, without_tests};
 
 /// The layers that every layer may import. They import only each other.
 const GROUND: &[&str] = &["base", "diagnostics", "message::envelope", "jetstream::api"];

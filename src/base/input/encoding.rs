@@ -7,7 +7,7 @@ use super::InputError;
 
 /// Why bytes are not text. The message continues "line N ".
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum TextFault {
+pub enum TextFault {
     #[error("is not UTF-8 or UTF-16 text")]
     Malformed,
     #[error("has a NUL, as UTF-32 and UTF-16 without a byte order mark have")]

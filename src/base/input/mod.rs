@@ -27,7 +27,7 @@ pub(crate) const CERTIFICATES: u64 = 16 << 20;
 
 /// Why an input cannot be read. The text continues "cannot read FILE: ".
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum InputError {
+pub enum InputError {
     #[error(transparent)]
     Unreadable(#[from] io::Error),
     #[error("it is larger than the limit of {}", ByteSize(*limit))]

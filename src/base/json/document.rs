@@ -13,7 +13,7 @@ use super::float::canonical_float;
 use super::strict::check;
 
 /// Integers of a document are within ±this (2^53 − 1), so every reader keeps them exactly.
-pub const MAX_INTEGER: i64 = 9_007_199_254_740_991;
+pub(crate) const MAX_INTEGER: i64 = 9_007_199_254_740_991;
 /// Levels of objects and arrays. The document itself is level 1.
 const MAX_LEVELS: usize = 8;
 /// Fields of one object.

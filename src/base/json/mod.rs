@@ -14,7 +14,7 @@ mod write;
 #[cfg(test)]
 mod tests;
 
-pub use document::{JsonError, MAX_INTEGER, Object};
+pub use document::{JsonError, Object};
 pub(crate) use fault::{describe, fault_offset, why_not_strict};
 pub use lookup::{field, item};
 pub(crate) use lookup::{fields, items, string};

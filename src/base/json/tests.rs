@@ -2,6 +2,7 @@
 
 use proptest::prelude::{Strategy, any, prop_assert, prop_assert_eq, prop_oneof, proptest};
 
+use super::document::MAX_INTEGER;
 use super::*;
 
 const MAX_BYTES: usize = 8192;

@@ -93,7 +93,7 @@ impl SecretSource {
     ///
     /// # Errors
     /// See [`SecretError`].
-    pub fn read(&self) -> Result<Secret, SecretError> {
+    pub(crate) fn read(&self) -> Result<Secret, SecretError> {
         let mut secret = self.read_verbatim()?;
         if matches!(self, Self::Environment(_)) {
             secret.0.truncate(without_final_line_break(&secret.0).len());

@@ -17,7 +17,7 @@ use crate::base::subject::SubjectPattern;
 
 closed_set! {
     /// The form of a text. Its name is the `format` in the schema.
-    pub enum Form {
+    pub(crate) enum Form {
         /// One line that is not blank.
         Line = "line",
         /// One line. A blank one means: explicitly no value.
@@ -95,7 +95,7 @@ impl Form {
     ///
     /// # Errors
     /// The text does not have this form.
-    pub fn check(self, text: &str) -> Result<(), InvalidValue> {
+    pub(crate) fn check(self, text: &str) -> Result<(), InvalidValue> {
         let may_have_lines = matches!(
             self,
             Self::JsonObject
@@ -271,7 +271,7 @@ macro_rules! forms {
     ($($Form:ident,)*) => {$(
         #[doc = concat!("The form [`Form::", stringify!($Form), "`], for `#[schemars(with = \"", stringify!($Form), "\")]`.")]
         #[derive(Clone, Copy, Debug)]
-        pub struct $Form;
+        pub(crate) struct $Form;
         has_form! { $Form: $Form, }
     )*};
 }
@@ -323,7 +323,7 @@ impl JsonTexts {
     ///
     /// # Errors
     /// The value is not a JSON object of texts.
-    pub fn deserialize<'de, D: Deserializer<'de>>(
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<BTreeMap<String, String>, D::Error> {
         serde_json::from_str(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)

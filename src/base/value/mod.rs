@@ -5,32 +5,32 @@ mod checks;
 pub(crate) mod column_options;
 mod data_type;
 mod defaulted;
-pub mod duration;
+pub(crate) mod duration;
 mod form;
 mod instance;
-pub mod secret;
-pub mod size;
+pub(crate) mod secret;
+pub(crate) mod size;
 mod url;
 
 use std::path::Path;
 
-pub use checks::{Checks, Mistake};
+pub(crate) use checks::{Checks, Mistake};
 pub(crate) use column_options::ColumnOptions;
 pub(crate) use data_type::DataType;
 pub(crate) use data_type::Digits;
-pub use defaulted::Defaulted;
-pub use duration::ConfigDuration;
-pub use form::{
+pub(crate) use defaulted::Defaulted;
+pub(crate) use duration::ConfigDuration;
+pub(crate) use form::{
     Address, CredentialName, DataTypeName, FilePath, Form, HeaderName, InvalidValue, JsonObject,
     JsonTexts, Name, SecretText, Server, Sql, TextOrNothing, VariableName,
 };
-pub use secret::Password;
-pub use size::ByteSize;
+pub(crate) use secret::Password;
+pub(crate) use size::ByteSize;
 pub(crate) use url::PostgresUrl;
-pub use url::Url;
+pub(crate) use url::Url;
 
 /// Whether a path is not set. For `#[serde(skip_serializing_if)]` on a path that has no default.
 #[must_use]
-pub fn is_not_set(path: &Path) -> bool {
+pub(crate) fn is_not_set(path: &Path) -> bool {
     path.as_os_str().is_empty()
 }

@@ -6,7 +6,7 @@ use crate::base::secret::SecretSource;
 /// `#[serde(flatten)]`. `config` checks that at most one of the three is written:
 ///
 /// ```text
-/// secret_setting! { pub Token, "the token": "token_file", "token_env", "token_credential" }
+/// secret_setting! { pub(crate) Token, "the token": "token_file", "token_env", "token_credential" }
 /// ```
 macro_rules! secret_setting {
     ($visibility:vis $name:ident, $what:literal: $file:tt, $environment:tt, $credential:tt) => {
@@ -49,7 +49,7 @@ macro_rules! secret_setting {
 
 pub(crate) use secret_setting;
 
-secret_setting! { pub Password, "the password": "password_file", "password_env", "password_credential" }
+secret_setting! { pub(crate) Password, "the password": "password_file", "password_env", "password_credential" }
 
 /// The place that is set: a file, an environment variable or a credential.
 pub(crate) fn source([file, variable, credential]: [&Option<String>; 3]) -> Option<SecretSource> {

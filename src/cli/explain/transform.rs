@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::cli::output::on_one_line;
 use crate::delivery::{Effect, Verdict};
-use crate::message::Record;
+use crate::message::record::Record;
 use crate::operations::finding::FindingReport;
 use crate::stages::GateSettings;
 use crate::stages::explain::explain_transform;

@@ -167,7 +167,7 @@ fn the_order_of_a_sink_gives_way_to_strict() {
     ];
     assert_eq!(
         with(&written).unwrap().settings.delivery.order,
-        crate::runner::Order::Stream
+        crate::delivery::Order::Stream
     );
 }
 

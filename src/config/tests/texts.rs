@@ -4,12 +4,9 @@ use proptest::prelude::{any, prop_assert, proptest};
 
 use super::{ConfigError, Environment, MINIMAL, load_text, problems, with};
 use crate::dead_letter::RecordSettings;
-use crate::message::record::RecordContent;
 use crate::nats::SignIn;
 use crate::runner::DeliverySettings;
-use crate::sinks::Partition;
 use crate::sinks::file::FileSettings;
-use crate::sinks::files::FilesSettings;
 use crate::sinks::stdout::StdoutSettings;
 use crate::stages::GateSettings;
 use crate::telemetry::{AdminSettings, LoggingSettings};

@@ -58,6 +58,7 @@ pub(crate) struct Isolation {
 
 impl Pacing {
     /// Creates the pacing for a write that does not share its limits with other writes.
+    #[cfg(feature = "testing")]
     pub(crate) fn standalone(request_timeout: Duration) -> Self {
         let pacer = Arc::new(Pacer::new(None));
         Self::new(pacer, request_timeout, None, Isolation::default())

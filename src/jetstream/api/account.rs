@@ -9,7 +9,7 @@ use super::{StreamConfig, limit};
 /// The response to `INFO`: the usage and the limits of an account, or of one of its tiers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
-#[expect(missing_docs, reason = "the names are the server's")]
+#[allow(missing_docs, reason = "the names are the server's")]
 pub struct AccountInfo {
     pub memory: u64,
     pub storage: u64,
@@ -24,7 +24,7 @@ pub struct AccountInfo {
 /// The limits of an account; -1 for none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
-#[expect(missing_docs, reason = "the names are the server's")]
+#[allow(missing_docs, reason = "the names are the server's")]
 pub struct AccountLimits {
     pub max_memory: i64,
     pub max_storage: i64,

@@ -17,7 +17,7 @@ const DEFAULT_MAX_WAITING: u64 = 512;
 
 /// The response to `CONSUMER.INFO`.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
-#[expect(missing_docs, reason = "the names are the server's")]
+#[allow(missing_docs, reason = "the names are the server's")]
 pub struct ConsumerInfo {
     #[serde(default)]
     pub name: String,
@@ -46,7 +46,7 @@ pub struct ConsumerInfo {
 /// A message, by its number among the deliveries of the consumer and by its sequence in the stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
-#[expect(missing_docs, reason = "the names are the server's")]
+#[allow(missing_docs, reason = "the names are the server's")]
 pub struct SequenceInfo {
     pub consumer_seq: u64,
     pub stream_seq: u64,
@@ -57,7 +57,7 @@ pub struct SequenceInfo {
 /// The configuration of a consumer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default)]
-#[expect(missing_docs, reason = "the names are the server's")]
+#[allow(missing_docs, reason = "the names are the server's")]
 pub struct ConsumerConfig {
     /// What the consumer is for.
     #[serde(default, skip_serializing_if = "String::is_empty")]

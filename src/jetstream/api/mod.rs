@@ -9,16 +9,16 @@ mod response;
 mod stream;
 mod transform;
 
-pub use account::{AccountInfo, AccountLimits};
+pub use account::AccountInfo;
 pub(crate) use consumer::{
     ADVISORIES_ACK_WAIT, ADVISORIES_DESCRIPTION, DurableStart, FIRST_START_KEY,
     PIPELINE_DESCRIPTION, RECORD_KEY, REDRIVE_LOCK, REPORTED_LOSS_KEY, STOP_NOTE_KEY,
 };
 pub use consumer::{ConsumerConfig, ConsumerInfo, SequenceInfo, WholeConsumer};
 pub use response::{ConsumerList, Failure, PubAck, StreamNames, StreamSnapshot};
-pub use stream::{
-    ClusterInfo, ConsumerLimits, PeerInfo, StreamConfig, StreamInfo, StreamSource, StreamState,
-};
+#[cfg(test)]
+pub(crate) use stream::PeerInfo;
+pub use stream::{ClusterInfo, StreamConfig, StreamInfo, StreamSource, StreamState};
 pub(crate) use transform::SubjectTransform;
 
 /// The prefix of the account's own API. Domains and imported APIs have other prefixes.

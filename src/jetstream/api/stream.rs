@@ -58,7 +58,7 @@ pub struct PeerInfo {
 /// The configuration of a stream. For limits, -1 and 0 mean none.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
-#[expect(missing_docs, reason = "the names are the server's")]
+#[allow(missing_docs, reason = "the names are the server's")]
 pub struct StreamConfig {
     pub name: String,
     pub subjects: Vec<String>,
@@ -93,7 +93,7 @@ pub struct StreamConfig {
 /// What a stream prescribes for its consumers; 0 for nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
-#[expect(missing_docs, reason = "the names are the server's")]
+#[allow(missing_docs, reason = "the names are the server's")]
 pub struct ConsumerLimits {
     pub inactive_threshold: u64,
     pub max_ack_pending: i64,
@@ -102,7 +102,7 @@ pub struct ConsumerLimits {
 /// A stream that another one takes messages from.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
-#[expect(missing_docs, reason = "the names are the server's")]
+#[allow(missing_docs, reason = "the names are the server's")]
 pub struct StreamSource {
     pub name: String,
     pub filter_subject: String,
@@ -113,7 +113,7 @@ pub struct StreamSource {
 /// The contents of a stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
-#[expect(missing_docs, reason = "the names are the server's")]
+#[allow(missing_docs, reason = "the names are the server's")]
 pub struct StreamState {
     pub messages: u64,
     pub bytes: u64,

@@ -43,7 +43,7 @@ pub use facts::{
 pub use only_copy::assess as judge_left_out;
 pub(crate) use only_copy::{assess_redacted, assess_skips};
 pub(crate) use partitions::{Outside, describe as describe_partitions, wrong_transform};
-pub use permissions::{Direction, For, Need, Permission, block, needed};
+pub use permissions::{Direction, For, Permission, block, needed};
 pub(crate) use plan::covered;
 pub use plan::{DestinationHistory, LeftOut, LetterPlan, Plan};
 pub(crate) use position::{is_ahead, new_destination};

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::*;
+use crate::diagnostics::{Code, Finding, Level};
 use crate::jetstream::api::{
     ConsumerConfig, ConsumerInfo, StreamConfig, StreamInfo, StreamSource, StreamState,
 };

@@ -16,18 +16,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+pub use header_block::HeaderBlockError;
 pub use headers::Headers;
 pub(crate) use headers::is_command;
 pub use identity::{Identity, SourceNames};
 pub use metadata::{Metadata, SharedMetadata};
+pub(crate) use mqtt::Qos;
 pub(crate) use mqtt::RENAMED_GATEWAY_HEADER;
 #[cfg(feature = "mqtt")]
 pub(crate) use mqtt::topic_to_subject;
-pub(crate) use mqtt::{Mqtt, Qos};
 pub(crate) use origin::ORIGIN_HEADERS;
 pub(crate) use request_key::{REQUEST_KEY_HEADER, RejectedRequest, RequestKey};
 pub(crate) use trace::{SpanIds, TRACEPARENT, TraceParent};
-internal! { use {header_block::HeaderBlockError, identity::Incarnation, mqtt::subject_to_topic, origin::Origin}; }
+internal! { use {identity::Incarnation, mqtt::subject_to_topic, origin::Origin}; }
 
 use crate::base::clock::Timestamp;
 

@@ -34,7 +34,7 @@ const MAX_TOPIC_BYTES: usize = 65_535;
 ///
 /// Do not trust them: a NATS publisher can write the gateway's header too.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub struct Mqtt<'a> {
+pub(crate) struct Mqtt<'a> {
     /// The quality of service that its publisher asked for.
     pub qos: Qos,
     subject: &'a str,
@@ -42,7 +42,7 @@ pub struct Mqtt<'a> {
 
 /// The quality of service of MQTT. It is about the way from the publisher to the gateway, not about the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Qos {
+pub(crate) enum Qos {
     /// 0: sent once, not confirmed.
     AtMostOnce,
     /// 1: confirmed by PUBACK, sent again until then.
@@ -106,7 +106,7 @@ impl Mqtt<'_> {
 impl Qos {
     /// 0, 1 or 2.
     #[must_use]
-    pub const fn number(self) -> u8 {
+    pub(crate) const fn number(self) -> u8 {
         match self {
             Self::AtMostOnce => 0,
             Self::AtLeastOnce => 1,
@@ -116,7 +116,7 @@ impl Qos {
 
     /// The quality of service with this number.
     #[must_use]
-    pub const fn from_number(number: u8) -> Option<Self> {
+    pub(crate) const fn from_number(number: u8) -> Option<Self> {
         match number {
             0 => Some(Self::AtMostOnce),
             1 => Some(Self::AtLeastOnce),

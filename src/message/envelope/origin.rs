@@ -4,7 +4,7 @@ use super::{COPY_ID, Headers, Identity, REDRIVE_COUNT_HEADER, REDRIVE_ID};
 use crate::base::clock::Timestamp;
 
 /// The headers with the stream, sequence and time of the original.
-pub const ORIGIN_HEADERS: [&str; 3] = [
+pub(crate) const ORIGIN_HEADERS: [&str; 3] = [
     "Jetsink-Original-Stream",
     "Jetsink-Original-Stream-Sequence",
     "Jetsink-Original-Timestamp",

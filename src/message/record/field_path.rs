@@ -573,7 +573,7 @@ mod tests {
         let mut text = String::new();
         FieldPath::parse(path)
             .unwrap()
-            .write(message, &mut text)
+            .write(&Record::new(message.clone()), &mut text)
             .then_some(text)
     }
 

@@ -27,7 +27,7 @@ use std::ops::Deref;
 pub use content::Content;
 pub(crate) use field_path::{FieldPath, PathError};
 pub(crate) use payload::{PayloadMode, RecordContent};
-pub(crate) use template::{Missing, Template, TemplateError};
+pub(crate) use template::{Template, TemplateError};
 
 pub(crate) use body::JsonBody;
 pub(crate) use change::{Change, ChangeKind, Doubt, FieldName, SpecialNull, Spelling};

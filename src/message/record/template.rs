@@ -11,7 +11,6 @@ use super::field_path::{FieldPath, PathError};
 use super::{event_time, template_expression};
 use crate::base::clock::Timestamp;
 use crate::base::json;
-use crate::message::envelope::Envelope;
 use crate::message::expression::{Expression, Failure, Outline};
 
 /// The time to check a template grows with the square of the number of its values.
@@ -79,15 +78,10 @@ impl TemplateError {
     }
 }
 
-/// The message does not have a value that the template needs.
-#[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("the message has no usable value for {0}")]
-pub struct Missing<'template>(pub &'template FieldPath);
-
 /// Why a template gives no text for a message.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum FillError<'template> {
-    #[error("{}", Missing(.0))]
+    #[error("the message has no usable value for {0}")]
     Missing(&'template FieldPath),
     /// With the first path that the expression reads.
     #[error("an expression has no result ({1})")]
@@ -141,13 +135,7 @@ impl Template {
     /// Appends the text for one message.
     ///
     /// # Errors
-    /// A value is missing. Part of the text may have been appended.
-    pub fn write(&self, record: &Record, out: &mut String) -> Result<(), Missing<'_>> {
-        self.fill(record, out)
-            .map_err(|(FillError::Missing(path) | FillError::Failed(path, _))| Missing(path))
-    }
-
-    /// As [`write`](Self::write), with the cause if an expression fails.
+    /// A value is missing, or an expression fails. Part of the text may have been appended.
     pub(crate) fn fill(&self, record: &Record, out: &mut String) -> Result<(), FillError<'_>> {
         self.parts
             .iter()
@@ -526,7 +514,7 @@ mod tests {
         let template = Template::parse(template).map_err(|error| error.remedy())?;
         let mut out = String::new();
         template
-            .write(&message, &mut out)
+            .fill(&Record::new(message.clone()), &mut out)
             .map_err(|missing| missing.to_string())?;
         Ok(out)
     }
@@ -558,7 +546,7 @@ mod tests {
         let filled = |body: &'static str| {
             let message = envelope(7).header("Sent", "1772359200").payload(body);
             let mut out = String::new();
-            let written = template.write(&message.build(), &mut out);
+            let written = template.fill(&Record::new(message.build()), &mut out);
             written.map(|()| out).map_err(|missing| missing.to_string())
         };
         assert_eq!(
@@ -597,7 +585,7 @@ mod tests {
             .build();
         let texts = levels.iter().map(|level| {
             let mut out = String::new();
-            level.write(&message, &mut out).unwrap();
+            level.fill(&Record::new(message.clone()), &mut out).unwrap();
             out
         });
         assert_eq!(texts.collect::<Vec<_>>(), ["a", "x/y-b", "orders"]);
@@ -616,7 +604,7 @@ mod tests {
         fn text_without_braces_stays(text in any::<String>()) {
             let template = Template::parse(&text.replace('{', "{{").replace('}', "}}")).unwrap();
             let mut out = String::new();
-            template.write(&envelope(1).build(), &mut out).unwrap();
+            template.fill(&Record::new(envelope(1).build()), &mut out).unwrap();
             prop_assert_eq!(&out, &text);
             prop_assert_eq!(Template::parse(&template.to_string()), Ok(template));
         }

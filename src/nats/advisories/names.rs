@@ -15,7 +15,7 @@ pub fn advisory_subjects(stream: &str, durable: &str) -> [String; 2] {
 
 /// The filter of the advisory durable. It is one pattern, since servers below 2.10 know no list.
 #[must_use]
-pub fn advisory_filter(stream: &str, durable: &str) -> String {
+pub(crate) fn advisory_filter(stream: &str, durable: &str) -> String {
     format!("{PREFIX}.*.{stream}.{durable}")
 }
 

@@ -184,7 +184,7 @@ impl Previewer {
                 rows,
                 warning,
             })),
-            Err(refusal) => PreviewOutcome::Refused(refusal.into()),
+            Err(refusal) => PreviewOutcome::Refused(Rejection::of_refusal(refusal)),
         };
         Preview {
             outcome,

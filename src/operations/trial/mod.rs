@@ -22,6 +22,7 @@ use super::sample::{self, SampleRequest};
 use crate::base::error::chain;
 use crate::base::text::counted;
 use crate::config::Settings;
+use crate::delivery::Rejection;
 use crate::diagnostics::{Code, Finding, LEDGER_STEPS};
 use crate::disposition::Refusal;
 use crate::message::envelope::{Envelope, SourceNames};
@@ -141,7 +142,7 @@ impl SampleTrial {
             && let Some(table) = stored.rows.as_ref().and_then(|rows| rows.table.as_ref())
             && let Err(refusal) = self.try_in_table(table, &stored.record)
         {
-            preview.outcome = PreviewOutcome::Refused(refusal.into());
+            preview.outcome = PreviewOutcome::Refused(Rejection::of_refusal(refusal));
         }
         if let Some(body) = &preview.plain_body {
             self.fields.add_body(body);

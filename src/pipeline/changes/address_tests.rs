@@ -11,95 +11,95 @@ fn target(sink: &str) -> DestinationRecord {
 #[test]
 fn each_address_has_the_digest_that_0_10_0_has_stored() {
     for (digest, sink) in [
-        ("@0@", "type = 'file', file.directory = '/a/b'"),
-        ("@1@", "type = 'files', files.directory = '/a/b'"),
-        ("@2@", "type = 'exec', exec.command = ['cat', '-u']"),
-        ("@3@", "type = 'stdout'"),
+        ("2aae", "type = 'file', file.directory = '/a/b'"),
+        ("e456", "type = 'files', files.directory = '/a/b'"),
+        ("2c52", "type = 'exec', exec.command = ['cat', '-u']"),
+        ("44c7", "type = 'stdout'"),
         (
-            "@4@",
+            "0b6c",
             "type = 'nats', nats = { stream = 'T', subject = 'b.{subject}' }",
         ),
         (
-            "@5@",
+            "b876",
             "type = 'nats', nats = { stream = 'T', subject = 'b', servers = ['nats://u:p@a.test', 'b.test:1'] }",
         ),
         (
-            "@6@",
+            "44cb",
             "type = 'nats', nats = { stream = 'T', subject = 'b', context = 'far' }",
         ),
         #[cfg(feature = "elasticsearch")]
         (
-            "@7@",
+            "0f33",
             "type = 'elasticsearch', elasticsearch = { url = 'https://u:p@a.test/x', index = 'i' }",
         ),
         #[cfg(feature = "elasticsearch")]
         (
-            "@8@",
+            "73f7",
             "type = 'elasticsearch', elasticsearch = { url_env = 'UNSET_URL', index = 'i' }",
         ),
         #[cfg(feature = "elasticsearch")]
         (
-            "@9@",
+            "0d0a",
             "type = 'elasticsearch', elasticsearch = { url_file = '/no/url', index = 'i' }",
         ),
         #[cfg(feature = "elasticsearch")]
         (
-            "@10@",
+            "14a3",
             "type = 'elasticsearch', elasticsearch = { cloud_id = 'n:YS50ZXN0JGIkYw==', index = 'i' }",
         ),
         #[cfg(feature = "clickhouse")]
         (
-            "@11@",
+            "1ba4",
             "type = 'clickhouse', clickhouse = { url = 'http://u:p@a.test:8123/d', table = 't' }",
         ),
         #[cfg(feature = "http")]
         (
-            "@12@",
+            "8d31",
             "type = 'http', http.url = 'https://a.test/x?b=1&a=2'",
         ),
         #[cfg(feature = "mqtt")]
         (
-            "@13@",
+            "6c81",
             "type = 'mqtt', mqtt = { url = 'mqtt://a.test', topic = 't' }",
         ),
         #[cfg(feature = "mysql")]
         (
-            "@14@",
+            "e245",
             "type = 'mysql', mysql = { url = 'mysql://u:p@a.test/d', table = 't' }",
         ),
         #[cfg(feature = "postgres")]
         (
-            "@15@",
+            "4c3e",
             "type = 'postgres', postgres = { url = 'postgres://u:p@a.test/d', table = 't' }",
         ),
         #[cfg(feature = "sqlite")]
         (
-            "@16@",
+            "bde6",
             "type = 'sqlite', sqlite = { path = '/a.db', table = 't' }",
         ),
         #[cfg(feature = "object_store")]
         (
-            "@17@",
+            "9d11",
             "type = 'object_store', object_store.url = 's3://b/p'",
         ),
         #[cfg(feature = "object_store")]
         (
-            "@18@",
+            "e5cc",
             "type = 'object_store', object_store = { url = 's3://b/p', format = 'parquet' }",
         ),
         #[cfg(feature = "iceberg")]
         (
-            "@19@",
+            "d173",
             "type = 'iceberg', iceberg = { catalog = 'https://u:p@a.test/c', table = 'n.t' }",
         ),
         #[cfg(feature = "iceberg")]
         (
-            "@20@",
+            "acae",
             "type = 'iceberg', iceberg = { catalog = 'sqlite:/a/c.db', table = 'n.t' }",
         ),
         #[cfg(feature = "kafka")]
         (
-            "@21@",
+            "3eb7",
             "type = 'kafka', kafka = { brokers = 'a.test:9092,b.test:9092', topic = 't' }",
         ),
     ] {

@@ -146,7 +146,7 @@ impl DestinationRecord {
         recorded.filled && self.keyed == recorded.keyed
     }
 
-    fn has_other_address(&self, other: &Self) -> bool {
+    pub(super) fn has_other_address(&self, other: &Self) -> bool {
         differ(&self.address, &other.address)
     }
 

@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::delivery::Guarantee;
+use crate::delivery::Order;
 use crate::diagnostics::NotReady;
 use crate::runner::modes::TRIAL_SIZE;
-use crate::runner::settings::Order;
 use crate::stages::{Gate, GateSettings};
 use crate::telemetry::Pause;
 use crate::testing::{Journal, ModelClock, Warehouse, builders};

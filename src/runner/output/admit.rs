@@ -323,7 +323,8 @@ mod tests {
 
     use super::*;
     use crate::delivery::{Judgement, Verdict};
-    use crate::message::envelope::Envelope;
+    use crate::message::record::Record;
+
     use crate::testing::builders;
 
     /// Rejects every third message, panics at one message, and notes the threads that run the

@@ -12,8 +12,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::key_order::KeyOrder;
-use crate::delivery::{Budget, Received, SinkLimits, Turn, TurnOver, TurnQueue};
-use crate::runner::settings::{DeliverySettings, Order};
+use crate::delivery::{Budget, Order, Received, SinkLimits, Turn, TurnOver, TurnQueue};
+use crate::runner::settings::DeliverySettings;
 use crate::runner::work::{PendingRetry, Work};
 use crate::telemetry::BatchEnd;
 

@@ -14,7 +14,7 @@ use crate::base::value::secret::secret_setting;
 use crate::base::value::{ByteSize, Checks, Password, Url};
 use crate::delivery::{BoxFuture, Order, Sink};
 use crate::disposition::{Fault, PartialOutages, Refusal};
-use crate::message::envelope::{Envelope, SourceNames, bucket_of};
+use crate::message::envelope::{SourceNames, bucket_of};
 use crate::message::expression::{Expression, Operand};
 use crate::message::record::{FieldPath, PayloadMode, Record, RecordContent, Template};
 use crate::sinks::deletes::BucketDeletes;

@@ -18,7 +18,7 @@ use crate::base::value::secret::secret_setting;
 use crate::base::value::{Checks, ConfigDuration, Form, duration};
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{Fault, PartialOutages, Refusal};
-use crate::message::envelope::{Envelope, SourceNames};
+use crate::message::envelope::SourceNames;
 use crate::message::record::{PayloadMode, Record, RecordContent, RecordEncoder};
 use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, Shorthand, SinkSettings};
 

@@ -37,7 +37,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use settings::{Compression, FileSettings};
+pub use settings::FileSettings;
 
 use super::OpenError;
 use crate::base::clock::Timestamp;

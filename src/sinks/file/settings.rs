@@ -12,7 +12,7 @@ use super::read_back::SegmentReader;
 use crate::base::value::{ByteSize, Checks, ConfigDuration, is_not_set};
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{PartialOutages, Refusal};
-use crate::message::envelope::{Envelope, SourceNames};
+use crate::message::envelope::SourceNames;
 use crate::message::record::{PayloadMode, Record, RecordContent};
 use crate::sinks::kit::disk::{self, Layout, OutputDirectory, Partition};
 use crate::sinks::{
@@ -44,11 +44,11 @@ pub struct FileSettings {
     /// The size at which a segment is closed.
     pub rotate_bytes: ByteSize,
     /// The age at which a segment is closed.
-    pub rotate_age: ConfigDuration,
+    pub(crate) rotate_age: ConfigDuration,
     /// The compression of closed segments.
     pub compression: Compression,
     /// How long the sink still recognizes a duplicate after the ack floor has passed the message.
-    pub dedup_horizon: ConfigDuration,
+    pub(crate) dedup_horizon: ConfigDuration,
     /// How many files the sink keeps open when `partition` is set. jetsink uses at most a quarter
     /// of the process's limit on open files.
     #[schemars(range(min = 1, max = 65_536))]

@@ -22,7 +22,6 @@ use std::time::Duration;
 use reqwest::header::{HeaderName, HeaderValue};
 use reqwest::{Method, StatusCode};
 
-pub use error::Meaning;
 pub use settings::{Batching, HttpSettings};
 
 use self::error::Classifier;

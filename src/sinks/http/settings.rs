@@ -18,7 +18,7 @@ use crate::base::value::secret::secret_setting;
 use crate::base::value::{Checks, JsonObject, Url};
 use crate::delivery::{BacklogStrategy, BoxFuture, Order, Sink};
 use crate::disposition::{Fault, PartialOutages, Refusal};
-use crate::message::envelope::{Envelope, SourceNames};
+use crate::message::envelope::SourceNames;
 use crate::message::expression::Expression;
 use crate::message::record::{PayloadMode, Record, RecordContent, Template};
 use crate::sinks::deletes::BucketDeletes;

@@ -16,7 +16,7 @@ use crate::base::value::address::is_host_name;
 use crate::base::value::{ByteSize, Checks, Password, SecretText};
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{PartialOutages, Refusal};
-use crate::message::envelope::{Envelope, SourceNames};
+use crate::message::envelope::SourceNames;
 use crate::message::record::{BrokerRecord, FieldPath, Record, Template};
 use crate::sinks::deletes::BucketDeletes;
 use crate::sinks::kit::oauth::OAuth2Settings;

@@ -30,7 +30,7 @@ use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::warn;
 
-pub use settings::{MqttSettings, MqttVersion};
+pub use settings::MqttSettings;
 
 use self::connector::Connector;
 use self::publishing::Publishing;

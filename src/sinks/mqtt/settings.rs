@@ -18,7 +18,7 @@ use crate::base::value::{Checks, ConfigDuration, Password, Url};
 use crate::delivery::{BoxFuture, Sink};
 use crate::diagnostics::{Code, Finding};
 use crate::disposition::{PartialOutages, Refusal};
-use crate::message::envelope::{Envelope, SourceNames};
+use crate::message::envelope::SourceNames;
 use crate::message::record::{BrokerRecord, Record, Template};
 use crate::sinks::deletes::BucketDeletes;
 use crate::sinks::kit::tls::TlsFiles;
@@ -60,7 +60,7 @@ pub struct MqttSettings {
     /// How long the broker keeps a message for subscribers that are offline. MQTT 5 only.
     /// Example: `"1h"`.
     #[schemars(with = "ConfigDuration")]
-    pub expiry: Option<ConfigDuration>,
+    pub(crate) expiry: Option<ConfigDuration>,
     /// With `raw`, the string that a transform computes is published without quotes.
     pub(super) record: BrokerRecord,
     /// Forward headers as user properties, except credentials and commands to nats-server. MQTT 5

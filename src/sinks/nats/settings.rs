@@ -18,7 +18,7 @@ use crate::delivery::{BoxFuture, Sink};
 use crate::diagnostics::{Code, Finding};
 use crate::disposition::Refusal;
 use crate::jetstream::api::StreamInfo;
-use crate::message::envelope::{Envelope, SourceNames, bucket_of};
+use crate::message::envelope::{SourceNames, bucket_of};
 use crate::message::record::{BrokerRecord, Record, Template};
 use crate::nats::{
     Connection, ConnectionSettings, JetStreamApi, LastTrouble, NatsError, SignIn, TlsSettings,

@@ -38,7 +38,6 @@ use object_store::path::Path;
 
 pub use format::Format;
 pub use settings::ObjectStoreSettings;
-pub use value_column::{Column, ColumnType};
 
 use self::dedup::{DedupIndex, Match, MessageRange, SearchScope, WantedMessage};
 use self::format::Encoding;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use schemars::JsonSchema;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 use super::Bucket;
 use super::columns::ColumnKeys;
@@ -16,14 +16,13 @@ use super::provider::Provider;
 use super::read_back::BucketReader;
 use super::store::Store;
 use super::trial::{Access, is_new};
-use super::value_column::Column;
 use crate::base::reason::ReasonCode;
 use crate::base::value::{ByteSize, Checks, ConfigDuration, Url};
 use crate::base::variable;
 use crate::delivery::{BoxFuture, Order, Sink};
 use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::jetstream::preflight::DestinationHistory;
-use crate::message::envelope::{Envelope, SourceNames};
+use crate::message::envelope::SourceNames;
 use crate::message::record::{PayloadMode, Record, RecordContent};
 use crate::sinks::kit::bucket::{AccessKey, AccessKeyId, SecretAccessKey};
 use crate::sinks::kit::cloud_variables;

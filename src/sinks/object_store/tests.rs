@@ -7,6 +7,7 @@ use object_store::{ObjectStore, ObjectStoreExt as _};
 
 use super::parquet::ObjectEncoder;
 use super::stored_types::changed_types_in;
+use super::value_column::ColumnType;
 use super::*;
 use crate::base::reason::ReasonCode;
 use crate::base::value::Checks;

@@ -15,7 +15,7 @@ use crate::sinks::kit::parquet::{Cell, Type};
 /// A column that is written with `value`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct Column {
+pub(crate) struct Column {
     /// The field path of the value.
     pub value: FieldPath,
     /// The type of the column. A message with a value of another type is rejected.
@@ -26,7 +26,7 @@ pub struct Column {
 /// The type of a column that is written with `value`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum ColumnType {
+pub(crate) enum ColumnType {
     /// Text.
     #[default]
     Text,

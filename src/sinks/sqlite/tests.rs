@@ -83,6 +83,7 @@ async fn a_table_of_the_operator_gets_typed_columns_and_refuses_single_rows() {
         panic!("the table lacks columns")
     };
     let sql = why
+        .detail
         .split_once("run this in ")
         .unwrap()
         .1

@@ -9,7 +9,7 @@ use super::StdoutSink;
 use crate::base::value::Checks;
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::Refusal;
-use crate::message::envelope::{Envelope, SourceNames};
+use crate::message::envelope::SourceNames;
 use crate::message::record::{PayloadMode, Record, RecordContent, RecordEncoder};
 use crate::sinks::{OpenError, Shorthand, SinkSettings};
 

@@ -12,12 +12,12 @@ mod signer;
 mod verify;
 
 pub use canonical::{SigningInput, signed_bytes};
-pub use keys::{KeyError, KeyFault, KeyRingError};
+pub use keys::{KeyError, KeyRingError};
 pub use settings::{
     Algorithm, Authenticity, AuthenticityHeaders, AuthenticityRule, AuthenticitySettings,
     AuthenticityTable, KeySettings, SignatureRule, SignedField,
 };
-pub use signer::{Signature, SigningKey};
+pub use signer::SigningKey;
 pub(super) use verify::AuthenticityCheck;
 
 use super::metadata::ParsedMetadata;

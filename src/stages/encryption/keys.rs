@@ -44,7 +44,7 @@ const PRIVATE: PemFormat = PemFormat {
 
 /// Why a key for encryption cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum EncryptionKeyError {
+pub(crate) enum EncryptionKeyError {
     /// It cannot be read.
     #[error(transparent)]
     Unreadable(#[from] SecretError),

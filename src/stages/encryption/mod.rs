@@ -16,10 +16,10 @@ mod settings;
 
 use bytes::Bytes;
 
-pub use self::keys::EncryptionKeyError;
+pub(crate) use self::keys::EncryptionKeyError;
 pub(crate) use self::keys::{NewKey, PrivateKey};
 pub(crate) use self::open::{DecryptError, Decryptor, MessageName, is_envelope};
-pub use self::settings::EncryptionSettings;
+pub(crate) use self::settings::EncryptionSettings;
 pub(crate) use self::settings::EncryptionTable;
 
 use self::data_key::RotatingDataKey;
@@ -34,7 +34,7 @@ use crate::message::record::Content;
 
 /// Why the rules of encryption cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum EncryptionError {
+pub(crate) enum EncryptionError {
     /// A key of a rule.
     #[error("the key {key_id} of encryption.rules[{rule}] cannot be used")]
     Key {

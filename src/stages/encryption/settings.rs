@@ -91,7 +91,7 @@ struct RecipientTable {
 
 /// The checked rules of `[encryption]`. The default has none; others come from the configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct EncryptionSettings {
+pub(crate) struct EncryptionSettings {
     pub(super) rules: Vec<EncryptionRuleSettings>,
     /// The names of the signature headers, which are removed from an encrypted message.
     pub(super) signature_headers: Vec<String>,

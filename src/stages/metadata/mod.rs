@@ -15,10 +15,14 @@ mod settings;
 
 use std::sync::Arc;
 
+#[cfg(feature = "testing")]
+pub use settings::AllowedLabels;
 pub use settings::{
-    AllowedLabels, MAX_DOCUMENT_BYTES, MetadataError, MetadataHeaders, MetadataRule,
-    MetadataSettings, MetadataValues, SecurityLabelRule, SecurityLabelSettings, SecurityLabelTable,
+    MetadataError, MetadataHeaders, MetadataSettings, MetadataValues, SecurityLabelSettings,
+    SecurityLabelTable,
 };
+#[cfg(test)]
+pub(crate) use settings::{MetadataRule, SecurityLabelRule};
 
 use self::security_labels::SecurityLabelFields;
 use crate::base::reason::{ErrorType, ReasonCode, Stage};

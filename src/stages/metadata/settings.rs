@@ -16,7 +16,7 @@ use crate::base::value::{ByteSize, Checks, HeaderName, JsonObject, TextOrNothing
 use crate::stages::settings::warn_of_unreachable;
 
 /// Bytes of mission metadata, and by default of security labels, as they are received.
-pub const MAX_DOCUMENT_BYTES: usize = 8192;
+pub(crate) const MAX_DOCUMENT_BYTES: usize = 8192;
 
 /// Where metadata comes from: its header; else the first rule for the subject that sets the field; else the default. A blank
 /// header means that there is no value.

@@ -6,7 +6,7 @@ use super::schema::SchemaError;
 
 /// Why the rules of a policy cannot be used. Rules are counted from 0, in the order of the file.
 #[derive(Debug, thiserror::Error)]
-pub enum PolicyError {
+pub(crate) enum PolicyError {
     /// No message can have this label, so every message would be rejected.
     #[error(
         "pre_sink_policy.rules[{rule}].required_labels: no message can carry the label {label:?}; labels are split on \

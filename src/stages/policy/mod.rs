@@ -11,8 +11,7 @@ mod rules;
 mod schema;
 mod settings;
 
-pub use error::PolicyError;
-pub use schema::SchemaError;
+pub(crate) use error::PolicyError;
 pub use settings::{Policy, PolicyRule, PolicySettings, PolicyTable};
 
 use self::rules::CompiledPolicy;

@@ -26,7 +26,7 @@ const MAX_POINTER_BYTES: usize = 256;
 
 /// Why a schema cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum SchemaError {
+pub(crate) enum SchemaError {
     /// The file cannot be read.
     #[error("the file cannot be read")]
     Unreadable(#[source] InputError),

@@ -13,7 +13,7 @@ const MIN_KEY_BYTES: usize = 32;
 
 /// Why the key of `hash` cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum HashKeyError {
+pub(crate) enum HashKeyError {
     /// It cannot be read.
     #[error(transparent)]
     Unreadable(#[from] SecretError),

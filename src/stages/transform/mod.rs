@@ -30,11 +30,11 @@ use std::borrow::Cow;
 
 pub(crate) use self::decode::{DebeziumKind, DebeziumOrigin, NotInSchema, ReplicaEvents};
 pub(crate) use self::filter::WHERE_KEY;
-pub use self::hash::HashKeyError;
+pub(crate) use self::hash::HashKeyError;
 pub(crate) use self::hiding::HiddenValue;
 pub(super) use self::hiding::HidingRule;
 pub(crate) use self::outline::BodySchema;
-pub use self::settings::TransformSettings;
+pub(crate) use self::settings::TransformSettings;
 pub(crate) use self::settings::TransformTable;
 pub(crate) use self::trace::{StepReport, TransformReport};
 
@@ -51,7 +51,7 @@ use crate::message::record::Record;
 
 /// Why the rules of the transform cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum TransformError {
+pub(crate) enum TransformError {
     /// The key of `hash`.
     #[error("the hash key of transform cannot be used")]
     HashKey(#[from] HashKeyError),

@@ -136,7 +136,7 @@ impl Default for RuleTable {
 
 /// The checked rules of `[transform]`. The default has none; others come from the configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TransformSettings {
+pub(crate) struct TransformSettings {
     /// The setting `where`.
     pub(super) filter: Option<Expression>,
     pub(super) rules: Vec<RuleSettings>,

@@ -5,7 +5,6 @@ mod reshaping;
 use std::path::Path;
 
 use super::*;
-use crate::base::reason::{ReasonCode, Stage};
 use crate::config::{self, Environment, Loaded};
 use crate::delivery::{Admitted, Gate as _, Screened};
 use crate::message::record::{PayloadMode, RecordContent, RecordEncoder};

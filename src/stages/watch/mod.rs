@@ -23,7 +23,7 @@ pub(super) use self::counter::{MatchCounter, SampleWeight, Sampler};
 pub(super) use self::declared::DeclaredPaths;
 pub(crate) use self::flaws::{Flaw, FlawKind, flaws_of_paths};
 pub(super) use self::paths::{PathCounters, SinkWatch};
-pub use self::settings::RuleContext;
+pub(crate) use self::settings::RuleContext;
 use self::settings::key_within_sink;
 pub(super) use self::subjects::SubjectWatch;
 pub(crate) use self::subjects::{ReachableSubjects, SubjectRule, flaws_of_subjects, subject_rules};

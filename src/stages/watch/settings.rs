@@ -7,7 +7,7 @@ use crate::message::record::Template;
 
 /// The field paths that the sink reads, and the sections that come from a shared file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RuleContext {
+pub(crate) struct RuleContext {
     /// The key of each sink setting that takes values from messages, with the field paths that it
     /// reads.
     pub(super) sink_values: Vec<(String, Outline)>,

@@ -186,6 +186,10 @@ async fn open(sink: &str) -> (Arc<dyn Sink>, Batches) {
     let source = "[nats]\nservers = [\"127.0.0.1:1\"]\n[consumer]\nstream = \"ORDERS\"\ndurable = \"sink\"\n";
     std::fs::write(&path, format!("{source}{sink}")).unwrap();
     let settings = load(&path, &Environment::default()).unwrap().settings;
+    let batches = Batches {
+        size: settings.delivery().batch_size,
+        order: settings.delivery().order,
+    };
     let sink = settings
         .into_sink()
         .chosen()
@@ -193,13 +197,7 @@ async fn open(sink: &str) -> (Arc<dyn Sink>, Batches) {
         .await
         .unwrap();
     sink.note_stream(1, None).await;
-    (
-        sink,
-        Batches {
-            size: settings.delivery.batch_size,
-            order: settings.delivery.order,
-        },
-    )
+    (sink, batches)
 }
 
 /// A message with a JSON body of about 256 bytes.

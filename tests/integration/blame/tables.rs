@@ -64,7 +64,7 @@ fn condition(behaviour: Behaviour, sequence: &str, chance: &str) -> String {
         Behaviour::FailsFor(bad) => format!("{sequence} = {bad}"),
         Behaviour::FailsAtRandom => chance.into(),
         Behaviour::Works => format!("{sequence} < 0"),
-        Behaviour::Fails | Behaviour::Throttles | _ => format!("{sequence} > 0"),
+        Behaviour::Fails | Behaviour::Throttles => format!("{sequence} > 0"),
     }
 }
 

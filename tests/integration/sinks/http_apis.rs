@@ -223,7 +223,7 @@ fn urls_keep_their_order_only_for_put_and_patch_without_another_choice() {
             expected,
             "{key} = {value}"
         );
-        let shown = loaded.effective.to_toml();
+        let shown = loaded.to_toml();
         let is_written = shown.contains("\norder = \"any\"");
         assert_eq!(is_written, value.as_str() == Some("any"), "{shown}");
     }

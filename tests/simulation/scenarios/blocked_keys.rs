@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use jetsink::delivery::Guarantee;
+use jetsink::delivery::{Guarantee, Order};
 use jetsink::disposition::GiveUpAfter;
-use jetsink::runner::{DeliverySettings, Order};
+use jetsink::runner::DeliverySettings;
 use jetsink::testing::model_stream::DeadLetterConduct;
 use jetsink::testing::{Conduct, RecordFault};
 

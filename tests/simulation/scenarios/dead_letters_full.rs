@@ -4,9 +4,9 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use jetsink::delivery::Guarantee;
+use jetsink::delivery::{Guarantee, Order};
 use jetsink::diagnostics::NotReady;
-use jetsink::runner::{DeliverySettings, Order};
+use jetsink::runner::DeliverySettings;
 use jetsink::testing::RecordFault;
 use jetsink::testing::model_stream::DeadLetterConduct;
 

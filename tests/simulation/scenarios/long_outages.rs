@@ -4,8 +4,9 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use jetsink::delivery::Order;
 use jetsink::disposition::{Backoff, Rng};
-use jetsink::runner::{DeliverySettings, Order, TemporaryFailureAction};
+use jetsink::runner::{DeliverySettings, TemporaryFailureAction};
 use jetsink::testing::Conduct;
 use jetsink::testing::model_stream::DurableConfig;
 

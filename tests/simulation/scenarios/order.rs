@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
-use jetsink::runner::{DeliverySettings, Order};
+use jetsink::delivery::Order;
+use jetsink::runner::DeliverySettings;
 use jetsink::testing::{Conduct, RecordFault};
 
 use super::{

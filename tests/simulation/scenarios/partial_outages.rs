@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use jetsink::base::reason::ReasonCode;
-use jetsink::delivery::Guarantee;
+use jetsink::delivery::{Guarantee, Order};
 use jetsink::diagnostics::NotReady;
 use jetsink::disposition::GiveUpAfter;
-use jetsink::runner::{DeliverySettings, Order};
+use jetsink::runner::DeliverySettings;
 use jetsink::testing::{Conduct, DestinationFault, RecordFault};
 
 use super::until;

@@ -3,10 +3,10 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use jetsink::delivery::{Guarantee, SettlementKind};
+use jetsink::delivery::{Guarantee, Order, SettlementKind};
 use jetsink::diagnostics::NotReady;
 use jetsink::disposition::Rng;
-use jetsink::runner::{DeliverySettings, Order};
+use jetsink::runner::DeliverySettings;
 use jetsink::testing::model_stream::DurableConfig;
 use jetsink::testing::{Conduct, Step};
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use jetsink::delivery::Guarantee;
-use jetsink::runner::{DeliverySettings, Order};
+use jetsink::delivery::{Guarantee, Order};
+use jetsink::runner::DeliverySettings;
 use jetsink::testing::DestinationFault;
 
 use crate::world::{Setup, World};

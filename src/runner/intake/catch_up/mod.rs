@@ -21,14 +21,13 @@ use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
 use self::wait::{CatchUpFailure, CatchUpProgress, CatchUpRules, CatchUpWait, UnsettledCount};
-use crate::delivery::{ConsumerFacts, Received};
+use crate::delivery::{ConsumerFacts, Order, Received};
 use crate::disposition::{Death, LeftBehind};
 use crate::message::envelope::{Identity, Incarnation};
 use crate::runner::binding::Durable;
 use crate::runner::context::RunnerContext;
 use crate::runner::outcome::RunError;
 use crate::runner::output::Output;
-use crate::runner::settings::Order;
 use crate::runner::work::Work;
 
 /// The part of the intake that holds messages back while older ones may be missing.

@@ -19,6 +19,7 @@ use std::sync::Arc;
 
 use tempfile::TempDir;
 
+use super::settings::Compression;
 use super::*;
 use crate::base::value::ByteSize;
 use crate::delivery::Sink;

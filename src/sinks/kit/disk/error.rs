@@ -122,7 +122,7 @@ impl FileFailure {
 
 impl From<FileFailure> for OpenError {
     fn from(failure: FileFailure) -> Self {
-        Self::Down(failure.to_string())
+        Self::Down(failure.to_string().into())
     }
 }
 

@@ -28,9 +28,6 @@ pub(in crate::sinks) mod walk;
 
 use std::path::PathBuf;
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-
 pub(in crate::sinks) use encode::{EncodedBatch, EncodedPartition};
 pub(in crate::sinks) use error::FileFailure;
 pub(in crate::sinks) use failure_probe::FailureProbe;
@@ -54,7 +51,6 @@ pub(in crate::sinks) use {
 };
 
 use crate::disposition::Refusal;
-use crate::message::envelope::Envelope;
 use crate::message::record::{PayloadMode, Record, RecordContent};
 
 /// The configured directory of a sink, with the settings for the files in it.

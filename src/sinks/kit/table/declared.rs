@@ -33,7 +33,7 @@ const TEXT_RULES: TextRules = TextRules {
     into = "BTreeMap<String, ColumnSetting>"
 )]
 #[schemars(with = "BTreeMap<String, ColumnSetting>")]
-pub struct DeclaredColumns(Vec<DeclaredColumn>);
+pub(crate) struct DeclaredColumns(Vec<DeclaredColumn>);
 
 /// One line of `columns`.
 #[derive(Clone, Debug, PartialEq, Eq)]

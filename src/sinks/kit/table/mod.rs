@@ -73,8 +73,7 @@ mod version;
 mod widening;
 
 #[cfg(feature = "object_store")]
-pub use declared::DeclaredColumns;
-pub use mapping::RowMapping;
+pub(crate) use declared::DeclaredColumns;
 pub use options::ColumnOptions;
 pub use settings::TableSettings;
 

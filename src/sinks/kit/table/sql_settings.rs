@@ -22,7 +22,7 @@ use super::{
 use crate::base::value::{Checks, Url};
 use crate::delivery::{BacklogStrategy, BoxFuture, Sink};
 use crate::disposition::{Fault, PartialOutages, Refusal};
-use crate::message::envelope::{Envelope, SourceNames};
+use crate::message::envelope::SourceNames;
 use crate::message::record::Record;
 use crate::sinks::catalog::TableCatalog;
 use crate::sinks::connection_limits::{ServerLimits, SinkConnections};
@@ -30,7 +30,7 @@ use crate::sinks::sql_failure::SqlFailure;
 use crate::sinks::sql_sink::{PayloadUpdate, SqlSink};
 use crate::sinks::{
     BatchDefaults, ColumnFill, ColumnLimits, DestinationCheck, OpenError, ReadBack, ReadBackError,
-    ReadScope, RecordKey, RowValue, Shorthand, SinkSettings, TableOutline, TableRows,
+    ReadScope, RecordKey, Shorthand, SinkSettings, TableOutline, TableRows,
 };
 
 /// The facts about an SQL sink that depend neither on its settings nor on its SQL.

@@ -1,6 +1,6 @@
 //! Keys: valid and invalid ones, where they are read, several at a time, and validity times.
 
-use super::super::keys::KeyRing;
+use super::super::keys::{KeyFault, KeyRing};
 use super::*;
 
 fn text(bytes: &[u8]) -> Secret {

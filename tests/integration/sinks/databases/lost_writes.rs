@@ -182,8 +182,8 @@ async fn only_the_sink_that_creates_a_table_says_so(database: &Database) {
     let source = SourceNames::shared("SRC", "w");
     let name = "table fresh".to_owned();
     for expected in [vec![name], vec![]] {
-        let settings = load_settings(&sink);
-        let check = settings.sink.chosen().check_destination(&source).await;
+        let settings = load_settings(&sink).into_sink();
+        let check = settings.chosen().check_destination(&source).await;
         assert_eq!(check.to_be_created, expected);
         let notice = |name| SinkNotice::NewDestination { name };
         let notices: Vec<_> = expected.into_iter().map(notice).collect();

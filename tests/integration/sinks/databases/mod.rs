@@ -190,8 +190,8 @@ fn load_settings(sink: &Settings) -> jetsink::config::Settings {
 /// Opens a sink for the stream `SRC`.
 async fn open(sink: &Settings) -> Arc<dyn Sink> {
     let source = SourceNames::shared("SRC", "w");
-    let settings = load_settings(sink);
-    settings.sink.chosen().open(&source).await.unwrap()
+    let settings = load_settings(sink).into_sink();
+    settings.chosen().open(&source).await.unwrap()
 }
 
 fn settings(rig: &Rig, database: &Database) -> Settings {
@@ -613,7 +613,7 @@ async fn sinks_can_open_a_new_sqlite_file_together() {
             tokio::task::spawn_blocking(move || {
                 let source = SourceNames::shared("SRC", "w");
                 start.wait();
-                let opened = runtime.block_on(settings.sink.chosen().open(&source));
+                let opened = runtime.block_on(settings.into_sink().chosen().open(&source));
                 opened.unwrap().take_notices().len()
             })
         });
@@ -633,8 +633,8 @@ async fn sinks_can_open_a_new_postgres_table_or_ledger_together() {
             format!("table = 'orders_{round}'"),
             format!("table = 'own'\nledger = 'applied_{round}'\ncolumns.id = 'payload.id'"),
         ] {
-            let settings = load_settings(&database.sink(&lines));
-            let opening = (0..4).map(|_| settings.sink.chosen().open(&source));
+            let settings = load_settings(&database.sink(&lines)).into_sink();
+            let opening = (0..4).map(|_| settings.chosen().open(&source));
             for opened in futures_util::future::join_all(opening).await {
                 assert_eq!(opened.err().map(|error| error.to_string()), None);
             }

@@ -73,8 +73,7 @@ fn properties_are_shown_without_their_values() {
                       'client.rack' = 'CANARY'\nacks = 'all'\n\
                       'ssl.key.pem' = \"-----BEGIN PRIVATE KEY-----\\nCANARY\"";
     let loaded = configuration(&format!("{MINIMAL}{properties}")).unwrap();
-    let effective = &loaded.effective;
-    let shown = format!("{loaded:?} {} {}", effective.to_toml(), effective.to_json());
+    let shown = format!("{loaded:?} {} {}", loaded.to_toml(), loaded.to_json());
     assert!(!shown.contains("CANARY"), "{shown}");
     assert!(shown.contains(r#""linger.ms" = "[redacted]""#), "{shown}");
 }

@@ -69,7 +69,7 @@ impl Target {
         let loaded = load(&path, &Environment::default()).unwrap();
         loaded
             .settings
-            .sink
+            .into_sink()
             .chosen()
             .open(&SourceNames::shared("ORDERS", "sink"))
             .await

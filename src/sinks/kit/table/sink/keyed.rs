@@ -17,7 +17,7 @@ use tracing::warn;
 use super::attempt::StoreAttempt;
 use super::other_streams::other_stream_refusal;
 use super::{BoundStream, Database, OpenTable, TableSink};
-use crate::delivery::{SinkNotice, StreamHistory, StreamUnavailable, WriteBatch};
+use crate::delivery::{OlderStream, SinkNotice, StreamHistory, StreamUnavailable, WriteBatch};
 use crate::disposition::{Fault, Refusal};
 use crate::message::envelope::Identity;
 use crate::sinks::kit::table::deletes::Replacement;
