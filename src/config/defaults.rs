@@ -9,9 +9,8 @@ use serde_json::{Value, json};
 use super::settings::Sections;
 use super::written::Places;
 use crate::base::value::{ByteSize, ConfigDuration, Defaulted};
-use crate::delivery::Order;
 use crate::nats::{AckPolicy, ConsumerSettings};
-use crate::runner::{BacklogStrategy, DeliverySettings, TemporaryFailureAction};
+use crate::runner::{BacklogStrategy, DeliverySettings, Order, TemporaryFailureAction};
 use crate::stages::SizeLimits;
 
 /// The ack wait that the server uses if the durable sets none.

@@ -42,6 +42,8 @@ mod validate;
 mod watcher;
 mod written;
 
+#[cfg(feature = "testing")]
+mod testing;
 #[cfg(test)]
 mod tests;
 

@@ -94,3 +94,4 @@ pub use self::settings::BreakerSettings;
 pub use self::settings::{DeliverySettings, RejectionSettings, TemporaryFailureAction};
 pub(crate) use self::turns::Turns;
 pub(crate) use crate::delivery::BacklogStrategy;
+pub(crate) use crate::delivery::Order;

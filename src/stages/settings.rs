@@ -124,6 +124,30 @@ pub struct GateSettings {
     pub(crate) encryption: EncryptionSettings,
 }
 
+#[cfg(feature = "testing")]
+impl GateSettings {
+    /// Replaces `[message_authenticity]`.
+    #[must_use]
+    pub fn with_authenticity(self, authenticity: Authenticity) -> Self {
+        Self {
+            authenticity,
+            ..self
+        }
+    }
+
+    /// Replaces `[message_metadata]`.
+    #[must_use]
+    pub fn with_metadata(self, metadata: MetadataSettings) -> Self {
+        Self { metadata, ..self }
+    }
+
+    /// Replaces `[pre_sink_policy]`.
+    #[must_use]
+    pub fn with_policy(self, policy: Policy) -> Self {
+        Self { policy, ..self }
+    }
+}
+
 /// What happens to a message that no rule covers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]

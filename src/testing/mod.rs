@@ -10,7 +10,6 @@ mod fault_plan;
 mod journal;
 pub mod model_stream;
 mod scripted_sink;
-mod settings;
 
 pub use clock::ModelClock;
 pub use fault_plan::{Disturbance, FaultPlan, PlannedFault};

@@ -60,7 +60,7 @@ fn each_address_has_the_digest_that_0_10_0_has_stored() {
         #[cfg(feature = "mqtt")]
         (
             "6c81",
-            "type = 'mqtt', mqtt = { url = 'mqtt://a.test', topic = 't' }",
+            "type = 'mqtt', mqtt = { url = 'mqtt://a.test', topic = 't', client_id = 'c' }",
         ),
         #[cfg(feature = "mysql")]
         (
