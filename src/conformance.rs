@@ -1,16 +1,6 @@
 //! The messages and cases that the conformance suite of the sinks shares with `jetsink plugin
 //! test`. The suite itself is in `testing`, which a release build does not have.
 
-#![cfg_attr(
-    not(feature = "testing"),
-    allow(
-        unreachable_pub,
-        dead_code,
-        reason = "only the suite exports the messages, and reads the destination"
-    )
-)]
-
-use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -58,30 +48,20 @@ pub fn large_message(sequence: u64, bytes: usize) -> Envelope {
 pub(crate) struct Redelivery {
     pub(crate) name: &'static str,
     pub(crate) batches: fn() -> Vec<Vec<Envelope>>,
-    /// The sequences at the destination afterwards.
-    pub(crate) sequences: RangeInclusive<u64>,
-    /// How many records each of them has, if the sink makes no duplicates.
-    pub(crate) records_each: usize,
 }
 
 pub(crate) static REDELIVERIES: [Redelivery; 3] = [
     Redelivery {
         name: "messages that come again",
         batches: || vec![messages([1, 2]), messages([2, 3, 3]), messages([1, 2, 3])],
-        sequences: 1..=3,
-        records_each: 1,
     },
     Redelivery {
         name: "a replay in other batches",
         batches: replay_in_other_batches,
-        sequences: 1..=50,
-        records_each: 1,
     },
     Redelivery {
         name: "a recreated stream",
         batches: recreated_stream,
-        sequences: 1..=10,
-        records_each: 2,
     },
 ];
 

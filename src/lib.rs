@@ -72,6 +72,15 @@
     allow(unreachable_pub, reason = "such items are public for the tests"),
     warn(unnameable_types)
 )]
+#![cfg_attr(
+    not(feature = "default"),
+    allow(
+        dead_code,
+        unused_imports,
+        unused_variables,
+        reason = "a build with fewer sinks leaves behind what only the others use"
+    )
+)]
 
 /// Re-exports items for the crate, and with the feature `testing` also for the tests in `tests/`.
 macro_rules! internal {

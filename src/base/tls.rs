@@ -20,13 +20,6 @@ pub(crate) const VERSION_1_REMEDY: &str = "The certificate has X.509 version 1, 
 
 /// What the certificate of the server must prove.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(
-    not(feature = "postgres"),
-    allow(
-        dead_code,
-        reason = "only databases accept less than the host's own certificate"
-    )
-)]
 pub(crate) enum VerifyMode {
     /// Its host name and its CA.
     Host,

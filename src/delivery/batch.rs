@@ -134,7 +134,6 @@ pub(crate) enum Origin {
 
 /// What a newer message of its key means for a delete that is not done yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "http"), allow(dead_code, reason = "sinks are optional"))]
 pub(crate) enum NewerWrites {
     /// It replaces the whole document, as PUT does, so the delete is needless.
     Replace,

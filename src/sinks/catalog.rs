@@ -1,10 +1,5 @@
 //! What a database says about its tables, for the commands that propose a configuration.
 
-#![cfg_attr(
-    not(feature = "_table"),
-    allow(dead_code, reason = "only a database has a catalog")
-)]
-
 use std::fmt;
 use std::path::Path;
 

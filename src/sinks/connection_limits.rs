@@ -1,10 +1,5 @@
 //! How many connections a database server allows, for `jetsink init` and `jetsink check`.
 
-#![cfg_attr(
-    not(any(feature = "postgres", feature = "mysql")),
-    allow(dead_code, reason = "only these databases limit their connections")
-)]
-
 use std::fmt;
 use std::sync::Arc;
 

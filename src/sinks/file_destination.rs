@@ -24,16 +24,8 @@ pub(crate) enum UnrecognizedContents {
     /// Nothing, but the directory belongs to another durable, whose files a program may have collected.
     Collected { stream: String, durable: String },
     /// Data files with other names, as a compaction leaves them, or in the directories of another `partition`.
-    #[cfg_attr(
-        not(feature = "object_store"),
-        expect(dead_code, reason = "only that sink finds any")
-    )]
     ForeignFiles { example: String },
     /// Objects of this stream in another format, whose messages the sink would skip.
-    #[cfg_attr(
-        not(feature = "object_store"),
-        expect(dead_code, reason = "only that sink finds any")
-    )]
     OtherFormat { example: String },
 }
 
@@ -97,10 +89,6 @@ impl SinkTable {
     pub(crate) async fn unrecognized_contents(
         &self,
         source: Arc<SourceNames>,
-        #[cfg_attr(
-            not(feature = "object_store"),
-            expect(unused_variables, reason = "only the names of objects have this time")
-        )]
         stream_created: Timestamp,
         since: Timestamp,
     ) -> Option<UnrecognizedContents> {

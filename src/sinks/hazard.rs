@@ -4,10 +4,6 @@ use super::SinkTable;
 
 /// A reason not to write, which the review of a start turns into a refusal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(
-    not(all(feature = "mysql", feature = "object_store")),
-    expect(dead_code, reason = "only these sinks find hazards")
-)]
 pub(crate) enum Hazard {
     /// MySQL cannot turn off the triggers of a replica's table.
     Triggers {
@@ -38,10 +34,6 @@ pub(crate) enum Hazard {
 impl SinkTable {
     /// Looks at the destination only if these settings can have a hazard. `is_new`: the pipeline has
     /// stored nothing yet. `None` if the destination has told nothing, as when it is down.
-    #[cfg_attr(
-        not(feature = "mysql"),
-        expect(unused_variables, reason = "only that sink needs them")
-    )]
     pub(crate) async fn hazards(&self, stream: &str, is_new: bool) -> Option<Vec<Hazard>> {
         #[cfg(feature = "mysql")]
         if self.is(super::SinkType::mysql) {

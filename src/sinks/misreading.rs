@@ -18,7 +18,6 @@ pub(crate) struct Misreading {
 pub(crate) enum Corrected {
     /// The address, apart from its URL.
     Address,
-    #[cfg_attr(not(feature = "http"), allow(dead_code, reason = "sinks are optional"))]
     Url,
     /// One of the [decisive settings](SinkTable::decisive_settings).
     #[cfg_attr(

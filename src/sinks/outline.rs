@@ -154,10 +154,6 @@ pub(crate) struct ColumnLimits {
 
 /// How a database stores a `decimal` that is declared without a size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(
-    not(all(feature = "postgres", feature = "sqlite")),
-    allow(dead_code, reason = "each database has one")
-)]
 pub(crate) enum DecimalStorage {
     AnyLength,
     /// With a size that jetsink chooses.

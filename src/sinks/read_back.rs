@@ -86,6 +86,10 @@ pub enum RowKey {
 
 /// How messages map to records.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(
+    clippy::enum_variant_names,
+    reason = "a bare `Item` or `Key` would not be a shape"
+)]
 pub enum RecordShape {
     /// Each message has one record.
     OnePerMessage,

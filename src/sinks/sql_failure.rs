@@ -3,11 +3,6 @@
 //! The steps that connect and prepare a table return an [`SqlFailure`], which becomes a plain
 //! [`Fault`] wherever the cause does not matter.
 
-#![cfg_attr(
-    not(feature = "postgres"),
-    allow(dead_code, reason = "only PostgreSQL reports every cause")
-)]
-
 use super::catalog::ExistingTable;
 use super::{OpenError, Outage, ReadBackError};
 use crate::disposition::Fault;

@@ -16,13 +16,7 @@ pub(crate) struct ColumnDifferences {
 
 impl ColumnDifferences {
     /// Finds no difference for a sink without Parquet files, or if they cannot be read.
-    pub(crate) async fn of(
-        #[cfg_attr(
-            not(feature = "object_store"),
-            expect(unused_variables, reason = "only that sink is compared")
-        )]
-        sink: &SinkTable,
-    ) -> Self {
+    pub(crate) async fn of(sink: &SinkTable) -> Self {
         #[cfg(feature = "object_store")]
         if sink.kind == super::SinkType::object_store {
             return super::object_store::stored_types::column_differences(&sink.object_store).await;

@@ -1,11 +1,6 @@
 //! What a table does besides storing rows, and whether the setting `replica` can write to it
 //! (docs/reference/replica.md#triggers-and-foreign-keys).
 
-#![cfg_attr(
-    not(any(feature = "postgres", feature = "mysql", feature = "sqlite")),
-    allow(dead_code, reason = "only these databases describe such features")
-)]
-
 use crate::base::closed_set::closed_set;
 use crate::diagnostics::{Code, Finding};
 

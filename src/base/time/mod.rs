@@ -137,10 +137,6 @@ impl WrittenTime {
 }
 
 /// Whether a time that is written in this format can be read again.
-#[cfg_attr(
-    not(any(feature = "_table", feature = "elasticsearch")),
-    expect(dead_code, reason = "only columns and fields have a format")
-)]
 pub(crate) fn is_format(format: &str) -> bool {
     let sample = jiff::Timestamp::constant(1_798_240_615, 0).to_zoned(TimeZone::UTC);
     let text = strtime::format(format, &sample);

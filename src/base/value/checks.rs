@@ -17,10 +17,6 @@ pub struct Checks<'a> {
     partition: Option<&'a str>,
     without_bodies: bool,
     /// What follows the remedy for a mistake with which a line can have run.
-    #[cfg_attr(
-        not(any(feature = "object_store", feature = "postgres")),
-        allow(dead_code, reason = "only these sinks have such mistakes")
-    )]
     position_advice: String,
     mistakes: Vec<Mistake>,
     warnings: Vec<String>,

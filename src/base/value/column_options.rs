@@ -12,10 +12,6 @@ const BASE64: &str = "base64";
 /// What the long form of a column says beside its value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[cfg_attr(
-    not(feature = "_table"),
-    allow(unreachable_pub, reason = "only the sinks with tables export it")
-)]
 pub struct ColumnOptions {
     /// The type with which jetsink creates the column: `text`, `integer`, `decimal`,
     /// `decimal(12,2)`, `float`, `boolean`, `timestamp`, `date`, `uuid`, `json`, `bytes`, or an

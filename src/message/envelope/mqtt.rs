@@ -42,6 +42,7 @@ pub(crate) struct Mqtt<'a> {
 
 /// The quality of service of MQTT. It is about the way from the publisher to the gateway, not about the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[expect(clippy::enum_variant_names, reason = "the names are those of MQTT")]
 pub(crate) enum Qos {
     /// 0: sent once, not confirmed.
     AtMostOnce,

@@ -5,15 +5,6 @@
 //! [`evaluate`] runs the result on the JSON text of the message, so that a value that is only
 //! passed on keeps its spelling. [`meter`] counts the work, and a [`Failure`] quotes no value.
 
-#![cfg_attr(
-    not(feature = "_table"),
-    expect(
-        dead_code,
-        unused_imports,
-        reason = "only tables evaluate rows and items"
-    )
-)]
-
 mod compile;
 mod error;
 mod evaluate;

@@ -1,10 +1,5 @@
 //! What a transform knows about a message as the change of a row.
 
-#![cfg_attr(
-    not(feature = "_table"),
-    allow(dead_code, reason = "only tables ask for the details")
-)]
-
 use std::fmt;
 
 use crate::base::value::DataType;

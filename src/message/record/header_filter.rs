@@ -1,11 +1,6 @@
 //! Keeps credentials out of the destinations that people query. An archive has all headers, so that
 //! a restore gives the original message.
 
-#![cfg_attr(
-    not(feature = "sqlite"),
-    allow(dead_code, reason = "only some sinks filter headers")
-)]
-
 use std::borrow::Cow;
 
 use crate::base::secret::names_credential;

@@ -104,10 +104,6 @@ impl Record {
     }
 
     /// Whether a transform or encryption has replaced the body.
-    #[cfg_attr(
-        not(feature = "http"),
-        expect(dead_code, reason = "sinks are optional")
-    )]
     pub(crate) const fn has_new_payload(&self) -> bool {
         self.has_new_payload
     }

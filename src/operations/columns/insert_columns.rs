@@ -55,11 +55,13 @@ fn insert(table: &mut Item, column: &ProposedColumn) -> Option<()> {
 fn with_line_ends_of(original: &str, edited: &str) -> String {
     let is_crlf = 2 * original.matches("\r\n").count() > original.matches('\n').count();
     let line_end = if is_crlf { "\r\n" } else { "\n" };
-    let mut old_lines = original.split_inclusive('\n').peekable();
+    // Each line is looked up, because the library can move lines, and respell a header.
+    let mut old_lines: Vec<_> = original.split_inclusive('\n').collect();
     let mut text = String::new();
     for line in edited.lines() {
-        match old_lines.next_if(|old| old.ends_with('\n') && old.lines().eq([line])) {
-            Some(old) => text.push_str(old),
+        let is_same = |old: &&str| old.ends_with('\n') && old.lines().eq([line]);
+        match old_lines.iter().position(is_same) {
+            Some(position) => text.push_str(old_lines.remove(position)),
             None => text.extend([line, line_end]),
         }
     }
@@ -127,6 +129,12 @@ mod tests {
             inserted("[sink.db.columns]\r\na = 'x'\n[other]\r\nx = 1\r\n").unwrap(),
             "[sink.db.columns]\r\na = 'x'\nb = \"y\"  # r\r\n[other]\r\nx = 1\r\n"
         );
+    }
+
+    #[test]
+    fn a_respelled_header_changes_no_other_line_end() {
+        let text = inserted("[sink.db]\n[sink.\"db\".columns]\na = 'x'\r\n# c\n").unwrap();
+        assert!(text.contains("\na = 'x'\r\n"), "{text}");
     }
 
     #[test]

@@ -167,24 +167,27 @@ impl DestinationRecord {
     }
 
     /// Whether both write to Kafka, and have no broker in common.
-    fn has_other_cluster(&self, other: &Self) -> bool {
-        if self.brokers.is_none() && other.brokers.is_none() {
-            return false;
-        }
-        self.broker_set().is_disjoint(&other.broker_set())
+    pub(super) fn has_other_cluster(&self, other: &Self) -> bool {
+        let brokers = self.broker_set().zip(other.broker_set());
+        brokers.is_some_and(|(own, others)| own.is_disjoint(&others))
     }
 
-    /// Each broker in one spelling.
-    fn broker_set(&self) -> BTreeSet<String> {
-        // 0.10.0 has stored them only in "into Kafka topic TOPIC at BROKERS".
-        let of_release = || Some(self.destination.as_ref()?.rsplit_once(" at ")?.1);
-        let list = self.brokers.as_deref().or_else(of_release);
-        let list = list.unwrap_or_default().to_lowercase();
+    /// Each broker in one spelling. `None` for other sinks than Kafka.
+    fn broker_set(&self) -> Option<BTreeSet<String>> {
+        // 0.10.0 has stored them only in this text.
+        let of_release = || {
+            let topic_and_brokers = self
+                .destination
+                .as_ref()?
+                .strip_prefix("into Kafka topic ")?;
+            Some(topic_and_brokers.rsplit_once(" at ")?.1)
+        };
+        let list = self.brokers.as_deref().or_else(of_release)?.to_lowercase();
         let spelling = |broker: &str| {
             let without_default_port = broker.trim().trim_end_matches(":9092");
             without_default_port.replace("127.0.0.1", "localhost")
         };
-        list.split(',').map(spelling).collect()
+        Some(list.split(',').map(spelling).collect())
     }
 }
 
@@ -217,6 +220,7 @@ pub(super) fn other_destination(
         }
     };
     let has_moved = (must_stay && has_other_address)
+        || (is_borrowed && earlier.has_other_cluster(present))
         || differ(&earlier.url, &present.url)
         || differ(&earlier.host, &present.host);
     let is_elsewhere = match (&earlier.relative, &present.relative) {

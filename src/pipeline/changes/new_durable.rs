@@ -160,7 +160,7 @@ impl Review<'_> {
         })
     }
 
-    async fn repeated_effects(&self, neighbours: &[Neighbour]) -> Option<Harm> {
+    async fn repeated_effects(&mut self, neighbours: &[Neighbour]) -> Option<Harm> {
         let mut earlier = Vec::new();
         if self
             .settings
@@ -168,6 +168,12 @@ impl Review<'_> {
             .derives(&self.settings.consumer.durable)
         {
             earlier = derived_durables(neighbours, self.settings.sink.name());
+        }
+        // Other brokers can also be other addresses of the same cluster, whose topic has the messages.
+        let target = self.current.target.clone();
+        let is_elsewhere = |other: &&Neighbour| other.record.target.has_other_cluster(&target);
+        if earlier.iter().any(is_elsewhere) && self.destination().await?.is_new() {
+            earlier.retain(|other| !is_elsewhere(other));
         }
         if earlier.is_empty() {
             earlier = self.predecessors_with_same_condition(neighbours);

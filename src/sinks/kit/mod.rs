@@ -33,7 +33,6 @@ pub(super) mod format;
 #[cfg(any(feature = "kafka", feature = "mqtt"))]
 pub(super) mod forwarding;
 #[cfg(feature = "_web")]
-#[cfg_attr(not(feature = "http"), allow(dead_code))]
 pub(super) mod oauth;
 #[cfg(feature = "object_store")]
 pub(super) mod parquet;

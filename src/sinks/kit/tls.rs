@@ -1,11 +1,6 @@
 //! TLS towards a destination. The files are read at each connect, so new certificates need no
 //! restart.
 
-#![cfg_attr(
-    not(feature = "postgres"),
-    allow(dead_code, reason = "the sinks use different checks of the files")
-)]
-
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;

@@ -42,7 +42,6 @@ pub(in crate::sinks) fn check_url(
     is_url
 }
 
-#[allow(dead_code, reason = "the http sink leaves its proxy to the client")]
 pub(in crate::sinks) fn check_proxy(proxy: Option<&Url>, checks: &mut Checks<'_>) {
     if let Some(proxy) = proxy {
         check_url("proxy", proxy, "http://proxy.example:3128", checks);
@@ -63,7 +62,6 @@ pub(crate) fn plain_client() -> Result<Client, String> {
 ///
 /// # Errors
 /// A file for TLS cannot be used.
-#[allow(dead_code, reason = "most sinks use a `WebClient`")]
 pub(in crate::sinks) fn client(
     sink: &str,
     tls: &TlsFiles,

@@ -9,11 +9,6 @@
 //! | `statement` | tells what is certain about a statement that a user can have edited |
 //! | `stores` | finds the columns in which a statement stores its placeholders unchanged |
 
-#![cfg_attr(
-    not(all(feature = "postgres", feature = "mysql", feature = "sqlite")),
-    allow(dead_code, unused_imports, reason = "each database needs only a part")
-)]
-
 mod defaults;
 mod grammar;
 mod late_messages;

@@ -14,7 +14,7 @@ pub mod destinations;
 mod injected;
 mod pipeline;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -174,8 +174,16 @@ async fn redelivery(rig: &Rig, case: &Redelivery) {
     for batch in (case.batches)() {
         assert_eq!(write_now(&*rig.sink, batch).await, [], "{}", case.name);
     }
-    let expected = case.sequences.clone();
-    assert_stored(rig, expected.map(|sequence| (sequence, case.records_each)));
+    // A sequence has one record for each life of the stream.
+    let mut times = BTreeMap::<_, BTreeSet<_>>::new();
+    for message in (case.batches)().concat() {
+        let of_sequence = times.entry(message.stream_sequence).or_default();
+        of_sequence.insert(message.stored_at);
+    }
+    let expected = times
+        .iter()
+        .map(|(sequence, times)| (*sequence, times.len()));
+    assert_stored(rig, expected);
 }
 
 async fn the_largest_message(rig: &Rig) {

@@ -97,10 +97,6 @@ impl std::fmt::Debug for Call<'_> {
     }
 }
 
-#[cfg_attr(
-    not(all(feature = "http", feature = "postgres")),
-    allow(dead_code, reason = "sinks are optional")
-)]
 impl<'a> Call<'a> {
     /// Creates a call for these positions. `messages` has all messages of the request.
     pub(super) fn new(positions: Range<usize>, messages: &'a [&'a Record]) -> Self {

@@ -31,10 +31,6 @@ pub(in crate::sinks) const LIMITS: SinkLimits = SinkLimits {
 
 /// Which messages of a batch share a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(
-    not(all(feature = "http", feature = "object_store")),
-    allow(dead_code, reason = "sinks are optional")
-)]
 pub(in crate::sinks) enum Grouping {
     /// Each message is a request.
     Message,

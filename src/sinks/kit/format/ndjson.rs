@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 use std::io::{self, BufRead as _, BufReader, Read};
 
+use encoding_rs::{Encoding, UTF_8};
 use serde::Deserialize;
 
 use super::FileEncoding;
@@ -77,6 +78,8 @@ pub(in crate::sinks) struct Damage {
     first_invalid: u64,
     /// The last line has no line break and is not a record.
     pub(in crate::sinks) has_torn_end: bool,
+    /// An editor or a shell has converted the file, so none of its lines is a record.
+    is_utf16: bool,
     /// Why the rest could not be decompressed.
     decompression_error: Option<io::Error>,
 }
@@ -84,11 +87,16 @@ pub(in crate::sinks) struct Damage {
 impl Damage {
     /// Whether an incomplete last line is the only damage.
     pub(in crate::sinks) const fn is_only_a_torn_end(&self) -> bool {
-        self.has_torn_end && self.invalid_lines == 0 && self.decompression_error.is_none()
+        let has_other_damage =
+            self.invalid_lines > 0 || self.is_utf16 || self.decompression_error.is_some();
+        self.has_torn_end && !has_other_damage
     }
 
     /// The damage as the end of a sentence about the file; `None` if there is none.
     pub(in crate::sinks) fn describe(&self) -> Option<String> {
+        if self.is_utf16 {
+            return Some("is in UTF-16, and must be saved as UTF-8".to_owned());
+        }
         let first = self.first_invalid;
         match (&self.decompression_error, self.invalid_lines) {
             (Some(cause), _) => Some(format!("cannot be decompressed to its end: {cause}")),
@@ -148,6 +156,12 @@ pub(in crate::sinks) fn scan_lines(
                 break;
             }
         }
+        if number == 1
+            && let Some((encoding, mark_length)) = Encoding::for_bom(&line)
+        {
+            damage.is_utf16 = encoding != UTF_8;
+            line.drain(..mark_length);
+        }
         if visit(&line)? || line.trim_ascii().is_empty() {
             continue;
         }
@@ -161,4 +175,21 @@ pub(in crate::sinks) fn scan_lines(
         damage.invalid_lines += 1;
     }
     Ok(damage)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_byte_order_mark_costs_no_record_and_utf16_is_named() {
+        let text = "\u{feff}{}\r\n{}\r\n";
+        let utf16: Vec<_> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let damage_of = |bytes: &[u8]| {
+            let is_record = |line: &[u8]| Ok(line.trim_ascii() == b"{}");
+            scan_lines(bytes, FileEncoding::Plain, is_record).unwrap()
+        };
+        assert_eq!(damage_of(text.as_bytes()).describe(), None);
+        assert!(damage_of(&utf16).describe().unwrap().contains("UTF-16"));
+    }
 }

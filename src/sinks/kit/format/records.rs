@@ -9,10 +9,6 @@ use crate::message::envelope::Identity;
 
 /// The messages that the caller wants. This is only a hint for skipping whole objects, so a reader
 /// may report other records too.
-#[cfg_attr(
-    not(feature = "object_store"),
-    expect(dead_code, reason = "only objects are skipped")
-)]
 pub(crate) struct ArchiveScope {
     pub(crate) sequences: RangeInclusive<u64>,
     pub(crate) since: Option<Timestamp>,

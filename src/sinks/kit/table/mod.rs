@@ -18,16 +18,6 @@
 //! | `dependents` | finds what would break if a column got another type |
 //! | `catalog` | describes tables to `jetsink columns` and `jetsink init` |
 
-#![cfg_attr(
-    not(all(
-        feature = "clickhouse",
-        feature = "mysql",
-        feature = "postgres",
-        feature = "sqlite"
-    )),
-    allow(dead_code, unused_imports, reason = "each database uses a part")
-)]
-
 mod additions;
 mod audit;
 mod catalog;

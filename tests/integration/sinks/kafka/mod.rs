@@ -5,6 +5,7 @@
     reason = "each part stays on the thread that creates it"
 )]
 
+mod clusters;
 mod daemon;
 mod deleted;
 mod journal;
@@ -66,6 +67,8 @@ pub(crate) async fn with_a_broker() {
     }
     let mirror = order::keys_end_in_the_last_state(&kafka);
     parts.run("last state", mirror).await;
+    let clusters = clusters::each_cluster_gets_each_message_once(client);
+    parts.run("second cluster", clusters).await;
     let reused = super::reused_sequences::reach_kafka(client);
     parts.run("reused sequences", reused).await;
     parts.run("kills", kills::run(&mut kafka)).await;
