@@ -11,8 +11,8 @@
 //! ```
 //!
 //! Each state is its own struct. Each transition consumes the old state and calls the port itself.
-//! `acknowledge` and `terminate` exist only on [`Committed`], [`DeadLettered`], [`Skipped`] and
-//! [`Marker`]. Each of these is built in one function, right after the line that awaited the
+//! `acknowledge` and `terminate` exist only on `Committed`, `DeadLettered`, `Skipped` and
+//! `Marker`. Each of these is built in one function, right after the line that awaited the
 //! confirmation or decided that there is nothing to store. Dropping a delivery sends nothing, so
 //! the server delivers the message again.
 //!

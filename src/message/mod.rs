@@ -1,6 +1,6 @@
 //! One message, in its two forms.
 //!
-//! The [`envelope`] is the message as the server delivered it. The [`Record`] adds its parsed body,
+//! The [`envelope`] is the message as the server delivered it. The [`record`] adds its parsed body,
 //! and is what stages and sinks read. Neither can settle a message: only the states in
 //! [`delivery`](crate::delivery) can.
 

@@ -49,7 +49,7 @@ use crate::delivery::{self, Effect, Judgement, Rejection, Verdict};
 use crate::message::envelope::{Envelope, SharedMetadata};
 use crate::message::record::{Content, JsonBody, Record};
 
-/// The stages that [`crate::delivery::Received::screen`] runs.
+/// The stages that each message passes before the sink.
 #[derive(Debug)]
 pub struct Gate {
     /// A reload replaces all stages at once, so that no message meets both old and new stages.

@@ -85,8 +85,7 @@ impl Record {
         &self.envelope
     }
 
-    /// The body without the white space around it, if it is [strict](crate::base::json::strict)
-    /// JSON.
+    /// The body without the white space around it, if it is strict JSON.
     #[must_use]
     pub fn json(&self) -> Option<&str> {
         self.json_body().text()
