@@ -306,8 +306,12 @@ forms! {
     VariableName,
     CredentialName,
     DataTypeName,
-    SecretText,
     Sql,
+}
+
+#[cfg(feature = "kafka")]
+forms! {
+    SecretText,
 }
 
 has_form! {

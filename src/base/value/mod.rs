@@ -20,9 +20,11 @@ pub(crate) use data_type::DataType;
 pub(crate) use data_type::Digits;
 pub(crate) use defaulted::Defaulted;
 pub(crate) use duration::ConfigDuration;
+#[cfg(feature = "kafka")]
+pub(crate) use form::SecretText;
 pub(crate) use form::{
     Address, CredentialName, DataTypeName, FilePath, Form, HeaderName, InvalidValue, JsonObject,
-    JsonTexts, Name, SecretText, Server, Sql, TextOrNothing, VariableName,
+    JsonTexts, Name, Server, Sql, TextOrNothing, VariableName,
 };
 pub(crate) use secret::Password;
 pub(crate) use size::ByteSize;
