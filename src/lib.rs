@@ -17,6 +17,7 @@
 //! | for | use |
 //! |---|---|
 //! | running the daemon inside your program | [`app::run`] |
+//! | running it with a sink of your own | [`app::main_with_sink`], with [`app::Sink`] |
 //! | loading a configuration | [`config::load`], [`config::parse`] |
 //! | judging a message without a server | [`stages::Gate`], with [`delivery::Gate`] |
 //!
@@ -62,8 +63,8 @@
 //! - Stages check a message without I/O and without the clock. Sinks cannot settle messages.
 //! - Only `nats` uses async-nats. Only its pull loop and the test model make deliveries.
 //! - Every queue on the data path is bounded. `Drop` never sends.
-//! - The only global mutable state is a cache of the system's CA certificates, and the name of each
-//!   thread's pipeline.
+//! - The only global mutable state is a cache of the system's CA certificates, the name of each
+//!   thread's pipeline, and the function that opens a custom sink.
 
 // The proof that a pipeline's task is `Send` can exceed the default in an incremental build.
 #![recursion_limit = "256"]

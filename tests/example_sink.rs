@@ -12,12 +12,18 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::sync::Mutex;
 
 use crate::base::value::{Checks, is_not_set};
-use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
-use crate::disposition::{Destination, Fault, Refusal};
+use crate::delivery::{
+    BoxFuture, Guarantee, Sink, SinkLimits, SinkProfile, Turn, WriteBatch, WriteReport,
+};
+use crate::disposition::{Destination, Fault, PartialOutages, Refusal};
 use crate::message::envelope::SourceNames;
 use crate::message::record::{PayloadMode, Record, RecordContent, RecordEncoder};
+use crate::sinks::deletes::DeleteHandling;
 use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
-use crate::sinks::{OpenError, SinkSettings};
+use crate::sinks::{
+    DeliveryNeeds, DestinationKind, FactsContext, LateWrite, OpenError, Sharing, SinkAddress,
+    SinkFacts, SinkSettings,
+};
 
 /// `[sink.append]`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -37,8 +43,26 @@ impl SinkSettings for AppendSettings {
         );
     }
 
-    fn destination(&self) -> String {
-        format!("into {}", self.path.display())
+    fn facts(&self, _pipeline: &FactsContext<'_>) -> SinkFacts {
+        SinkFacts {
+            destination: format!("into {}", self.path.display()),
+            address: SinkAddress::of_path("append", &self.path, None),
+            kind: DestinationKind::Plain,
+            sharing: Sharing::OneWriter,
+            // It does not recognize a message that it has stored.
+            has_lasting_effects: true,
+            key: None,
+            ledger: None,
+            keeps_key_order: false,
+            late_write: LateWrite::Harmless,
+            deletes: DeleteHandling::STORED,
+            decisive_settings: Vec::new(),
+            keys_reading_body: Vec::new(),
+            key_values: Vec::new(),
+            misreadings: Vec::new(),
+            partial_outages: PartialOutages::default(),
+            delivery: DeliveryNeeds::default(),
+        }
     }
 
     fn open<'a>(
@@ -125,16 +149,8 @@ impl Writer for AppendSink {
 }
 
 impl Sink for AppendSink {
-    fn name(&self) -> &'static str {
-        "append"
-    }
-
-    fn limits(&self) -> SinkLimits {
-        driver::LIMITS
-    }
-
-    fn guarantee(&self) -> Guarantee {
-        Guarantee::AtLeastOnce
+    fn profile(&self) -> SinkProfile {
+        SinkProfile::new("append", Guarantee::AtLeastOnce)
     }
 
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {

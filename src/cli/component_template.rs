@@ -18,7 +18,10 @@ pub(super) struct Arguments {
 
 pub(super) fn print(arguments: &Arguments) -> Done {
     let sink = arguments.file.load()?.settings.sink;
-    let template = sink.chosen().component_template(arguments.only_fields);
+    let template = sink
+        .abilities()
+        .table
+        .and_then(|table| table.component_template(arguments.only_fields));
     let template = template.ok_or_else(|| fail(EXIT_CONFIG, NO_MAPPING))?;
     Ok(output::to_stdout(&format!("{template}\n")))
 }

@@ -11,6 +11,7 @@ use super::written::Places;
 use crate::base::value::{ByteSize, ConfigDuration, Defaulted};
 use crate::nats::{AckPolicy, ConsumerSettings};
 use crate::runner::{BacklogStrategy, DeliverySettings, Order, TemporaryFailureAction};
+use crate::sinks::SinkFacts;
 use crate::stages::SizeLimits;
 
 /// The ack wait that the server uses if the durable sets none.
@@ -70,7 +71,11 @@ pub(super) fn defaulted(places: &Places, needs_large_batches: bool) -> Defaulted
 }
 
 /// The sink's strategy for a backlog, unless the user has set something that it would change.
-pub(super) fn backlog_strategy(sections: &Sections, places: &Places) -> BacklogStrategy {
+pub(super) fn backlog_strategy(
+    sections: &Sections,
+    places: &Places,
+    sink: &SinkFacts,
+) -> BacklogStrategy {
     const KEYS_THAT_SHAPE_BATCHES: [&str; 11] = [
         "delivery.ack_confirmation.enabled",
         "delivery.batch_size",
@@ -93,7 +98,7 @@ pub(super) fn backlog_strategy(sections: &Sections, places: &Places) -> BacklogS
     if has_own_batches || has_tight_durable {
         BacklogStrategy::Ordinary
     } else {
-        sections.sink.chosen().backlog_strategy()
+        sink.delivery.backlog_strategy
     }
 }
 

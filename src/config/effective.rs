@@ -321,6 +321,8 @@ pub(super) fn redacted(value: &Value, kind: &Kind) -> Value {
                 .collect()
         }
         (Kind::Text(form), Value::String(text)) => shown(text, *form).into(),
+        // Only the program with the custom sink knows which of its values are secrets.
+        (Kind::Anything, _) => REDACTED.into(),
         _ => value.clone(),
     }
 }

@@ -221,7 +221,7 @@ fn command_line(command: &str, config: Option<&Path>) -> String {
 impl Settings {
     /// Whether a redrive should write into the sink, where no other consumer gets its messages.
     pub(crate) fn redrives_through_pipeline(&self) -> bool {
-        !self.consumer.watches() && self.sink.chosen().allows_writes_beside_daemon()
+        !self.consumer.watches() && self.sink_sharing.allows_writes_beside_daemon()
     }
 
     /// How to create the deleted durable of an interest stream, as the end of a sentence.

@@ -79,7 +79,7 @@ impl Settings {
     /// match a wildcard. Other publishers have `before` and `after` too, so users can accept that.
     pub(crate) fn may_mix_source_tables(&self) -> bool {
         let (transform, filters) = (&self.gate.transform, &self.consumer.filter_subjects);
-        let key = self.sink.chosen().record_key();
+        let key = self.sink_facts().key;
         key.is_some_and(|key| source_tables(transform, filters, key) == SourceTables::Undecoded)
     }
 }

@@ -208,7 +208,13 @@ pub(crate) fn is_key(path: &str) -> bool {
 /// The sections, and the defaults that the chosen sink declares for keys that are not written.
 fn read(written: &Written) -> Option<(Sections, Value)> {
     let figment = Figment::from(Serialized::defaults(&written.tree));
-    let mut defaults = json!(extract_sections(&figment)?.sink.chosen().batch_defaults());
+    let mut defaults = json!(
+        extract_sections(&figment)?
+            .sink
+            .facts("", "")
+            .delivery
+            .batches
+    );
     defaults
         .as_object_mut()?
         .retain(|_, value| !value.is_null());

@@ -1,7 +1,7 @@
 //! A configuration with `consumer.partitions` stands for one pipeline for each partition.
 
 use super::settings::Settings;
-use crate::base::value::Checks;
+use crate::base::value::{Checks, PipelineValues};
 use crate::sinks::SinkTable;
 
 /// What the partitions need beside `[consumer]`.
@@ -35,19 +35,23 @@ impl Partitioned {
     }
 
     /// Refuses a sink that cannot be open for several partitions at once.
-    pub(super) fn check_sinks(&self, durable: &str, checks: &mut Checks<'_>) {
+    pub(super) fn check_sinks(&self, pipeline: &PipelineValues, checks: &mut Checks<'_>) {
         let [first, second, ..] = self.sinks.as_slice() else {
             return;
         };
+        let (stream, durable) = (&pipeline.stream, &pipeline.durable);
+        let ours = first.facts(stream, &format!("{durable}-0"));
+        let theirs = second.facts(stream, &format!("{durable}-1"));
         checks.require(
-            !first.chosen().writes_to_stdout(),
+            !ours.writes_to_stdout(),
             &["sink.type", "consumer.partitions.count"],
             "partitions cannot share standard output",
             "choose another sink, or remove consumer.partitions",
         );
-        let ours = first.chosen().exclusive_use(&format!("{durable}-0"));
-        let theirs = second.chosen().exclusive_use(&format!("{durable}-1"));
-        if let Some((ours, theirs)) = ours.zip(theirs)
+        if let Some((ours, theirs)) = ours
+            .sharing
+            .exclusive_use()
+            .zip(theirs.sharing.exclusive_use())
             && ours.resource == theirs.resource
         {
             checks.refuse_together(
@@ -76,6 +80,7 @@ impl Settings {
             awaited_dead_letter: self.awaited_dead_letter.clone(),
             gate: self.gate.clone(),
             sink: Box::new(sink.clone()),
+            sink_sharing: self.sink_sharing.clone(),
             rule_context: self.rule_context.clone(),
             has_sink_per_instance: self.has_sink_per_instance,
             has_written_url: self.has_written_url,

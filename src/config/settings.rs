@@ -7,7 +7,7 @@ use super::partitions::Partitioned;
 use crate::base::value::Defaulted;
 use crate::nats::{ConnectionSettings, ConsumerSettings, PublisherSettings};
 use crate::runner::{DeliverySettings, RejectionSettings};
-use crate::sinks::SinkTable;
+use crate::sinks::{FactsContext, Sharing, SinkFacts, SinkTable, WrittenIn};
 use crate::stages::authenticity::AuthenticityTable;
 use crate::stages::encryption::EncryptionTable;
 use crate::stages::metadata::{MetadataSettings, SecurityLabelTable};
@@ -37,6 +37,8 @@ pub struct Settings {
     pub gate: GateSettings,
     /// `[sink]`.
     pub(crate) sink: Box<SinkTable>,
+    /// One of the sink's facts as it was at loading, since a directory compares each pair of pipelines.
+    pub(crate) sink_sharing: Sharing,
     /// What jetsink needs to notice rules and paths that do not fit the messages.
     pub(crate) rule_context: RuleContext,
     /// A setting of the sink has `{instance}`, so each daemon may have a destination of its own.
@@ -64,6 +66,20 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// What the sink states about itself now. A URL in a secret is read again, so keep the result
+    /// rather than ask for each message.
+    pub(crate) fn sink_facts(&self) -> SinkFacts {
+        let written_in = match self.location.flags {
+            Some(_) => WrittenIn::Flags,
+            None => WrittenIn::File,
+        };
+        self.sink.chosen().facts(&FactsContext {
+            stream: &self.consumer.stream,
+            durable: &self.consumer.durable,
+            written_in,
+        })
+    }
+
     /// Refuses what needs a sink, such as `an audit`, if this pipeline only watches its durable.
     pub(crate) fn require_sink(&self, what: &'static str) -> Result<(), OnlyWatches> {
         if self.consumer.watches() {

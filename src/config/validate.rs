@@ -11,11 +11,11 @@ use super::settings::{Sections, Settings};
 use super::watcher;
 use super::written::{Findings, Places, Written, place_of};
 use crate::base::subject::SubjectPattern;
-use crate::base::value::{ByteSize, Checks, Mistake};
+use crate::base::value::{ByteSize, Checks, Mistake, PipelineValues};
 use crate::dead_letter::Format;
 use crate::nats::{AckPolicy, HeadersOnly, PublisherSettings};
 use crate::runner::{Order, TemporaryFailureAction};
-use crate::sinks::SinkTable;
+use crate::sinks::{LateWrite, SinkFacts, SinkTable};
 use crate::stages::GateSettings;
 use crate::stages::authenticity::{Authenticity, SignedField};
 use crate::stages::encryption::EncryptionSettings;
@@ -74,51 +74,43 @@ pub(super) fn validate(
             has_transform: !(transform.is_off() && encryption.is_off()),
             ..letters
         });
-    #[cfg(feature = "http")]
-    sections.sink.note_stream(&sections.consumer.stream);
-    if transform.makes_deletes() {
-        sections.sink.chosen_mut().expect_deletes();
-    }
-    sections
-        .sink
-        .chosen_mut()
-        .note_durable(&sections.consumer.durable);
-    sections
-        .sink
-        .chosen_mut()
-        .note_max_retry_delay(sections.delivery.retry.max);
+    let pipeline = PipelineValues {
+        stream: sections.consumer.stream.clone(),
+        durable: sections.consumer.durable.clone(),
+        makes_deletes: transform.makes_deletes(),
+        max_retry_delay: sections.delivery.retry.max,
+    };
     let sink = if sections.consumer.watches() {
         validator.section(ROOT, watcher::check);
         Box::new(SinkTable::absent())
     } else {
-        Box::new(sink(&sections, instance, &mut validator))
+        Box::new(sink(&sections, &pipeline, instance, &mut validator))
     };
+    let facts = sink.facts(&pipeline.stream, &pipeline.durable);
     if let Some(letters) = &mut dead_letter {
-        letters.last_write_wins = sink.chosen().last_write_wins().is_some()
-            || sink.updates_fixed_url()
-            || sink.can_set_rows_back();
+        letters.last_write_wins = facts.late_write != LateWrite::Harmless;
     }
     if transform.makes_deletes() {
-        transform.key_of_deletes = sink.key_of_deletes();
+        transform.key_of_deletes = facts.deletes.addressed_by.clone();
     }
     let has_sink_per_instance = names_instance(&sections.sink);
     let url_place = places.get(&format!("sink.{}.url", sections.sink.name()));
     let has_written_url = matches!(url_place, Some(Place::File { .. }));
-    let partitioned = partitioned(&sections, instance, &mut validator);
+    let partitioned = partitioned(&sections, &pipeline, instance, &mut validator);
     validator.section(ROOT, |checks| {
         check_batches(&sections, checks);
         check_deadlines(&sections, checks);
         check_acknowledgements(&sections, checks);
-        check_ownership(&sections, checks);
+        check_ownership(&sections, &facts, checks);
         check_headers(&sections, checks);
         check_authenticity(&sections, &authenticity, checks);
         check_policy(&sections, &policy, checks);
         check_transform(&sections, &transform, checks);
         let filters = &sections.consumer.filter_subjects;
-        mirrors::check(&transform, filters, sink.chosen().record_key(), checks);
-        check_encryption(&sections, &encryption, &sink, dead_letter.as_ref(), checks);
+        mirrors::check(&transform, filters, facts.key, checks);
+        check_encryption(&sections, &encryption, &facts, dead_letter.as_ref(), checks);
     });
-    sections.delivery.backlog_strategy = backlog_strategy(&sections, places);
+    sections.delivery.backlog_strategy = backlog_strategy(&sections, places, &facts);
     let Sections {
         nats,
         consumer,
@@ -131,22 +123,22 @@ pub(super) fn validate(
     } = sections;
     delivery.ack_term_after_publish = sections.dead_letter.rejections.ack_term_after_publish;
     delivery.breaker = sections.dead_letter.rejections.breaker;
-    delivery.partial_outages = sink.chosen().partial_outages();
+    delivery.partial_outages = facts.partial_outages;
     let allows_any_order = places.contains_key("delivery.order") && delivery.order == Order::Any;
-    delivery.keeps_key_order = sink.chosen().overwrites_destinations()
+    delivery.keeps_key_order = facts.keeps_key_order
         && !allows_any_order
         && delivery.temporary_failure_action == TemporaryFailureAction::HoldBatch;
     delivery.overtakes_slow_batches = delivery.partial_outages.batches_by_destination
         && !places.contains_key("delivery.order")
         && !delivery.strict;
-    delivery.last_write_wins = sink.chosen().last_write_wins().is_some();
+    delivery.last_write_wins = facts.late_write == LateWrite::ReplacesTarget;
     // A file that limits the attempts, and not the time, asks for the dead letter after them.
     if places.contains_key("delivery.max_attempts") && delivery.give_up_after.is_none() {
         delivery.partial_outages.looks_like_bad_messages = false;
         delivery.limits_only_attempts = delivery.keeps_key_order;
     }
     let mut rule_context = std::mem::take(&mut validator.findings.rule_context);
-    let outline = sink.chosen().table_outline();
+    let outline = sink.table_outline();
     rule_context.stores_payload = outline
         .as_ref()
         .is_some_and(|table| table.payload_column().is_some());
@@ -157,7 +149,7 @@ pub(super) fn validate(
         security_labels,
         ..message_metadata
     };
-    let defaulted = defaulted(places, sink.chosen().needs_large_batches());
+    let defaulted = defaulted(places, facts.delivery.needs_large_batches);
     Settings {
         context: nats.context.clone(),
         connection: nats,
@@ -175,6 +167,7 @@ pub(super) fn validate(
             encryption,
         },
         sink,
+        sink_sharing: facts.sharing,
         rule_context,
         has_sink_per_instance,
         has_written_url,
@@ -222,6 +215,7 @@ impl<'run> Validator<'run> {
         &self,
         section: &'a str,
         sections: &Sections,
+        pipeline: &PipelineValues,
         instance: Option<&'a str>,
         partition: Option<&'a str>,
     ) -> Checks<'a>
@@ -230,7 +224,7 @@ impl<'run> Validator<'run> {
     {
         let without_bodies = sections.consumer.headers_only == HeadersOnly::Expected;
         let checks = self.checks(section).for_sink(instance, without_bodies);
-        let checks = checks.for_durable(&sections.consumer.durable);
+        let checks = checks.for_pipeline(pipeline.clone());
         checks.for_partition(partition)
     }
 
@@ -321,8 +315,8 @@ fn check_acknowledgements(sections: &Sections, checks: &mut Checks<'_>) {
 }
 
 /// Warns where the sink's guarantee needs ownership of the messages, which rests on in-progress.
-fn check_ownership(sections: &Sections, checks: &mut Checks<'_>) {
-    if !sections.delivery.in_progress && sections.sink.chosen().needs_ownership() {
+fn check_ownership(sections: &Sections, facts: &SinkFacts, checks: &mut Checks<'_>) {
+    if !sections.delivery.in_progress && facts.delivery.needs_ownership {
         checks.warn(format!(
             "with delivery.in_progress = false jetsink cannot make sure that no other daemon has the messages that it writes, so \
              the {} sink can store a message twice: remove delivery.in_progress, or run one daemon only",
@@ -473,16 +467,16 @@ fn check_transform(sections: &Sections, transform: &TransformSettings, checks: &
 fn check_encryption(
     sections: &Sections,
     encryption: &EncryptionSettings,
-    sink: &SinkTable,
+    facts: &SinkFacts,
     letters: Option<&PublisherSettings>,
     checks: &mut Checks<'_>,
 ) {
     let Some(index) = encryption.rule_within(&sections.consumer.filter_subjects) else {
         return;
     };
-    for key in sink.keys_reading_body() {
+    for key in &facts.keys_reading_body {
         checks.refuse(
-            &key,
+            &format!("sink.{}.{key}", sections.sink.name()),
             format!("reads the payload, which encryption.rules[{index}] encrypts"),
             "take the value from the subject or a header, or keep the encrypted subjects out of consumer.filter_subjects",
         );
@@ -582,7 +576,12 @@ fn dead_letter(
 }
 
 /// The chosen sink checks its own settings.
-fn sink(sections: &Sections, instance: Option<&str>, validator: &mut Validator<'_>) -> SinkTable {
+fn sink(
+    sections: &Sections,
+    pipeline: &PipelineValues,
+    instance: Option<&str>,
+    validator: &mut Validator<'_>,
+) -> SinkTable {
     let mut sink = sections.sink.clone();
     let name = sink.name();
     validator.section("sink", |checks| {
@@ -602,7 +601,7 @@ fn sink(sections: &Sections, instance: Option<&str>, validator: &mut Validator<'
         let has_partitions = sections.consumer.partitions.count.is_some()
             || validator.findings.is_invalid("consumer.partitions");
         let partition = has_partitions.then_some("{partition}");
-        let mut checks = validator.sink_checks(&section, sections, instance, partition);
+        let mut checks = validator.sink_checks(&section, sections, pipeline, instance, partition);
         sink.chosen_mut().check_values(&mut checks);
         validator.report(checks);
     }
@@ -619,6 +618,7 @@ fn names_instance(sink: &SinkTable) -> bool {
 /// Makes the sink of each partition, if there are partitions.
 fn partitioned(
     sections: &Sections,
+    pipeline: &PipelineValues,
     instance: Option<&str>,
     validator: &mut Validator<'_>,
 ) -> Option<Partitioned> {
@@ -632,13 +632,14 @@ fn partitioned(
     let sinks = (0..count).map(|partition| {
         let mut sink = sections.sink.clone();
         let partition = partition.to_string();
-        let mut checks = validator.sink_checks(&section, sections, instance, Some(&partition));
+        let mut checks =
+            validator.sink_checks(&section, sections, pipeline, instance, Some(&partition));
         sink.chosen_mut().check_values(&mut checks);
         sink
     });
     let partitioned = Partitioned::new(daemons, instance, sinks.collect());
     validator.section(ROOT, |checks| {
-        partitioned.check_sinks(&sections.consumer.durable, checks);
+        partitioned.check_sinks(pipeline, checks);
     });
     Some(partitioned)
 }

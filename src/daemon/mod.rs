@@ -315,8 +315,8 @@ fn describe_pipeline(settings: &Settings) -> PipelineDescription {
         names: admin::Pipeline {
             stream: settings.consumer.stream.to_string(),
             durable: settings.consumer.durable.to_string(),
-            destination: settings.sink.chosen().destination(),
-            has_ledger: settings.sink.chosen().has_ledger(),
+            destination: settings.sink_facts().destination,
+            has_ledger: settings.sink_facts().has_ledger(),
         },
         console_command: settings.location.console_command(),
         add_columns_command: settings.location.add_columns_command(),

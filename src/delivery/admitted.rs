@@ -189,7 +189,7 @@ impl Admitted {
     /// Asks the sink whether it has the record although its writes failed: the response to one of
     /// them can have been lost.
     pub(crate) async fn recall(self, sink: &dyn Sink, deadline: Duration) -> LookupResult {
-        match timeout(deadline, sink.remembers(self.handle.identity)).await {
+        match timeout(deadline, sink.memory().remembers(self.handle.identity)).await {
             Ok(Some(true)) => LookupResult::Stored(Committed::remembered(self.handle)),
             Ok(Some(false)) => LookupResult::Absent(self),
             Ok(None) | Err(_) => LookupResult::NoResponse(self),

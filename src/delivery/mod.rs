@@ -19,6 +19,7 @@
 //! This directory stays flat and small. All its files can see the private fields, so all of them
 //! must be read to trust it.
 
+mod abilities;
 mod admitted;
 mod backlog;
 mod batch;
@@ -46,6 +47,7 @@ pub(crate) use skipped::SkipProof;
 
 internal! {
     use {
+        abilities::{Memory, Rehearsal},
         admitted::{Admitted, CommitProof, Committed, WriteOutcome},
         backlog::BacklogStrategy,
         batch::{BatchOrder, WriteBatch, WriteReport},
@@ -54,7 +56,7 @@ internal! {
         ports::{
             Acker, BoxFuture, Budget, Confirm, ConsumerFacts, ConsumerWatch, DeadLetterError,
             DeadLetterPublisher, Guarantee, OlderStream, Presence, PublishReceipt, Settled, Sink,
-            SinkLimits, Source, SourceError, StreamAge, StreamEnd,
+            SinkLimits, SinkProfile, Source, SourceError, StreamAge, StreamEnd,
         },
         received::{Marker, Recalled, Received, Screened},
         rejected::{DeadLetterProof, DeadLettered, Rejected},

@@ -2,13 +2,12 @@
 
 use std::fmt;
 use std::num::NonZeroU64;
-use std::ops::RangeInclusive;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::abilities::{Memory, NoMemory, Rehearsal};
 use super::batch::{WriteBatch, WriteReport};
-use super::history::StreamHistory;
 use super::notices::SinkNotice;
 use super::received::Received;
 use super::rejected::Rejection;
@@ -261,6 +260,14 @@ pub struct SinkLimits {
     pub max_bytes: usize,
 }
 
+impl SinkLimits {
+    /// The limits that suit most sinks.
+    pub const USUAL: Self = Self {
+        max_records: 10_000,
+        max_bytes: 256 << 20,
+    };
+}
+
 /// What a sink does with a message that is delivered twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Guarantee {
@@ -276,34 +283,8 @@ pub enum Guarantee {
 
 /// Where jetsink stores records.
 pub trait Sink: Send + Sync {
-    /// The kind of the sink, for logs and dead letters.
-    fn name(&self) -> &'static str;
-
-    /// The limits of one write.
-    fn limits(&self) -> SinkLimits;
-
-    /// What the sink does with a second delivery of a message.
-    fn guarantee(&self) -> Guarantee;
-
-    /// Whether the sink stores the deletion markers of the stream. They are then checked, written
-    /// and acknowledged like any message. Otherwise jetsink only acknowledges them.
-    fn takes_markers(&self) -> bool {
-        false
-    }
-
-    /// Whether the destination may get batches of 10,000 messages while its writes are fast. jetsink
-    /// asks after each write under [`LargeBatches`](super::BacklogStrategy::LargeBatches).
-    fn takes_large_batches(&self) -> bool {
-        false
-    }
-
-    /// A hash of the key within which the record must keep its order, if it has one. jetsink asks
-    /// only if the sink's settings have `overwrites_destinations`, and then writes no record while
-    /// an older one of its key waits. Within one write the sink itself must report no record as
-    /// stored behind a failed one of the same key.
-    fn order_key(&self, _record: &Record) -> Option<u64> {
-        None
-    }
+    /// What the open sink is like. jetsink asks again for each write.
+    fn profile(&self) -> SinkProfile;
 
     /// Encodes the records, awaits `turn`, stores them, and reports each one. A record without a
     /// report counts as transient. *Stored* means that a power cut right after the return loses
@@ -318,71 +299,16 @@ pub trait Sink: Send + Sync {
     ///
     /// # Errors
     /// The sink still fails.
-    fn probe(&self) -> BoxFuture<'_, Result<(), Fault>>;
-
-    /// The time between two [probes](Self::probe) once the pipeline has been idle for two minutes.
-    /// The default is one minute.
-    fn quiet_probe_interval(&self) -> Duration {
-        QUIET_POLL_INTERVAL
+    fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
+        Box::pin(std::future::ready(Ok(())))
     }
 
-    /// Whether the sink would still store a message that it has stored before. It changes nothing
-    /// at the destination. `None`: it cannot find out. jetsink asks when the sink refuses nearly
-    /// everything, to learn whether the sink or the messages are wrong.
-    fn still_accepts(&self) -> BoxFuture<'_, Option<bool>> {
-        Box::pin(std::future::ready(None))
-    }
-
-    /// As [`still_accepts`](Self::still_accepts), but `None` if the test has skipped a step of a
-    /// new message, for example after a conflict. jetsink asks this instead if
-    /// `delivery.give_up_after` is `"never"`.
-    fn certainly_accepts(&self) -> BoxFuture<'_, Option<bool>> {
-        self.still_accepts()
-    }
-
-    /// Takes a record that the sink has stored before through every step of a new record, and
-    /// undoes that. `Some(true)` counts like another stored message when jetsink decides whether a
-    /// message is to blame for its failures. `None`: the sink cannot do this, or the result proves
-    /// nothing.
-    fn rehearse(&self) -> BoxFuture<'_, Option<bool>> {
-        Box::pin(std::future::ready(None))
-    }
-
-    /// Whether this message is stored already. `Some(false)` when the sink remembers no messages,
-    /// `None` when it cannot look now. jetsink asks again after `None`, and publishes no dead
-    /// letter until then.
-    fn remembers(&self, _identity: Identity) -> BoxFuture<'_, Option<bool>> {
-        Box::pin(std::future::ready(Some(false)))
-    }
-
-    /// How many messages with these sequences, which the stream stored in this time, are in the
-    /// sink. jetsink asks this when it does not know the exact time. `Some(0)` when the sink
-    /// remembers no messages, `None` when it cannot look now.
-    fn count_remembered(
-        &self,
-        _sequences: RangeInclusive<u64>,
-        _stored_at: RangeInclusive<Timestamp>,
-    ) -> BoxFuture<'_, Option<u64>> {
-        Box::pin(std::future::ready(Some(0)))
-    }
-
-    /// Learns when its stream was created, in nanoseconds since 1970: after each bind, before the
-    /// first message. This tells the stream from others of the same name. Without the permission to
-    /// read the stream, jetsink cannot say it. `older` is given if the stream existed before that time.
-    fn note_stream(&self, _created: i64, _older: Option<OlderStream>) -> BoxFuture<'_, ()> {
-        Box::pin(std::future::ready(()))
-    }
-
-    /// Follows that call. A sink that takes the higher sequence for the newer message
-    /// needs `history`, since a server that has lost writes uses their sequences again.
-    fn note_history(&self, _history: Arc<dyn StreamHistory>) -> BoxFuture<'_, ()> {
-        Box::pin(std::future::ready(()))
-    }
-
-    /// Learns that everything up to this stream sequence is settled. The sink can forget these
-    /// messages some minutes later.
-    fn note_ack_floor(&self, _sequence: u64) -> BoxFuture<'_, ()> {
-        Box::pin(std::future::ready(()))
+    /// A hash of the key within which the record must keep its order, if it has one. jetsink asks
+    /// only if the sink's facts have `keeps_key_order`, and then writes no record while
+    /// an older one of its key waits. Within one write the sink itself must report no record as
+    /// stored behind a failed one of the same key.
+    fn order_key(&self, _record: &Record) -> Option<u64> {
+        None
     }
 
     /// What the sink has noticed since the last call. jetsink asks after each bind, every second,
@@ -391,12 +317,58 @@ pub trait Sink: Send + Sync {
         Vec::new()
     }
 
+    /// What the sink knows of the messages that it has stored. By default it remembers none.
+    fn memory(&self) -> &dyn Memory {
+        &NoMemory
+    }
+
+    /// `None` if the sink cannot try a write and undo it.
+    fn rehearsal(&self) -> Option<&dyn Rehearsal> {
+        None
+    }
+
     /// Finishes open work. Called once, after the last write. jetsink does not wait longer than
-    /// `deadline`.
+    /// the deadline.
     ///
     /// # Errors
     /// What the sink could not finish. Every record that it reported as stored stays stored.
-    fn close(&self, deadline: Duration) -> BoxFuture<'_, Result<(), Fault>>;
+    fn close(&self, _deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+}
+
+/// The result of [`Sink::profile`].
+#[derive(Clone, Copy, Debug)]
+pub struct SinkProfile {
+    /// The kind of the sink, for logs and dead letters.
+    pub name: &'static str,
+    /// What the sink does with a second delivery of a message.
+    pub guarantee: Guarantee,
+    /// The limits of one write.
+    pub limits: SinkLimits,
+    /// Whether the sink stores the deletion markers of the stream. They are then checked, written
+    /// and acknowledged like any message. Otherwise jetsink only acknowledges them.
+    pub takes_markers: bool,
+    /// Whether the destination may get batches of 10,000 messages while its writes are fast, under
+    /// [`LargeBatches`](super::BacklogStrategy::LargeBatches).
+    pub takes_large_batches: bool,
+    /// The time between two [probes](Sink::probe) once the pipeline has been idle for two minutes.
+    pub quiet_probe_interval: Duration,
+}
+
+impl SinkProfile {
+    /// A profile that suits most sinks.
+    #[must_use]
+    pub const fn new(name: &'static str, guarantee: Guarantee) -> Self {
+        Self {
+            name,
+            guarantee,
+            limits: SinkLimits::USUAL,
+            takes_markers: false,
+            takes_large_batches: false,
+            quiet_probe_interval: QUIET_POLL_INTERVAL,
+        }
+    }
 }
 
 /// Shows that the server has changed the creation time of a stream.
@@ -552,6 +524,6 @@ impl fmt::Debug for dyn DeadLetterPublisher {
 
 impl fmt::Debug for dyn Sink {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(self.name())
+        formatter.write_str(self.profile().name)
     }
 }

@@ -127,7 +127,7 @@ impl Received {
 
     /// Asks the sink whether it has the message already, without reading it.
     pub async fn recall(self, sink: &dyn Sink, deadline: Duration) -> Recalled {
-        match tokio::time::timeout(deadline, sink.remembers(self.handle.identity)).await {
+        match tokio::time::timeout(deadline, sink.memory().remembers(self.handle.identity)).await {
             Ok(Some(true)) => Recalled::Stored(Committed::remembered(self.handle)),
             Ok(Some(false)) => Recalled::Unknown(Box::new(self)),
             Ok(None) | Err(_) => Recalled::NoAnswer(Box::new(self)),

@@ -31,9 +31,10 @@ impl Connection {
                 stream: name.clone(),
             }),
         });
-        sink.note_stream(stream.created_at(), older).await;
-        let history = ServerHistory::new(self, name, durable);
-        sink.note_history(Arc::new(history)).await;
+        let history = Arc::new(ServerHistory::new(self, name, durable));
+        sink.memory()
+            .note_stream(stream.created_at(), older, Some(history))
+            .await;
     }
 
     /// The same for a command that has not bound the durable.

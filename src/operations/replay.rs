@@ -99,7 +99,8 @@ impl OpenReplay {
         let consumer = &settings.consumer;
         if let ReplayPurpose::Restore(Some(age)) = purpose {
             let end = Arc::new(UnknownEnd);
-            sink.note_stream(age.created.0, Some(OlderStream { age, end }))
+            sink.memory()
+                .note_stream(age.created.0, Some(OlderStream { age, end }), None)
                 .await;
         } else {
             connection
@@ -129,11 +130,7 @@ impl OpenReplay {
 
 /// Returns the warning for a `command`, such as "a repair", whose late messages can undo newer ones.
 pub(crate) fn order_warning(settings: &Settings, command: &str) -> Option<String> {
-    let risk = settings
-        .sink
-        .chosen()
-        .table_outline()?
-        .late_message_risk()?;
+    let risk = settings.sink.table_outline()?.late_message_risk()?;
     Some(describe_late_messages(risk, command))
 }
 
@@ -152,7 +149,7 @@ pub(crate) fn describe_late_messages(risk: LateMessageRisk, command: &str) -> St
 /// Returns the pipeline's settings as far as a replay can follow them, and its failure policy.
 fn replay_rules(settings: &Settings, purpose: ReplayPurpose) -> (DeliverySettings, FailurePolicy) {
     let mut delivery = settings.delivery.clone();
-    if settings.sink.chosen().has_request_per_message() {
+    if settings.sink_facts().delivery.has_request_per_message {
         delivery.batch_size = match purpose {
             // No request may pass a failed request, or the continued restore would repeat it.
             ReplayPurpose::Restore(_) => 1,
@@ -221,7 +218,10 @@ fn last_failure(health: &Health) -> ReplayError {
 
 async fn open_for_repair(settings: &Settings) -> Result<Arc<dyn Sink>, ReplayError> {
     let source = SourceNames::shared(&settings.consumer.stream, &settings.consumer.durable);
-    let opening = settings.sink.chosen().open_for_repair(&source);
+    let sink = settings.sink.chosen();
+    let audit = sink.abilities().audit;
+    let opening = audit.and_then(|audit| audit.open_for_repair(&source));
+    let opening = opening.unwrap_or_else(|| sink.open(&source));
     match timeout(REPAIR_OPEN_TIMEOUT, opening).await {
         Ok(Ok(sink)) => Ok(sink),
         Ok(Err(OpenError::Locked(cause))) => Err(ReplayError::Locked(cause)),

@@ -343,7 +343,7 @@ impl<'a> Binder<'a> {
         let Some(settings) = self.settings.dead_letter.as_ref().or(awaited) else {
             return Ok(Arc::new(NoDeadLetters));
         };
-        let publisher = NatsPublisher::new(bound, settings.clone(), self.sink.name());
+        let publisher = NatsPublisher::new(bound, settings.clone(), self.sink.profile().name);
         let publisher = Arc::new(publisher.with_encryption(Arc::clone(&self.letter_encryption)));
         if self.settings.dead_letter.is_none() {
             let publisher = Arc::new(AwaitedPublisher::new(publisher, self.stream_creator(bound)));

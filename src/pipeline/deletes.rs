@@ -16,7 +16,7 @@ pub(super) enum Deletes {
 impl Deletes {
     /// For the settings with which the sink is opened.
     pub(super) fn of(settings: &Settings) -> Self {
-        match settings.sink.chosen().record_key() {
+        match settings.sink_facts().key {
             None => Self::Stored,
             Some(_) if settings.gate.transform.makes_deletes() => Self::Applied,
             Some(_) => Self::Unexpected,

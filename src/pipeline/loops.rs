@@ -62,20 +62,17 @@ async fn gateway_loop(
     settings: &Settings,
     stream: &StreamInfo,
 ) -> Option<Harm> {
-    let (consumer, publisher) = (&settings.consumer, settings.sink.as_mqtt_publisher()?);
+    let (consumer, publisher) = (&settings.consumer, settings.sink.abilities().gateway?);
     let captured = stream.config.subjects.iter();
     let captured: Vec<_> = captured
         .filter_map(|subject| SubjectPattern::parse(subject).ok())
         .collect();
-    let reachable = super::reach(settings, Some(stream), None).patterns();
-    let mut subjects = reachable
-        .iter()
-        .flat_map(|pattern| publisher.gateway_subjects(pattern));
-    if !subjects.any(|subject| captured.iter().any(|pattern| pattern.matches(&subject))) {
-        return None;
-    }
+    let reachable = Vec::from_iter(super::reach(settings, Some(stream), None).patterns());
     let source = SourceNames::shared(&consumer.stream, &consumer.durable);
-    let is_own_gateway = timeout(PROBE_TIMEOUT, publisher.is_gateway_of(connection, &source));
+    let is_own_gateway = timeout(
+        PROBE_TIMEOUT,
+        publisher.leads_back(connection, &source, &reachable, &captured),
+    );
     (is_own_gateway.await == Ok(true)).then(|| describe_gateway(settings, &captured))
 }
 
@@ -84,7 +81,7 @@ fn describe_gateway(settings: &Settings, captured: &[SubjectPattern]) -> Harm {
     let seen = format!(
         "the mqtt sink writes {}, the gateway of this NATS server, with topics that lead back into stream {}, so that \
          stream and its other consumers would get each message at least twice",
-        settings.sink.chosen().destination(),
+        settings.sink_facts().destination,
         consumer.stream
     );
     let is_free = |prefix: &&str| {

@@ -197,7 +197,7 @@ async fn attempt(
             return opened;
         }
         if std::mem::take(&mut logs_delay) {
-            let destination = sink.chosen().destination();
+            let destination = sink.facts(&source.stream, &source.consumer).destination;
             warn!(
                 "jetsink is still opening the {} sink, to write {destination}",
                 sink.name()

@@ -100,7 +100,10 @@ pub(crate) fn plan(settings: &Settings) -> Plan {
         past: DestinationHistory::Unknown,
         new_destinations: Vec::new(),
         sink_memory: None,
-        sink_subjects: sink_of(settings).chosen().publishes_to(),
+        sink_subjects: sink_of(settings)
+            .facts(&settings.consumer.stream, &settings.consumer.durable)
+            .own_subjects()
+            .to_vec(),
         filters: consumer.filter_subjects.clone(),
         wanted_ack_pending: wanted_ack_pending(settings),
         in_hand: in_flight,
@@ -119,10 +122,7 @@ pub(crate) fn plan(settings: &Settings) -> Plan {
         crash_limit: delivery.crash_limit,
         dead_letters: letters,
         skips: settings.gate.transform.needs_kept_source(),
-        takes_markers: settings
-            .sink
-            .chosen()
-            .takes_markers(&settings.consumer.stream),
+        takes_markers: settings.sink_facts().deletes.takes_markers,
         api: connection.api.prefix(),
         inbox: connection
             .inbox_prefix
@@ -310,7 +310,7 @@ pub(super) async fn check_bound(
 fn has_rival(settings: &Settings, durable: &ConsumerInfo) -> bool {
     let config = &durable.config;
     let is_exclusive = config.max_ack_pending == 1 || !config.priority_groups.is_empty();
-    let needs_order = settings.delivery.strict && !settings.sink.chosen().has_ledger();
+    let needs_order = settings.delivery.strict && !settings.sink_facts().has_ledger();
     needs_order && !is_exclusive && durable.num_waiting > 0
 }
 

@@ -18,6 +18,6 @@ pub(super) fn pace(settings: &Settings, sink: &dyn Sink) -> Option<QuietPace> {
     };
     Some(QuietPace {
         poll,
-        probe: sink.quiet_probe_interval(),
+        probe: sink.profile().quiet_probe_interval,
     })
 }

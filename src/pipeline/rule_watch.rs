@@ -102,7 +102,7 @@ fn finding(flaw: Flaw) -> Finding {
 
 /// How to store the fields that have no column.
 pub(super) fn new_field_advice(settings: &Settings) -> String {
-    if settings.sink.chosen().has_ledger() {
+    if settings.sink_facts().has_ledger() {
         return format!(
             "jetsink check --connect prints a line for each field. To store a field, {LEDGER_STEPS}"
         );

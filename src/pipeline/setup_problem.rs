@@ -14,8 +14,8 @@ pub(super) struct SetupProblem {
 impl SetupProblem {
     /// `None` if the sink's failure can pass by itself, and whenever there is a doubt.
     pub(super) fn of(cause: &SqlFailureCause, settings: &Settings) -> Option<Self> {
-        let sink = settings.sink.chosen();
-        let outline = sink.table_outline()?;
+        let sink = settings.sink_facts();
+        let outline = settings.sink.table_outline()?;
         if !needs_person(cause, &outline, sink.has_ledger()) {
             return None;
         }

@@ -106,7 +106,7 @@ impl StreamWatch {
             let last = *removed_unread.end();
             let response = timeout(
                 LOOKUP_TIMEOUT,
-                sink.count_remembered(removed_unread, stored_at),
+                sink.memory().count_remembered(removed_unread, stored_at),
             )
             .await;
             response.ok().flatten().unwrap_or_else(|| {

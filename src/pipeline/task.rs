@@ -161,7 +161,7 @@ impl Task {
             Err(error @ OpenSinkError::Refused(_)) => return Err(report_refusal(health, &error)),
         };
         let mut timers = JoinSet::new();
-        if let Some(directory) = settings.sink.output_directory() {
+        if let Some(directory) = settings.sink_facts().kind.directory() {
             refresh_state_times(directory.to_owned()).await;
             timers.spawn(refresh_state_daily(directory.to_owned()));
         }
@@ -292,7 +292,7 @@ fn log_totals(metrics: &Metrics) {
 
 /// The default `linger` suits a bucket, but fills a disk with thousands of files a day.
 fn mention_small_files(settings: &Settings) {
-    if settings.defaulted.linger && settings.sink.writes_local_objects() {
+    if settings.defaulted.linger && settings.sink_facts().delivery.has_file_per_batch {
         info!(
             "while messages trickle in, jetsink writes a small file every {}; for fewer and larger files, set \
              delivery.linger to the time that a message may wait, such as 10m",

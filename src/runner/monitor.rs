@@ -192,7 +192,7 @@ impl Monitor {
             let mut latest = ack_floor.subscribe();
             while latest.changed().await.is_ok() {
                 let sequence = *latest.borrow_and_update();
-                sink.note_ack_floor(sequence).await;
+                sink.memory().note_ack_floor(sequence).await;
             }
         }
     }

@@ -71,7 +71,7 @@ impl RunnerParts {
 
         let writer = Arc::new(SinkWriter::new(sink, &context, &settler));
         let attribution = FailureAttribution::new(&context, &writer, &settler, &parking);
-        let max_bytes = settings.batch_bytes.min(sink.limits().max_bytes);
+        let max_bytes = settings.batch_bytes.min(sink.profile().limits.max_bytes);
         // A rejected message holds back newer messages of its key only if a failed message does.
         let key_order = attribution
             .key_order

@@ -24,7 +24,7 @@ impl std::fmt::Debug for Ports {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter
             .debug_struct("Ports")
-            .field("sink", &self.sink.name())
+            .field("sink", &self.sink.profile().name)
             .finish_non_exhaustive()
     }
 }

@@ -5,12 +5,17 @@
 
 use std::future::ready;
 use std::sync::Arc;
-use std::time::Duration;
 
-use super::{OpenError, SinkSettings};
+use super::deletes::DeleteHandling;
+use super::{
+    DeliveryNeeds, DestinationKind, FactsContext, LateWrite, OpenError, Sharing, SinkAddress,
+    SinkFacts, SinkSettings,
+};
 use crate::base::value::Checks;
-use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
-use crate::disposition::Fault;
+use crate::delivery::{
+    BoxFuture, Guarantee, Sink, SinkLimits, SinkProfile, Turn, WriteBatch, WriteReport,
+};
+use crate::disposition::{Fault, PartialOutages};
 use crate::message::envelope::SourceNames;
 
 /// The name of the sink in the dead letters of a watcher.
@@ -23,8 +28,25 @@ pub(super) struct NoSink;
 impl SinkSettings for NoSink {
     fn check_values(&mut self, _checks: &mut Checks<'_>) {}
 
-    fn destination(&self) -> String {
-        "into dead letters only".to_owned()
+    fn facts(&self, _pipeline: &FactsContext<'_>) -> SinkFacts {
+        SinkFacts {
+            destination: "into dead letters only".to_owned(),
+            address: SinkAddress::new(NO_SINK, Vec::new()),
+            kind: DestinationKind::Plain,
+            sharing: Sharing::Shared,
+            has_lasting_effects: false,
+            key: None,
+            ledger: None,
+            keeps_key_order: false,
+            late_write: LateWrite::Harmless,
+            deletes: DeleteHandling::STORED,
+            decisive_settings: Vec::new(),
+            keys_reading_body: Vec::new(),
+            key_values: Vec::new(),
+            misreadings: Vec::new(),
+            partial_outages: PartialOutages::default(),
+            delivery: DeliveryNeeds::default(),
+        }
     }
 
     fn open<'a>(
@@ -36,31 +58,18 @@ impl SinkSettings for NoSink {
 }
 
 impl Sink for NoSink {
-    fn name(&self) -> &'static str {
-        NO_SINK
-    }
-
-    fn limits(&self) -> SinkLimits {
-        SinkLimits {
-            max_records: usize::MAX,
-            max_bytes: usize::MAX,
+    fn profile(&self) -> SinkProfile {
+        SinkProfile {
+            limits: SinkLimits {
+                max_records: usize::MAX,
+                max_bytes: usize::MAX,
+            },
+            ..SinkProfile::new(NO_SINK, Guarantee::AtLeastOnce)
         }
-    }
-
-    fn guarantee(&self) -> Guarantee {
-        Guarantee::AtLeastOnce
     }
 
     fn write<'a>(&'a self, batch: &'a WriteBatch, _turn: Turn) -> BoxFuture<'a, WriteReport> {
         let fault = Fault::sink_down("a watcher has no sink");
         Box::pin(ready(WriteReport::all(batch, &fault)))
-    }
-
-    fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(ready(Ok(())))
-    }
-
-    fn close(&self, _deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(ready(Ok(())))
     }
 }

@@ -1,7 +1,5 @@
 //! What a destination's own catalog or files prove about the harm that a write would do.
 
-use super::SinkTable;
-
 /// A reason not to write, which the review of a start turns into a refusal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Hazard {
@@ -29,20 +27,4 @@ pub(crate) enum Hazard {
         stored: String,
         object: String,
     },
-}
-
-impl SinkTable {
-    /// Looks at the destination only if these settings can have a hazard. `is_new`: the pipeline has
-    /// stored nothing yet. `None` if the destination has told nothing, as when it is down.
-    pub(crate) async fn hazards(&self, stream: &str, is_new: bool) -> Option<Vec<Hazard>> {
-        #[cfg(feature = "mysql")]
-        if self.is(super::SinkType::mysql) {
-            return super::mysql::hazards::find(&self.mysql, stream, is_new).await;
-        }
-        #[cfg(feature = "object_store")]
-        if self.is(super::SinkType::object_store) {
-            return super::object_store::stored_types::changed_types(&self.object_store).await;
-        }
-        Some(Vec::new())
-    }
 }

@@ -4,6 +4,7 @@
 //! has a Cargo feature, which enables the parts of [`kit`] that it needs. [`kit`] is not a sink: it
 //! holds what sinks share. docs/guides/writing-a-sink.md builds a sink.
 
+mod abilities;
 mod absent;
 mod address;
 pub(crate) mod archive;
@@ -12,6 +13,7 @@ pub(crate) mod catalog;
 pub mod clickhouse;
 pub(crate) mod connection_limits;
 mod copy_route;
+pub mod custom;
 pub(crate) mod deletes;
 #[cfg(feature = "elasticsearch")]
 pub mod elasticsearch;
@@ -20,6 +22,7 @@ pub mod elasticsearch;
 #[path = "../../tests/example_sink.rs"]
 pub mod example_sink;
 pub mod exec;
+mod facts;
 pub mod file;
 mod file_destination;
 pub mod files;
@@ -36,7 +39,6 @@ mod last_write;
 pub(crate) mod misreading;
 #[cfg(feature = "mqtt")]
 pub mod mqtt;
-mod mqtt_publisher;
 #[cfg(feature = "mysql")]
 pub mod mysql;
 pub mod nats;
@@ -47,6 +49,7 @@ mod outline;
 pub mod postgres;
 mod read_back;
 mod registry;
+mod rows;
 pub(crate) mod setting_flags;
 mod settings;
 mod shorthand;
@@ -56,17 +59,24 @@ pub(crate) mod sql_text;
 #[cfg(feature = "sqlite")]
 pub mod sqlite;
 pub mod stdout;
-pub(crate) mod stored_columns;
 mod stored_sequences;
 pub(crate) mod table_features;
 pub(crate) mod table_repair;
 
 pub(crate) use self::nats::{RestoreTarget, StreamCopy};
+pub use abilities::Abilities;
 pub(crate) use absent::NO_SINK;
+pub(crate) use address::SinkAddress;
 pub use copy_route::CopyRoute;
-pub(crate) use exec::shell_syntax::WrittenIn;
+pub(crate) use custom::register as register_custom_sink;
+pub use custom::{CustomSink, Message, SinkError};
 pub(crate) use exec::tester as plugin_tester;
-pub(crate) use file_destination::UnrecognizedContents;
+pub(crate) use facts::{
+    BatchDefaults, CommandFacts, DeliveryNeeds, DestinationKind, ExclusiveUse, LateWrite,
+    RecordKey, Sharing,
+};
+pub use facts::{FactsContext, SinkFacts};
+pub(crate) use file_destination::{ColumnDifferences, UnrecognizedContents};
 pub use fill::{ColumnFill, Filled};
 pub use kit::disk::Partition;
 pub(crate) use kit::disk::refresh_state_times;
@@ -75,6 +85,7 @@ pub(crate) use kit::parquet::file::{ParquetFile, ParquetFileError};
 #[cfg(feature = "otlp")]
 pub(crate) use kit::web::plain_client;
 pub use last_write::LastWriteWins;
+pub(crate) use misreading::WrittenIn;
 #[cfg(feature = "_table")]
 pub(crate) use outline::ColumnLimits;
 pub(crate) use outline::LateMessageRisk;
@@ -83,17 +94,16 @@ pub use read_back::{
     ReadBack, ReadBackError, ReadScope, RecordShape, RecordTime, RecordVisitor, RowKey,
     StoredRecord,
 };
-pub use settings::{
-    BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, Outage, RecordKey, RowCheck,
-    RowValue, SinkSettings, TableRows,
-};
-pub use shorthand::{Address, Destination, Shorthand};
+pub use rows::{RowValue, TableRows};
+pub use settings::{DestinationCheck, OpenError, Outage, RowCheck, SinkSettings};
+pub(crate) use shorthand::{Address, Destination, Forms, Shorthand};
 pub(crate) use stored_sequences::{SequenceCollector, stored_sequences};
 
 registry::sinks! {
     file: file::FileSettings,
     #[cfg(feature = "clickhouse")]
     clickhouse: clickhouse::ClickhouseSettings,
+    custom: custom::CustomSettings,
     #[cfg(feature = "elasticsearch")]
     elasticsearch: elasticsearch::ElasticsearchSettings,
     exec: exec::ExecSettings,

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::misreading::KeyValue;
 use crate::base::value::{ColumnOptions, DataType, Digits};
-use crate::message::expression::RowExpression;
+use crate::message::expression::{Operand, RowExpression};
 use crate::message::proposal::shape::Shape;
 use crate::message::record::FieldPath;
 
@@ -120,6 +121,30 @@ impl TableOutline {
             None => FieldPath::parse(column).is_ok_and(|path| path.identifies_message()),
         };
         !self.key.is_empty() && !self.key.iter().any(is_unique)
+    }
+
+    /// The values of which `key` and `merge_key` are made, in a table of the sink with this name.
+    pub(super) fn key_values(&self, sink: &str) -> Vec<KeyValue> {
+        let array = self.rows.as_ref().and_then(RowExpression::as_path);
+        let mut values = Vec::new();
+        for (name, value) in &self.values {
+            if !self.key.contains(name) && !self.merge_key.contains(name) {
+                continue;
+            }
+            for read in value.outline().reads {
+                let text = read.operand.to_string();
+                let path = match read.operand {
+                    Operand::Message(_) => Some(text),
+                    Operand::Item(item) if item.is_index() => None,
+                    Operand::Item(_) => {
+                        array.map(|array| text.replacen("item", &format!("{array}[*]"), 1))
+                    }
+                };
+                let setting = format!("sink.{sink}.columns.{name}");
+                values.extend(path.map(|path| KeyValue { setting, path }));
+            }
+        }
+        values
     }
 
     /// Whether no column has the subject or a part of it.

@@ -1,5 +1,9 @@
 //! The `[sink]` table, made from the list of sinks in `mod.rs`.
 
+use super::hazard::Hazard;
+use super::{Abilities, FactsContext, ReadBack, ReadBackError, Shorthand, SinkFacts, TableOutline};
+use crate::message::envelope::SourceNames;
+
 /// Declares the sinks. The first one is the default.
 macro_rules! sinks {
     ($default:ident: $settings:ty, $($(#[$condition:meta])* $name:ident: $others:ty,)*) => {
@@ -74,16 +78,9 @@ macro_rules! sinks {
                 }
             }
 
-            /// The whole paths of the keys for which the chosen sink takes a value from the payload.
-            pub(crate) fn keys_reading_body(&self) -> Vec<String> {
-                let keys = self.chosen().keys_reading_body().into_iter();
-                keys.map(|key| format!("sink.{}.{key}", self.name())).collect()
-            }
-
-            /// The name and the form of each sink that `--to` can name.
-            pub(crate) fn shorthands(&self) -> Vec<(&'static str, Shorthand)> {
-                let all = [$($(#[$condition])* (stringify!($name), self.$name.shorthand()),)*];
-                all.into_iter().filter_map(|(name, shorthand)| Some((name, shorthand?))).collect()
+            /// The name and the settings of each sink, whether it is chosen or not.
+            fn all(&self) -> Vec<(&'static str, &dyn SinkSettings)> {
+                vec![$($(#[$condition])* (stringify!($name), &self.$name),)*]
             }
 
             /// The settings of the chosen sink, to change them.
@@ -108,61 +105,57 @@ impl super::SinkTable {
         }
     }
 
-    /// Whether each batch becomes a file of its own in a local directory.
-    pub(crate) fn writes_local_objects(&self) -> bool {
-        #[cfg(feature = "object_store")]
-        if self.kind == super::SinkType::object_store {
-            return self.object_store.directory.is_some();
-        }
-        false
+    /// The facts of the chosen sink, for settings that are still being loaded.
+    pub(crate) fn facts(&self, stream: &str, durable: &str) -> SinkFacts {
+        self.chosen().facts(&FactsContext {
+            stream,
+            durable,
+            ..FactsContext::default()
+        })
     }
 
-    /// If the sink runs a command for each message, says what that command gets.
-    pub(crate) fn input_of_command(&self) -> Option<&'static str> {
-        let runs_commands = self.kind == super::SinkType::exec && self.exec.each_message;
-        runs_commands.then_some(
-            "The command gets the payload on standard input, and only the variables PATH, HOME and MESSAGE_*;\n\
-             sink.exec.pass_environment adds others.",
-        )
+    /// What the chosen sink can do besides writing.
+    pub(crate) fn abilities(&self) -> Abilities<'_> {
+        self.chosen().abilities()
     }
 
-    /// If the sink writes to a search index, says how to get searchable fields, or how to handle deletes.
-    pub(crate) fn search_advice(&self) -> Option<&'static str> {
-        #[cfg(feature = "elasticsearch")]
-        if self.kind == super::SinkType::elasticsearch {
-            return self.elasticsearch.search_advice();
-        }
-        None
+    /// `None` if the chosen sink has no columns.
+    pub(crate) fn table_outline(&self) -> Option<TableOutline> {
+        self.abilities().table?.outline()
     }
 
-    /// What a repair can spoil, because the destination removes or merges rows by itself.
-    #[cfg_attr(
-        not(feature = "clickhouse"),
-        expect(clippy::unused_async, reason = "only that sink asks its server")
-    )]
-    pub(crate) async fn repair_risks(&self) -> Vec<String> {
-        #[cfg(feature = "clickhouse")]
-        if self.is(super::SinkType::clickhouse) {
-            let risks = Box::pin(self.clickhouse.repair_risks()).await;
-            return risks.unwrap_or_default();
+    /// See [`Tabular::hazards`](super::abilities::Tabular::hazards).
+    pub(crate) async fn hazards(&self, stream: &str, is_new: bool) -> Option<Vec<Hazard>> {
+        match self.abilities().table {
+            Some(table) => table.hazards(stream, is_new).await,
+            None => Some(Vec::new()),
         }
-        Vec::new()
+    }
+
+    /// See [`Auditable::read_back`](super::abilities::Auditable::read_back).
+    pub(crate) fn read_back(
+        &self,
+        source: &SourceNames,
+    ) -> Result<Box<dyn ReadBack>, ReadBackError> {
+        let audit = self.abilities().audit;
+        audit.ok_or(ReadBackError::Unsupported)?.read_back(source)
     }
 
     /// What to do about a key that a sink lacks, if no other key takes its place.
     pub(crate) fn remedy_if_unsupported(path: &str) -> Option<&'static str> {
-        // Files that `show-config` of 0.10.0 has printed have this key.
-        if path == "sink.file.layout" {
-            return Some(
-                "remove it if it is \"segments\"; for \"one_file_per_message\", set sink.type = \"files\" \
-                 and rename [sink.file] to [sink.files], which continues the directory",
-            );
-        }
-        let key = path.strip_prefix("sink.iceberg.")?;
-        let is_for_databases = ["key", "delete_when", "rows", "parent_key"].contains(&key);
-        is_for_databases.then_some(
-            "remove it: the iceberg sink appends one row for each message; a view can show the \
-             newest row of each key (docs/guides/iceberg-sink.md)",
-        )
+        let (name, key) = path.strip_prefix("sink.")?.split_once('.')?;
+        let sinks = Self::default();
+        let (_, sink) = sinks.all().into_iter().find(|(sink, _)| *sink == name)?;
+        let mut unsupported = sink.abilities().unsupported_keys.iter();
+        let (_, remedy) = unsupported.find(|(keys, _)| keys.contains(&key))?;
+        Some(remedy)
+    }
+
+    /// The name and the shorthand of each sink that `--to` can name.
+    pub(super) fn shorthands(&self) -> Vec<(&'static str, &dyn Shorthand)> {
+        let sinks = self.all().into_iter();
+        sinks
+            .filter_map(|(name, sink)| Some((name, sink.abilities().shorthand?)))
+            .collect()
     }
 }

@@ -1,5 +1,6 @@
-//! What `--format`, `--header` and `--set` mean for the keys of each sink.
+//! What `--format` and `--set` mean for the keys of each sink.
 
+use super::Forms;
 use crate::base::value::InvalidValue;
 
 /// The values of `--format`.
@@ -60,58 +61,16 @@ pub(crate) fn format_keys(
     sink: &str,
     format: &str,
 ) -> Result<Vec<(&'static str, String)>, InvalidValue> {
-    let (content, compression) = match format.split_once('.') {
-        Some((content, "gz")) => (content, "gzip"),
-        Some((content, _)) => (content, "zstd"),
-        None => (format, "none"),
-    };
-    let mut keys = match (sink, content, compression) {
-        ("object_store", ..) => vec![("format", format.replace("text", "ndjson"))],
-        ("file", "ndjson" | "text", _) | ("http", "text", "none" | "gzip") => {
-            vec![("compression", compression.into())]
-        }
-        ("http", "ndjson", "none" | "gzip") => vec![
-            ("batch", "ndjson".into()),
-            ("compression", compression.into()),
-        ],
-        ("stdout", "ndjson" | "text", "none") | ("kafka" | "mqtt" | "nats", "text", "none") => {
-            Vec::new()
-        }
-        _ => {
-            return Err(InvalidValue::new(
-                format!("the {sink} sink cannot write {format}"),
-                "remove the flag, or use a bucket or jetsink export, which write every format",
-            ));
-        }
-    };
-    if content == "text" {
-        keys.push(("record", "raw".into()));
-    }
-    Ok(keys)
-}
-
-/// Whether the address of the sink is a directory, below which each stream can have its own.
-pub(crate) fn has_directories(sink: &str) -> bool {
-    matches!(sink, "file" | "object_store")
-}
-
-/// The keys that can name the directory, table or index of one pipeline. A sink without such parts
-/// has none of them.
-pub(crate) fn own_part_keys(sink: &str) -> &'static [&'static str] {
-    match sink {
-        "file" | "files" => &["directory"],
-        "object_store" => &["url", "directory"],
-        "elasticsearch" => &["index"],
-        _ => &["table"],
-    }
-}
-
-/// Whether the sink takes the headers of `--header`.
-pub(crate) fn takes_headers(sink: &str) -> bool {
-    sink == "http"
-}
-
-/// Whether `--key` names the id of the sink's documents, and not columns.
-pub(crate) fn has_documents(sink: &str) -> bool {
-    sink == "elasticsearch"
+    let mut formats = Forms::of(sink).formats.iter();
+    let (_, keys) = formats.find(|(name, _)| *name == format).ok_or_else(|| {
+        InvalidValue::new(
+            format!("the {sink} sink cannot write {format}"),
+            "remove the flag, or use a bucket or jetsink export, which write every format",
+        )
+    })?;
+    let raw = format.starts_with("text").then_some(&("record", "raw"));
+    let keys = keys.iter().chain(raw);
+    Ok(keys
+        .map(|(key, value)| (*key, (*value).to_owned()))
+        .collect())
 }

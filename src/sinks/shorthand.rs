@@ -1,7 +1,6 @@
 //! A destination in one word, as `--to` takes it: `postgres://…`, `sqlite:orders.db`, `archive`.
 //!
-//! Each sink declares its form in [`SinkSettings::shorthand`](super::SinkSettings::shorthand), and
-//! translates it into keys of its table. The configuration checks these keys like those of a file.
+//! Each sink declares its form in a [`Shorthand`], and translates it into keys of its table. The configuration checks these keys like those of a file.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -10,24 +9,77 @@ use percent_encoding::percent_decode_str;
 
 use super::SinkTable;
 use super::kit::disk::holds_objects;
-use super::setting_flags::has_directories;
 use crate::base::input::expand_home;
 use crate::base::secret::Secret;
 use crate::base::value::{InvalidValue, PostgresUrl};
 
-/// How `--to` names a sink.
-#[derive(Clone, Copy, Debug)]
-pub struct Shorthand {
-    /// The form, for a person: `sqlite:FILE`.
-    pub form: &'static str,
-    /// What can stand before the first colon. An empty text stands for a path, and `-` for itself.
-    pub schemes: &'static [&'static str],
+/// A sink that `--to` can name.
+pub(crate) trait Shorthand: Sync {
+    fn forms(&self) -> Forms;
+
     /// Translates an address with one of the schemes. Its errors must not quote the address.
-    pub read: fn(&Address<'_>) -> Result<Destination, InvalidValue>,
+    fn read(&self, address: &Address<'_>) -> Result<Destination, InvalidValue>;
+}
+
+/// The keys of a sink that a value of `--format` sets.
+pub(super) type FormatKeys = (&'static str, &'static [(&'static str, &'static str)]);
+
+/// How flags name a sink, and what they mean for its keys.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Forms {
+    /// The form, for a person: `sqlite:FILE`.
+    pub(super) form: &'static str,
+    /// What can stand before the first colon. An empty text stands for a path, and `-` for itself.
+    pub(super) schemes: &'static [&'static str],
+    /// An address without `://` is a local path.
+    pub(super) is_local: bool,
+    /// A path chooses this sink if `--format` has this value.
+    pub(super) format_of_paths: Option<&'static str>,
+    pub(super) formats: &'static [FormatKeys],
+    /// The address is a directory, below which each stream can have its own.
+    pub(crate) has_directories: bool,
+    /// The keys that can name the directory, table or index of one pipeline.
+    pub(crate) own_part_keys: &'static [&'static str],
+    /// The sink takes the headers of `--header`.
+    pub(crate) takes_headers: bool,
+    /// `--key` names the id of the sink's documents, and not columns.
+    pub(crate) has_documents: bool,
+}
+
+impl Forms {
+    /// For a sink that can write payloads as they are.
+    pub(super) const ONLY_TEXT: &'static [FormatKeys] = &[("text", &[])];
+
+    pub(super) const fn new(form: &'static str, schemes: &'static [&'static str]) -> Self {
+        Self {
+            form,
+            schemes,
+            is_local: false,
+            format_of_paths: None,
+            formats: &[],
+            has_directories: false,
+            own_part_keys: &["table"],
+            takes_headers: false,
+            has_documents: false,
+        }
+    }
+
+    /// The forms of the sink with this name, which only a file may be able to choose.
+    pub(crate) fn of(sink: &str) -> Self {
+        let sinks = SinkTable::default();
+        let mut shorthands = sinks.shorthands().into_iter();
+        let of_file = Self {
+            own_part_keys: &["directory", "table"],
+            ..Self::new("", &[])
+        };
+        shorthands
+            .find(|(name, _)| *name == sink)
+            .map_or(of_file, |(_, sink)| sink.forms())
+    }
 }
 
 /// What the command line says about the destination.
-pub struct Address<'a> {
+pub(crate) struct Address<'a> {
     /// The value of `--to`. It can contain a secret.
     pub text: &'a str,
     /// The value of `--table`, or a name made from that of the stream.
@@ -36,7 +88,7 @@ pub struct Address<'a> {
 
 /// The keys of a sink that an address stands for.
 #[derive(Clone)]
-pub struct Destination {
+pub(crate) struct Destination {
     /// The normalized address, from which the name of the durable is derived.
     identity: String,
     keys: Vec<(&'static str, String)>,
@@ -67,8 +119,7 @@ impl Destination {
     /// `identity` names the durable, so it must never change from one release to the next. It is
     /// equal for two spellings of one destination, differs between destinations, and leaves out
     /// credentials.
-    #[must_use]
-    pub const fn new(identity: String) -> Self {
+    pub(crate) const fn new(identity: String) -> Self {
         Self {
             identity,
             keys: Vec::new(),
@@ -81,14 +132,12 @@ impl Destination {
     }
 
     /// Sets a key of the sink's table.
-    #[must_use]
-    pub fn with(mut self, key: &'static str, value: impl Into<String>) -> Self {
+    pub(crate) fn with(mut self, key: &'static str, value: impl Into<String>) -> Self {
         self.keys.push((key, value.into()));
         self
     }
 
     /// Sets a key that takes something other than text, such as a list.
-    #[must_use]
     pub(crate) fn with_value(mut self, key: &'static str, value: impl Into<toml::Value>) -> Self {
         self.values.push((key, value.into()));
         self
@@ -99,7 +148,6 @@ impl Destination {
     }
 
     /// Sets a key as `--set` would.
-    #[must_use]
     pub(crate) fn with_setting(mut self, key: &'static str, text: &str) -> Self {
         self.settings.push((key, Secret::new(text.to_owned())));
         self
@@ -110,8 +158,7 @@ impl Destination {
     }
 
     /// Notes that `url` has a password. A file gets `url_without`, and `password_env`.
-    #[must_use]
-    pub fn with_password_in(mut self, variable: &'static str, url_without: String) -> Self {
+    pub(crate) fn with_password_in(mut self, variable: &'static str, url_without: String) -> Self {
         self.secret = Some(UrlSecret::Password {
             variable,
             url_without,
@@ -120,14 +167,12 @@ impl Destination {
     }
 
     /// Notes that `url` has a secret that no other key can take. A file gets `url_env`.
-    #[must_use]
-    pub fn with_url_in(mut self, variable: &'static str) -> Self {
+    pub(crate) fn with_url_in(mut self, variable: &'static str) -> Self {
         self.secret = Some(UrlSecret::Whole { variable });
         self
     }
 
     /// Notes that the address probably does not mean what the user expects.
-    #[must_use]
     pub(crate) fn with_warning(mut self, warning: Option<String>) -> Self {
         self.warning = warning;
         self
@@ -203,13 +248,17 @@ impl<'a> Address<'a> {
     /// # Errors
     /// No sink of this build has this form, or the sink cannot read the address.
     pub(crate) fn resolve(&self) -> Result<(&'static str, Destination), InvalidValue> {
-        let shorthands = SinkTable::default().shorthands();
+        let sinks = SinkTable::default();
+        let shorthands = sinks.shorthands();
         let scheme = self.scheme();
         let chosen = shorthands
             .iter()
-            .find(|(_, shorthand)| shorthand.schemes.contains(&scheme));
+            .find(|(_, shorthand)| shorthand.forms().schemes.contains(&scheme));
         let Some((name, shorthand)) = chosen else {
-            let forms: Vec<_> = shorthands.iter().map(|(_, sink)| sink.form).collect();
+            let forms: Vec<_> = shorthands
+                .iter()
+                .map(|(_, sink)| sink.forms().form)
+                .collect();
             // The scheme for TLS ends with an s.
             let names = [scheme, scheme.strip_suffix('s').unwrap_or(scheme)];
             let left_out = names.into_iter().find_map(SinkTable::remedy_if_left_out);
@@ -221,24 +270,24 @@ impl<'a> Address<'a> {
             });
             return Err(InvalidValue::new("has an unsupported URL scheme", remedy));
         };
-        Ok((name, (shorthand.read)(self)?))
+        Ok((name, shorthand.read(self)?))
     }
 
-    /// As [`resolve`](Self::resolve), with the value of `--format`. The file sink cannot write
-    /// Parquet, so such a directory goes to the object_store sink.
+    /// As [`resolve`](Self::resolve), with the value of `--format`, which can choose the sink of a path.
     pub(crate) fn resolve_for(
         &self,
         format: Option<&str>,
     ) -> Result<(&'static str, Destination), InvalidValue> {
-        let (sink, destination) = match (format, self.as_path()) {
-            #[cfg(feature = "object_store")]
-            (Some("parquet"), Some(path)) => (
-                "object_store",
-                super::object_store::shorthand::of_directory(path),
-            ),
-            _ => self.resolve()?,
+        let sinks = SinkTable::default();
+        let format = format.filter(|_| self.as_path().is_some());
+        let mut shorthands = sinks.shorthands().into_iter();
+        let of_format =
+            shorthands.find(|(_, sink)| format.is_some() && sink.forms().format_of_paths == format);
+        let (sink, destination) = match of_format {
+            Some((name, shorthand)) => (name, shorthand.read(self)?),
+            None => self.resolve()?,
         };
-        if !(has_directories(sink) && self.has_template()) {
+        if !(Forms::of(sink).has_directories && self.has_template()) {
             return Ok((sink, destination));
         }
         let remedy = format!(
@@ -286,14 +335,15 @@ impl<'a> Address<'a> {
 
     /// The path as it is written, if the address names a local one that is relative.
     pub(crate) fn relative_path(&self) -> Option<PathBuf> {
-        let is_local = ["", "file", "sqlite", "iceberg"].contains(&self.scheme());
+        let sinks = SinkTable::default();
+        let mut forms = sinks.shorthands().into_iter().map(|(_, sink)| sink.forms());
+        let is_local = forms.any(|forms| forms.is_local && forms.schemes.contains(&self.scheme()));
         let path = expand_home(Path::new(self.rest()));
         (is_local && !self.rest().contains("://") && path.is_relative()).then(|| path.into_owned())
     }
 
     /// The text without its scheme, and without the two slashes after it.
-    #[must_use]
-    pub fn rest(&self) -> &str {
+    pub(crate) fn rest(&self) -> &str {
         let after_colon = self.text.strip_prefix(self.scheme());
         after_colon
             .and_then(|rest| rest.strip_prefix(':'))
@@ -302,9 +352,8 @@ impl<'a> Address<'a> {
 
     /// [`rest`](Self::rest) as an absolute path without links, whether it exists yet or not.
     ///
-    /// # Errors
-    /// It is empty, or the working directory cannot be read.
-    pub fn path(&self) -> Result<String, InvalidValue> {
+    /// It fails if it is empty, or the working directory cannot be read.
+    pub(crate) fn path(&self) -> Result<String, InvalidValue> {
         let path = std::path::absolute(expand_home(Path::new(self.rest()))).map_err(|error| {
             InvalidValue::new(format!("is not a path: {error}"), "write a path")
         })?;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::catalog::{ExistingTable, TableCatalog, read_configured_table};
 use super::connection_limits::SinkConnections;
 use super::sql_failure::SqlFailure;
-use super::{ReadBackError, SinkTable, SinkType};
+use super::{ColumnFill, ReadBackError, ReadScope, SinkTable};
 use crate::delivery::BoxFuture;
 use crate::message::envelope::SourceNames;
 
@@ -17,9 +17,6 @@ pub(crate) trait SqlSink: Send + Sync + fmt::Debug {
 
     fn connections(&self) -> SinkConnections;
 
-    /// The setting `table`, or with `sql` the name of the ledger.
-    fn table_name(&self) -> String;
-
     /// Gives the table each configured column that it lacks, as a start with `add_columns` does.
     fn add_columns<'a>(&'a self, source: &'a SourceNames) -> BoxFuture<'a, Result<(), SqlFailure>>;
 
@@ -27,6 +24,17 @@ pub(crate) trait SqlSink: Send + Sync + fmt::Debug {
     /// `None` if no column has the payload, or if SQL cannot convert the field as jetsink does.
     /// `type_name` is the column's type, unless jetsink has just added the column.
     fn update_from_payload(&self, column: &str, type_name: Option<&str>) -> Option<PayloadUpdate>;
+
+    /// Prepares to give this column its values in the stored rows of `scope`. It changes nothing yet.
+    fn open_fill<'a>(
+        &'a self,
+        source: &'a SourceNames,
+        column: &'a str,
+        scope: &'a ReadScope,
+    ) -> BoxFuture<'a, Result<Box<dyn ColumnFill>, ReadBackError>>;
+
+    /// What a repair can spoil, because the database removes or merges rows by itself.
+    fn repair_risks(&self) -> BoxFuture<'_, Vec<String>>;
 }
 
 /// The result of [`SqlSink::update_from_payload`].
@@ -38,43 +46,13 @@ pub(crate) struct PayloadUpdate {
 }
 
 impl SinkTable {
-    /// `None` unless the chosen sink writes to an SQL database.
-    pub(crate) fn sql_sink(&self) -> Option<&dyn SqlSink> {
-        let sql_sinks: &[(SinkType, &dyn SqlSink)] = &[
-            #[cfg(feature = "clickhouse")]
-            (SinkType::clickhouse, &self.clickhouse),
-            #[cfg(feature = "mysql")]
-            (SinkType::mysql, &self.mysql),
-            #[cfg(feature = "postgres")]
-            (SinkType::postgres, &self.postgres),
-            #[cfg(feature = "sqlite")]
-            (SinkType::sqlite, &self.sqlite),
-        ];
-        let (_, sink) = sql_sinks.iter().find(|(kind, _)| *kind == self.kind)?;
-        Some(*sink)
-    }
-
     /// `None` unless the chosen sink names a table of an SQL database.
     pub(crate) fn catalog(&self) -> Option<Arc<dyn TableCatalog>> {
-        self.sql_sink()?.catalog()
+        self.abilities().sql?.catalog()
     }
 
     /// Reads the table of the chosen sink, as [`read_configured_table`] does.
     pub(crate) async fn existing_table(&self) -> Result<Option<ExistingTable>, ReadBackError> {
         read_configured_table(self.catalog().as_deref()).await
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_sink_that_names_an_sql_table_has_its_hooks() {
-        for name in SinkTable::NAMES {
-            let sink: SinkTable = toml::from_str(&format!("type = '{name}'")).unwrap();
-            let outline = sink.chosen().table_outline().unwrap_or_default();
-            assert_eq!(sink.catalog().is_some(), outline.names_sql_table, "{name}");
-        }
     }
 }

@@ -5,13 +5,13 @@ use std::ops::RangeInclusive;
 
 use roaring::RoaringTreemap;
 
-use super::{ReadBackError, ReadScope, RecordTime, RecordVisitor, SinkSettings, StoredRecord};
+use super::{ReadBackError, ReadScope, RecordTime, RecordVisitor, SinkTable, StoredRecord};
 use crate::base::clock::Timestamp;
 use crate::message::envelope::SourceNames;
 
 /// The `sequences` that have a record whose message was stored at one of the `times`.
 pub(crate) async fn stored_sequences(
-    sink: &dyn SinkSettings,
+    sink: &SinkTable,
     source: &SourceNames,
     sequences: RangeInclusive<u64>,
     times: RangeInclusive<Timestamp>,

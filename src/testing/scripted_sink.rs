@@ -20,7 +20,9 @@ pub use self::destinations::DestinationFault;
 use super::journal::{Journal, Step};
 use crate::base::backoff::Rng;
 use crate::base::reason::ReasonCode;
-use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
+use crate::delivery::{
+    BoxFuture, Guarantee, Memory, Sink, SinkLimits, SinkProfile, Turn, WriteBatch, WriteReport,
+};
 use crate::disposition::{Fault, Refusal};
 use crate::message::envelope::{Envelope, Identity};
 use crate::message::record::Record;
@@ -569,20 +571,12 @@ fn refusal() -> Refusal {
 }
 
 impl Sink for ScriptedSink {
-    fn name(&self) -> &'static str {
-        "scripted"
-    }
-
-    fn limits(&self) -> SinkLimits {
-        self.warehouse.limits
-    }
-
-    fn guarantee(&self) -> Guarantee {
-        self.warehouse.guarantee
-    }
-
-    fn takes_large_batches(&self) -> bool {
-        true
+    fn profile(&self) -> SinkProfile {
+        SinkProfile {
+            limits: self.warehouse.limits,
+            takes_large_batches: true,
+            ..SinkProfile::new("scripted", self.warehouse.guarantee)
+        }
     }
 
     fn order_key(&self, record: &Record) -> Option<u64> {
@@ -597,6 +591,12 @@ impl Sink for ScriptedSink {
         Box::pin(self.try_out())
     }
 
+    fn memory(&self) -> &dyn Memory {
+        self
+    }
+}
+
+impl Memory for ScriptedSink {
     fn remembers(&self, identity: Identity) -> BoxFuture<'_, Option<bool>> {
         let remembers =
             self.warehouse.guarantee != Guarantee::AtLeastOnce && self.warehouse.holds(identity);
@@ -609,10 +609,6 @@ impl Sink for ScriptedSink {
 
     fn note_ack_floor(&self, _sequence: u64) -> BoxFuture<'_, ()> {
         Box::pin(self.warehouse.answers())
-    }
-
-    fn close(&self, _deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(std::future::ready(Ok(())))
     }
 }
 

@@ -10,6 +10,8 @@ mod checks;
 #[cfg(test)]
 mod crash_points;
 #[cfg(test)]
+mod custom_sink;
+#[cfg(test)]
 mod dead_letters;
 #[cfg(test)]
 mod debug_log;

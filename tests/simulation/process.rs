@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use jetsink::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
+use jetsink::delivery::{
+    BoxFuture, Guarantee, Sink, SinkLimits, SinkProfile, Turn, WriteBatch, WriteReport,
+};
 use jetsink::disposition::Fault;
 use jetsink::testing::ScriptedSink;
 use jetsink::testing::model_stream::ModelConnection;
@@ -48,16 +50,8 @@ struct DeadlySink {
 }
 
 impl Sink for DeadlySink {
-    fn name(&self) -> &'static str {
-        self.process.sink.name()
-    }
-
-    fn limits(&self) -> SinkLimits {
-        self.process.sink.limits()
-    }
-
-    fn guarantee(&self) -> Guarantee {
-        self.process.sink.guarantee()
+    fn profile(&self) -> SinkProfile {
+        self.process.sink.profile()
     }
 
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {

@@ -47,6 +47,17 @@ impl Jetsink {
         Self(command)
     }
 
+    /// An example of the package, which `cargo test` builds unless it is told which tests to build.
+    pub(crate) fn example(name: &str) -> Self {
+        let built = PathBuf::from(env!("CARGO_BIN_EXE_jetsink"));
+        let path = built.with_file_name("examples").join(name);
+        assert!(
+            path.exists(),
+            "build the example: add --examples to `cargo test`"
+        );
+        Self::program(path)
+    }
+
     /// jetsink as the argument of a launcher, such as strace.
     pub(crate) fn under(launcher: &[impl AsRef<OsStr>]) -> Self {
         match launcher {

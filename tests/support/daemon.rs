@@ -39,7 +39,21 @@ impl Daemon {
         let directory = tempfile::tempdir().unwrap();
         let admin_port = free_port();
         let config = configure(&directory, admin_port, settings);
-        Self::spawn(launcher, &config, environment, directory, admin_port)
+        Self::spawn(
+            Jetsink::under(launcher),
+            &config,
+            environment,
+            directory,
+            admin_port,
+        )
+    }
+
+    /// As [`start`](Self::start), with a program that embeds jetsink.
+    pub(crate) fn start_program(program: Jetsink, settings: &Settings) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let admin_port = free_port();
+        let config = configure(&directory, admin_port, settings);
+        Self::spawn(program, &config, &[], directory, admin_port)
     }
 
     /// Starts `jetsink run` with a folder of pipelines, an admin listener and these variables.
@@ -56,18 +70,18 @@ impl Daemon {
         let listen = format!("127.0.0.1:{admin_port}");
         let environment = [environment, &[("JETSINK_ADMIN__LISTEN", &listen)]].concat();
         let directory = tempfile::tempdir().unwrap();
-        Self::spawn(&[], folder, &environment, directory, admin_port)
+        Self::spawn(Jetsink::new(), folder, &environment, directory, admin_port)
     }
 
     fn spawn(
-        launcher: &[String],
+        program: Jetsink,
         config: &Path,
         environment: &[(&str, &str)],
         directory: TempDir,
         admin_port: u16,
     ) -> Self {
         let log = File::create(directory.path().join("log")).unwrap();
-        let child = Jetsink::under(launcher)
+        let child = program
             .arg("run")
             .config(config)
             .envs(environment)

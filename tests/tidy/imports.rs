@@ -216,6 +216,33 @@ fn only_the_list_of_sinks_names_them() {
 }
 
 #[test]
+fn only_the_registry_matches_on_a_sink() {
+    let sinks = sinks();
+    let mut broken = Vec::new();
+    for path in rust_files("src") {
+        let module = module(&path);
+        let within_sinks = module.first().is_some_and(|top| top == "sinks");
+        let part = module.get(1).filter(|_| within_sinks);
+        let is_own = part.is_some_and(|part| part == "registry" || sinks.contains(part));
+        if is_own || module == ["sinks"] {
+            continue;
+        }
+        let code = code(&path);
+        let mut ways = vec!["SinkType".to_owned()];
+        for name in &sinks {
+            ways.push(format!("name() == \"{name}\""));
+            ways.extend(within_sinks.then(|| format!("sinks::{name}::")));
+        }
+        ways.retain(|way| code.contains(way));
+        broken.extend(ways.iter().map(|way| format!("{}: {way}", path.display())));
+    }
+    fail_with(
+        &broken,
+        "code that asks which sink it has, instead of its facts or abilities",
+    );
+}
+
+#[test]
 fn the_kit_knows_no_sink() {
     let sinks = sinks();
     let mut broken = Vec::new();

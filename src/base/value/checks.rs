@@ -16,12 +16,25 @@ pub struct Checks<'a> {
     /// What stands for `{partition}`; `None` without partitions.
     partition: Option<&'a str>,
     without_bodies: bool,
+    pipeline: Option<PipelineValues>,
     /// What follows the remedy for a mistake with which a line can have run.
     position_advice: String,
     mistakes: Vec<Mistake>,
     warnings: Vec<String>,
     /// Those of the `warnings` that concern a variable of the process.
     pub(crate) environment_warnings: Vec<String>,
+}
+
+/// What a sink's settings can depend on, outside their own table.
+#[derive(Clone, Debug)]
+pub(crate) struct PipelineValues {
+    pub(crate) stream: String,
+    /// `consumer.durable`, which all partitions of the pipeline share.
+    pub(crate) durable: String,
+    /// The transform can mark messages as deletes.
+    pub(crate) makes_deletes: bool,
+    /// `delivery.retry.max`.
+    pub(crate) max_retry_delay: Duration,
 }
 
 /// A value that cannot be used.
@@ -59,12 +72,18 @@ impl<'a> Checks<'a> {
         Self { partition, ..self }
     }
 
-    /// Names the durable, whose name can depend on the values.
-    pub(crate) fn for_durable(mut self, durable: &str) -> Self {
-        if is_derived(durable) {
-            self.position_advice = position_advice(durable);
+    /// Names the pipeline of the sink. The name of its durable can depend on the values.
+    pub(crate) fn for_pipeline(mut self, pipeline: PipelineValues) -> Self {
+        if is_derived(&pipeline.durable) {
+            self.position_advice = position_advice(&pipeline.durable);
         }
+        self.pipeline = Some(pipeline);
         self
+    }
+
+    /// `None` unless a sink is checked as part of a configuration.
+    pub(crate) const fn pipeline(&self) -> Option<&PipelineValues> {
+        self.pipeline.as_ref()
     }
 
     /// Refuses a `demand` for TLS that the endpoint in `key` would overrule.

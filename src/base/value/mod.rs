@@ -14,7 +14,7 @@ mod url;
 
 use std::path::Path;
 
-pub(crate) use checks::{Checks, Mistake};
+pub(crate) use checks::{Checks, Mistake, PipelineValues};
 pub(crate) use column_options::ColumnOptions;
 pub(crate) use data_type::DataType;
 pub(crate) use data_type::Digits;

@@ -3,7 +3,7 @@
 use super::CommandError;
 use crate::cli::output::{self, on_one_line};
 use crate::config::Settings;
-use crate::sinks::stored_columns::ColumnDifferences;
+use crate::sinks::ColumnDifferences;
 
 /// Warns of each difference from the stored files.
 ///
@@ -12,7 +12,10 @@ use crate::sinks::stored_columns::ColumnDifferences;
 /// needs no `--column`, so the user has probably left these flags out.
 pub(super) async fn compare(settings: &Settings, is_from_flags: bool) -> Result<(), CommandError> {
     for pipeline in settings.pipelines() {
-        let differences = Box::pin(ColumnDifferences::of(&pipeline.sink)).await;
+        let Some(files) = pipeline.sink.abilities().files else {
+            continue;
+        };
+        let differences = files.column_differences().await;
         if is_from_flags && !differences.has_configured_columns && !differences.dropped.is_empty() {
             let names = differences.dropped.join(", ");
             return Err(CommandError::DropsColumns(on_one_line(&names)));

@@ -31,7 +31,7 @@ pub(super) async fn run(
         let question = format!(
             "Replace the NULLs in {} by the values of messages {first} to {last}, writing {}",
             columns.join(", "),
-            settings.sink.chosen().destination()
+            settings.sink_facts().destination
         );
         output::confirm(&question, arguments.yes).map_err(CommandError::Declined)?;
         Ok::<_, CommandError>(plan.run().await?)

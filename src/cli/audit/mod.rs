@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Arg, ArgGroup, Args};
+use futures_util::future::OptionFuture;
 
 use self::print::Printer;
 use self::run_flags::{FormatFlags, IgnoredFlags};
@@ -243,7 +244,8 @@ async fn audit(
         if plan.writable() > 0 {
             columns::compare(&settings, arguments.flags.stream().is_some()).await?;
             Box::pin(check_writer(&connection, &settings)).await?;
-            for risk in settings.sink.repair_risks().await {
+            let risks = settings.sink.abilities().sql.map(|sql| sql.repair_risks());
+            for risk in OptionFuture::from(risks).await.unwrap_or_default() {
                 to_stderr(&format!("warning: {}\n", on_one_line(&risk)));
             }
         }

@@ -27,7 +27,7 @@ pub(super) fn confirm(
     let question = format!(
         "Write {} {}",
         counted(plan.writable(), "message"),
-        settings.sink.chosen().destination()
+        settings.sink_facts().destination
     );
     output::confirm(&question, yes).map_err(CommandError::Declined)
 }

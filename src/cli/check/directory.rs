@@ -62,7 +62,7 @@ fn describe(settings: &Settings, faults: &Faults, connect: bool) -> Vec<String> 
     let job = if settings.consumer.watches() {
         "watching for failures".to_owned()
     } else {
-        format!("writing {}", settings.sink.chosen().destination())
+        format!("writing {}", settings.sink_facts().destination)
     };
     let mut lines = vec![format!(
         "durable {} of stream {}, {job}; up to {} of messages in memory",

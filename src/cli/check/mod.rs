@@ -335,7 +335,7 @@ async fn at_server(settings: Settings, keys: Vec<String>) -> AtServer {
     let mut destination = check_sink(&settings).await;
     let met_connection_limit = destination.has_met_connection_limit();
     findings.append(&mut destination.findings);
-    let is_table_down = settings.sink.chosen().table_outline().is_some()
+    let is_table_down = settings.sink.table_outline().is_some()
         && findings
             .iter()
             .any(|finding| finding.code == Code::SinkDown);

@@ -99,7 +99,7 @@ fn parts(settings: &Settings) -> Vec<String> {
         consumer.stream, consumer.durable
     )];
     if !consumer.watches() {
-        parts.push(format!("writing {}", settings.sink.chosen().destination()));
+        parts.push(format!("writing {}", settings.sink_facts().destination));
     }
     if settings.dead_letter.is_some() {
         parts.push("dead-letter stream".into());

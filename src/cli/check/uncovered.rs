@@ -145,7 +145,7 @@ async fn streams(
 ) -> Result<Vec<String>, NatsError> {
     let streams = storable_streams::list(connection).await?;
     let letters = example.dead_letter.as_ref();
-    let writes_to_account = !example.sink.chosen().publishes_to().is_empty();
+    let writes_to_account = !example.sink_facts().own_subjects().is_empty();
     let destination = files
         .iter()
         .find_map(|file| file.text(&["sink", example.sink.name(), "stream"]));

@@ -20,7 +20,7 @@ pub(super) fn steps(
             "--add is not needed with follow_source: add the column to the table, and jetsink finds it there".to_owned(),
         );
     }
-    if settings.sink.chosen().has_ledger() {
+    if settings.sink_facts().has_ledger() {
         let statements = if outline.has_merge_key {
             "\n   Then add each column to the statements in sql, as in coupon = coalesce(:coupon, coupon).\
              \n   If a null must clear the column, repeat your jetsink init with another --output\
@@ -57,7 +57,7 @@ pub(super) fn steps(
 
 /// Returns what gives the pipeline more than one table in a database.
 fn several_tables(settings: &Settings, outline: &TableOutline) -> Option<&'static str> {
-    settings.sink.sql_sink()?;
+    settings.sink.abilities().sql?;
     let mut pipelines = settings.pipelines().into_iter();
     let differs = pipelines.any(|pipeline| pipeline.sink != settings.sink);
     if outline.has_several_tables {

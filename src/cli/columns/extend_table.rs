@@ -55,7 +55,7 @@ pub(in crate::cli) fn show(
         ColumnDetail::Nothing
     };
     let lines = overview::lines(&plan.columns, plan.table.as_ref(), detail, settings)?;
-    let destination = settings.sink.chosen().destination();
+    let destination = settings.sink_facts().destination;
     output::to_stderr(&format!("Columns to write {destination}:\n{lines}"));
     plan.notes.iter().for_each(|text| note(text));
     Ok(())
@@ -118,7 +118,7 @@ pub(in crate::cli) fn alter_table(
 ) -> Result<(), ExitCode> {
     let mut absent = plan.names();
     absent.retain(|name| !plan.is_in_table(name));
-    let sink = extended.sink.sql_sink().filter(|_| !absent.is_empty());
+    let sink = extended.sink.abilities().sql.filter(|_| !absent.is_empty());
     let Some((sink, table)) = sink.zip(plan.table.as_ref()) else {
         return Ok(());
     };
@@ -139,7 +139,7 @@ pub(in crate::cli) fn fill_rows(
     extended: &Settings,
 ) -> Result<bool, ExitCode> {
     let names = plan.names();
-    if extended.sink.sql_sink().is_none() {
+    if extended.sink.abilities().sql.is_none() {
         output::to_stderr("Earlier files have these fields only within their column payload.\n");
         return Ok(true);
     }
@@ -200,7 +200,7 @@ fn fill(names: &[String], extended: &Settings) -> Result<FillReport, ExitCode> {
 /// Prints the statements that take the values of these columns from the stored payloads.
 fn advise_update(problem: &str, names: &[String], plan: &AdditionPlan, settings: &Settings) {
     let outline = outline(settings);
-    let Some((sink, payload)) = settings.sink.sql_sink().zip(outline.payload_column()) else {
+    let Some((sink, payload)) = settings.sink.abilities().sql.zip(outline.payload_column()) else {
         return output::to_stderr(&format!(
             "{problem}. No column has their payloads, so only a new table can get the values \
              (docs/guides/tables.md#rebuilding-a-table).\n"
@@ -255,5 +255,5 @@ pub(super) fn field_words(plan: &AdditionPlan, written: &[ColumnFlag]) -> String
 }
 
 pub(super) fn outline(settings: &Settings) -> TableOutline {
-    settings.sink.chosen().table_outline().unwrap_or_default()
+    settings.sink.table_outline().unwrap_or_default()
 }

@@ -130,7 +130,7 @@ fn for_file(arguments: &Arguments) -> Done {
         }
         return Ok(output::to_stdout(&columns));
     }
-    let advice = if settings.sink.chosen().has_ledger() {
+    let advice = if settings.sink_facts().has_ledger() {
         format!("{CANNOT_APPEND}; to store a field, {LEDGER_STEPS}")
     } else {
         format!("{CANNOT_APPEND}; use jetsink columns --add, or add the columns by hand")

@@ -341,7 +341,7 @@ fn consequence(settings: &Settings, result: FindingOutcome) -> String {
             format!(
                 "the {} sink writes it {}",
                 settings.sink.name(),
-                settings.sink.chosen().destination()
+                settings.sink_facts().destination
             )
         }
         (FindingOutcome::Skipped, _) => "it is acknowledged and counted, and not stored".into(),

@@ -55,7 +55,7 @@ impl PipelineFlags {
         let mut text = draft.for_run();
         text.may_lack_columns |= !reserved.is_empty();
         let settings = text.load()?.settings;
-        let Some(outline) = settings.sink.chosen().table_outline() else {
+        let Some(outline) = settings.sink.table_outline() else {
             return Ok(command);
         };
         let review = ColumnReview {
@@ -108,7 +108,7 @@ impl ColumnReview<'_> {
         outline: &TableOutline,
         table: &ExistingTable,
     ) -> Result<CommandLine, ExitCode> {
-        let has_ledger = self.settings.sink.chosen().has_ledger();
+        let has_ledger = self.settings.sink_facts().has_ledger();
         let repair = outline.repair_for(table).filter(|_| !has_ledger);
         if repair.is_none() && self.reserved.is_empty() {
             return Ok(self.command);

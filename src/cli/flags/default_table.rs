@@ -20,7 +20,7 @@ pub(super) fn kept_columns(
     settings: &Settings,
     durable: Option<&ConsumerInfo>,
 ) -> Result<Vec<Assignment>, ExitCode> {
-    let outline = settings.sink.chosen().table_outline().unwrap_or_default();
+    let outline = settings.sink.table_outline().unwrap_or_default();
     if outline.values.is_empty() || !outline.names_sql_table || outline.ledger.is_some() {
         return Ok(Vec::new());
     }

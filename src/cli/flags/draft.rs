@@ -17,8 +17,7 @@ use crate::cli::output::to_stderr;
 use crate::cli::{EXIT_CONFIG, fail};
 use crate::config::{Assignment, Environment, Override, variable_of};
 use crate::operations::arguments::WrittenTime;
-use crate::sinks::setting_flags::own_part_keys;
-use crate::sinks::{Address, Destination};
+use crate::sinks::{Address, Destination, Forms};
 
 /// Where a new durable starts, if not at the first message.
 #[derive(Clone, Copy, Debug)]
@@ -241,7 +240,7 @@ impl Draft {
 
     /// The directory, table or index. `None` if the sink has no such parts.
     pub(in crate::cli) fn own_part(&self) -> Option<String> {
-        let keys = own_part_keys(self.sink.as_ref()?.0);
+        let keys = Forms::of(self.sink.as_ref()?.0).own_part_keys;
         keys.iter().find_map(|key| self.sink_value(key))
     }
 

@@ -10,10 +10,8 @@ use crate::base::secret::Secret;
 use crate::base::value::InvalidValue;
 use crate::cli::{EXIT_CONFIG, fail, heading};
 use crate::config::{self, Assignment};
-use crate::sinks::Destination;
-use crate::sinks::setting_flags::{
-    FORMATS, chooses_destination, format_keys, has_documents, takes_headers,
-};
+use crate::sinks::setting_flags::{FORMATS, chooses_destination, format_keys};
+use crate::sinks::{Destination, Forms};
 use crate::stages::transform::WHERE_KEY;
 
 pub(super) const HEADER_FLAG: &str = "--header";
@@ -98,7 +96,7 @@ impl PipelineFlags {
                 text.expose(),
             ));
         }
-        let has_document_key = has_documents(sink) && !self.key.is_empty();
+        let has_document_key = Forms::of(sink).has_documents && !self.key.is_empty();
         if has_document_key {
             assignments.extend(document_key::assignments(sink, &self.key)?);
         }
@@ -114,7 +112,7 @@ impl PipelineFlags {
                 ));
             }
         }
-        if !self.header.is_empty() && !takes_headers(sink) {
+        if !self.header.is_empty() && !Forms::of(sink).takes_headers {
             return Err(fail(
                 EXIT_CONFIG,
                 "--header is for an http:// or https:// destination",

@@ -5,8 +5,7 @@ use std::process::ExitCode;
 use super::draft::plain_name;
 use super::{Draft, EXIT_USAGE, PipelineFlags};
 use crate::cli::fail;
-use crate::sinks::Address;
-use crate::sinks::setting_flags::has_directories;
+use crate::sinks::{Address, Forms};
 
 impl PipelineFlags {
     /// If the flags name a stream and no destination: the same flags with standard output, which
@@ -60,7 +59,7 @@ impl PipelineFlags {
     pub(in crate::cli) fn for_stream(&self, stream: &str, name: &str) -> Result<Draft, ExitCode> {
         let mut to = self.to.clone().ok_or_else(needs_destination)?;
         let resolved = Address::new(to.expose(), name).resolve();
-        if resolved.is_ok_and(|(sink, _)| has_directories(sink)) {
+        if resolved.is_ok_and(|(sink, _)| Forms::of(sink).has_directories) {
             to = format!("{}/{name}", to.expose().trim_end_matches('/')).into();
         }
         Draft::with_default_table(self, stream, &to, &plain_name(name))

@@ -12,7 +12,7 @@ use toml::Value;
 use crate::base::input::{Input, SMALL_FILE};
 use crate::base::subject::SubjectPattern;
 use crate::cli::{EXIT_CONFIG, fail};
-use crate::sinks::setting_flags::own_part_keys;
+use crate::sinks::Forms;
 
 /// A `*.toml` or `*.off` file.
 pub(in crate::cli) struct ExistingFile {
@@ -91,7 +91,7 @@ impl ExistingFile {
 
     /// Its directory, table or index in a sink of this kind.
     pub(super) fn own_part(&self, sink: &str) -> Option<&str> {
-        let keys = own_part_keys(sink);
+        let keys = Forms::of(sink).own_part_keys;
         keys.iter().find_map(|key| self.text(&["sink", sink, key]))
     }
 

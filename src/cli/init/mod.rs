@@ -235,7 +235,7 @@ pub(super) fn save(out: &Path, toml: &str, loaded: &Loaded) -> Result<(), ExitCo
         "Wrote {}, with durable {durable}.\n",
         out.display()
     ));
-    if let Some(advice) = loaded.settings.sink.search_advice() {
+    if let Some(advice) = loaded.settings.sink.abilities().advice {
         output::to_stderr(&format!("{advice}\n"));
     }
     Ok(())

@@ -15,7 +15,7 @@ use crate::config::{Loaded, Settings};
 use crate::operations::capacity::nats::connections_of;
 use crate::operations::dead_letters::pipelines::{KnownPipeline, KnownPipelines};
 use crate::pipeline::memory::{Peak, in_mebibytes};
-use crate::sinks::setting_flags::own_part_keys;
+use crate::sinks::Forms;
 
 /// Also the default name of the directory, and the last token of the dead letters' subject.
 pub(super) const CONTENTS: &str = "pipelines";
@@ -64,7 +64,7 @@ impl<'a> PipelineDirectory<'a> {
             covered: 0,
             new: Vec::new(),
         };
-        if pipelines.settings.sink.chosen().writes_to_stdout() {
+        if pipelines.settings.sink_facts().writes_to_stdout() {
             return Err(fail(
                 EXIT_USAGE,
                 "several pipelines cannot share standard output; choose another --to",
@@ -79,7 +79,7 @@ impl<'a> PipelineDirectory<'a> {
         let sink = pipelines.sink();
         pipelines.refuse_settings(
             &format!("sink.{sink}"),
-            &[own_part_keys(sink), &["tables", "ledger"]].concat(),
+            &[Forms::of(sink).own_part_keys, &["tables", "ledger"]].concat(),
         )?;
         pipelines.known = pipelines
             .directory

@@ -82,7 +82,7 @@ impl ProposalRequest<'_> {
     pub(in crate::cli) fn propose(&self, draft: &Draft) -> Result<(Text, Proposal), ExitCode> {
         let settings = draft.for_run().load()?.settings;
         let sink = settings.sink.name();
-        let has_key = settings.sink.chosen().record_key().is_some();
+        let has_key = settings.sink_facts().key.is_some();
         let proposer = ColumnProposer::open(&settings).map(|proposer| {
             proposer
                 .mirroring_buckets()
@@ -326,7 +326,7 @@ fn refuse_unfit_values(trial: &ProposalTrial) -> Result<(), ExitCode> {
 
 /// Users can take `--column` for a selection.
 fn note_added_columns(proposal: &Proposal, settings: &Settings, will_ask: bool) {
-    let configured = settings.sink.chosen().table_outline().unwrap_or_default();
+    let configured = settings.sink.table_outline().unwrap_or_default();
     if !proposal.adds_fields_to(&configured) {
         return;
     }

@@ -20,13 +20,13 @@ pub(super) fn run(flags: &PipelineFlags, pattern: &str, path: &Path) -> Done {
     // `--table`, or an address such as a webhook, is the same whatever the stream is called.
     let part_of = |name| flags.for_stream(name, name).map(|draft| draft.own_part());
     let is_shared = part_of("a")? == part_of("b")?;
-    let sink = pipelines.settings.sink.chosen();
-    if is_shared && sink.record_key().is_some() {
+    let sink = pipelines.settings.sink_facts();
+    if is_shared && sink.key.is_some() {
         let text = "several streams cannot share a table with a key, because jetsink cannot tell which of their \
                     messages is newer; name no table, so that each stream gets its own";
         return Err(fail(EXIT_USAGE, text));
     }
-    let writes_to_account = !sink.publishes_to().is_empty();
+    let writes_to_account = !sink.own_subjects().is_empty();
     let destination = pipelines
         .common
         .sink_value("stream")

@@ -333,7 +333,7 @@ async fn write(
 fn report_written(written: RestoreCounts, plan: &PipelinePlan, settings: &Settings) -> ExitCode {
     let is_complete = plan.summary().problems.is_none();
     let result = preview::of_written(written, &plan.destination());
-    let printed = if settings.sink.chosen().writes_to_stdout() {
+    let printed = if settings.sink_facts().writes_to_stdout() {
         output::to_stderr(&result);
         ExitCode::SUCCESS
     } else {

@@ -34,7 +34,7 @@ pub(super) struct RunDisplay {
 impl RunDisplay {
     pub(super) fn new(pipelines: &[&Loaded], list_command: Option<String>) -> Self {
         let leaves_last_line = |Loaded { settings, .. }: &Loaded| {
-            let prints_records = settings.sink.chosen().writes_to_stdout() && may_reach_terminal();
+            let prints_records = settings.sink_facts().writes_to_stdout() && may_reach_terminal();
             settings.logging.is_for_terminal() && !prints_records
         };
         let is_dumb = std::env::var_os("TERM").is_some_and(|name| name == "dumb");
@@ -233,7 +233,7 @@ pub(super) fn describe_job(settings: &Settings) -> String {
     if settings.consumer.watches() {
         return format!("Watching durable {durable} of stream {stream} ({server}).");
     }
-    let destination = settings.sink.chosen().destination();
+    let destination = settings.sink_facts().destination;
     format!("Writing stream {stream} ({server}) {destination}.")
 }
 

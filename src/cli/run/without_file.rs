@@ -81,14 +81,14 @@ pub(super) fn prepare(
         (may_create_stream || survey.dead_letter_stream.is_some()).then(|| list_command(&stream));
     let console = draft.dlq_command("ui", &[("--stream", stream)]);
     loaded.settings.location.console_of_flags = Some(console.trim().to_owned());
-    if loaded.settings.sink.chosen().writes_to_stdout() {
+    if loaded.settings.sink_facts().writes_to_stdout() {
         stop_with_reader();
     }
     Ok((loaded, list_command))
 }
 
 fn creates_default_table(settings: &Settings) -> Result<bool, ExitCode> {
-    let outline = settings.sink.chosen().table_outline();
+    let outline = settings.sink.table_outline();
     if outline.is_none_or(|outline| !outline.values.is_empty()) {
         return Ok(false);
     }
@@ -104,7 +104,8 @@ fn describe_pipeline(settings: &Settings, survey: &Survey) -> String {
         None => "is new; it keeps the position for the next run",
     };
     let mut text = format!("{job}\nDurable {durable} {position}.\n");
-    if let Some(input) = settings.sink.input_of_command()
+    let kind = settings.sink_facts().kind;
+    if let Some(input) = kind.command().and_then(|command| command.input)
         && survey.durable.is_none()
     {
         text.push_str(&format!(
@@ -114,7 +115,8 @@ fn describe_pipeline(settings: &Settings, survey: &Survey) -> String {
     }
     if let Some(advice) = settings
         .sink
-        .search_advice()
+        .abilities()
+        .advice
         .filter(|_| survey.durable.is_none())
     {
         text.push_str(&format!("{advice}\n"));

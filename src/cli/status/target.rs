@@ -45,8 +45,8 @@ impl Target {
         }
         let settings = file.load()?.settings;
         let pipeline = Pipeline {
-            destination: settings.sink.chosen().destination(),
-            has_ledger: settings.sink.chosen().has_ledger(),
+            destination: settings.sink_facts().destination,
+            has_ledger: settings.sink_facts().has_ledger(),
             stream: settings.consumer.stream,
             durable: settings.consumer.durable,
         };

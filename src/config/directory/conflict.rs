@@ -5,6 +5,7 @@ use crate::base::value::InvalidValue;
 use crate::config::{Problem, Settings};
 
 use super::PipelineFile;
+use crate::sinks::Sharing;
 
 /// Why `file` cannot run beside the pipeline `other`, if it cannot.
 pub(crate) fn conflict(file: &PipelineFile, other: &str, theirs: &Settings) -> Option<Problem> {
@@ -27,7 +28,8 @@ pub(super) fn mixes_objects(ours: &Settings, theirs: &Settings) -> bool {
         )
         && !both(|settings| settings.consumer.partitions.count.is_some())
         && !both(|settings| settings.gate.transform.can_skip())
-        && ours.sink.shares_bucket_url(&theirs.sink)
+        && matches!(ours.sink_sharing, Sharing::Bucket { .. })
+        && ours.sink_sharing == theirs.sink_sharing
 }
 
 /// The key that names a resource, the resource in words, and the remedy.
@@ -61,7 +63,7 @@ fn shared_durable(ours: &Settings, theirs: &Settings) -> Option<Shared> {
 }
 
 fn shared_stdout(ours: &Settings, theirs: &Settings) -> Option<Shared> {
-    let uses_stdout = |settings: &Settings| settings.sink.chosen().writes_to_stdout();
+    let uses_stdout = |settings: &Settings| settings.sink_sharing == Sharing::StandardOutput;
     (uses_stdout(ours) && uses_stdout(theirs)).then(|| {
         (
             "sink.type".to_owned(),
@@ -72,11 +74,8 @@ fn shared_stdout(ours: &Settings, theirs: &Settings) -> Option<Shared> {
 }
 
 fn shared_destination(ours: &Settings, theirs: &Settings) -> Option<Shared> {
-    let exclusive_use = |settings: &Settings| {
-        let sink = settings.sink.chosen();
-        sink.exclusive_use(&settings.consumer.durable)
-    };
-    let used = exclusive_use(ours)?;
+    let used = ours.sink_sharing.exclusive_use()?;
     let key = format!("sink.{}.{}", ours.sink.name(), used.key);
-    (used.resource == exclusive_use(theirs)?.resource).then_some((key, used.resource, used.remedy))
+    let is_same = used.resource == theirs.sink_sharing.exclusive_use()?.resource;
+    is_same.then(|| (key, used.resource.clone(), used.remedy))
 }

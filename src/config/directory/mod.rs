@@ -187,7 +187,7 @@ impl ConfigDirectory {
                 "the pipelines {other} and {name} both write messages of stream {} {}, so each skips what the other has \
                  stored, also in another format; give each its own sink.{}.url",
                 ours.consumer.stream,
-                ours.sink.chosen().destination(),
+                ours.sink_facts().destination,
                 ours.sink.name()
             ))
         };

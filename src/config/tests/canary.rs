@@ -13,7 +13,7 @@ fn shown(result: &Result<Loaded, ConfigError>) -> String {
         Ok(loaded) => format!(
             "{loaded:?}\n{:#?}\n{}\n{}\n{}\n{}",
             loaded.settings,
-            loaded.settings.sink.chosen().destination(),
+            loaded.settings.sink_facts().destination,
             loaded.settings.warnings.join("\n"),
             loaded.effective.to_toml(),
             loaded.effective.to_json()

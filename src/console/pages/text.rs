@@ -155,7 +155,7 @@ impl PreviewText {
         let (state, verdict, detail) = match forecast {
             Ok(PreviewOutcome::Stored(_)) => {
                 let name = settings.sink.name();
-                let destination = settings.sink.chosen().destination();
+                let destination = settings.sink_facts().destination;
                 let detail = format!(
                     "The {name} sink would write it {destination}. This check does not contact \
                      the destination, which can still refuse the message."

@@ -19,7 +19,7 @@ pub(super) fn title_of(pipelines: &KnownPipelines, stream: &str, durable: &str) 
     // A dead letter does not name the destination, but the durable begins with the kind of its sink.
     let destination = pipeline.map_or_else(
         || durable.to_owned(),
-        |pipeline| pipeline.settings().sink.chosen().destination(),
+        |pipeline| pipeline.settings().sink_facts().destination,
     );
     let names = Pipeline {
         stream: stream.to_owned(),

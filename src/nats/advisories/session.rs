@@ -303,6 +303,7 @@ impl AdvisoryReader {
         let sequence = advisory.stream_sequence;
         let response = self
             .sink
+            .memory()
             .count_remembered(sequence..=sequence, created..=advisory.at);
         let is_stored = timeout(LOOKUP_TIMEOUT, response).await.ok().flatten()? > 0;
         if is_stored {

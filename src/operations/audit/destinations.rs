@@ -147,7 +147,7 @@ impl SinkReaders {
 
 fn open_reader(pipeline: &Settings) -> Result<Box<dyn ReadBack>, ReadBackError> {
     let source = SourceNames::shared(&pipeline.consumer.stream, &pipeline.consumer.durable);
-    pipeline.sink.chosen().read_back(&source)
+    pipeline.sink.read_back(&source)
 }
 
 /// Passes records on to another visitor, and reports their number as progress.

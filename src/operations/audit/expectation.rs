@@ -66,7 +66,7 @@ impl RecordPredictor {
             previewer: previewer.transpose()?,
             can_skip: settings.gate.transform.can_skip(),
             skips_markers: snapshot.stream.config.makes_markers()
-                && !settings.sink.chosen().takes_markers(&consumer.stream),
+                && !settings.sink_facts().deletes.takes_markers,
             hasher: RandomState::new(),
         })
     }

@@ -19,7 +19,7 @@ use crate::operations::preview::{
     PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
 };
 use crate::operations::progress::ProgressReporter;
-use crate::sinks::{ColumnFill, ReadBackError, ReadScope, RecordShape};
+use crate::sinks::{ColumnFill, ReadScope, RecordShape};
 
 /// A batch is written once it has this many messages.
 const BATCH_MESSAGES: usize = 1000;
@@ -112,13 +112,11 @@ impl<'a> FillPlan<'a> {
             stream_existed_at: snapshot.existed_at,
         };
         let source = SourceNames::shared(&consumer.stream, &consumer.durable);
+        let sql = settings.sink.abilities().sql;
+        let sql = sql.ok_or_else(|| AuditError::NoColumns(settings.sink.name()))?;
         let mut columns = Vec::new();
         for name in names {
-            let opened = settings.sink.chosen().open_fill(&source, name, &scope);
-            columns.push(opened.await.map_err(|error| match error {
-                ReadBackError::Unsupported => AuditError::NoColumns(settings.sink.name()),
-                ReadBackError::Refused(_) | ReadBackError::Unavailable(_) => error.into(),
-            })?);
+            columns.push(sql.open_fill(&source, name, &scope).await?);
         }
         let column_report = |name: &String| ColumnReport {
             name: name.clone(),

@@ -112,7 +112,7 @@ async fn search(
             // This advice remains if the time is up before the repair is known to be safe.
             *gap = Some(harm(advise_on_unexplained_gap(&file, first, last)));
             if !began_late(&mut auditor, stream.state.first_seq, newest).await? {
-                let outline = settings.sink.chosen().table_outline().unwrap_or_default();
+                let outline = settings.sink.table_outline().unwrap_or_default();
                 *gap = Some(harm(advise_on_lost_commits(
                     &file,
                     first,

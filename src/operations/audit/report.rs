@@ -35,7 +35,7 @@ impl AuditReport {
                 .map(|durable| (durable.source.consumer.clone(), durable.ack_floor()))
                 .collect(),
             sink: auditor.settings.sink.name(),
-            destination: auditor.settings.sink.chosen().destination(),
+            destination: auditor.settings.sink_facts().destination,
             sequences,
             tally,
             before_ledger: RoaringTreemap::new(),

@@ -22,7 +22,7 @@ pub(super) struct DatabaseDemand {
 impl DatabaseDemand {
     /// `None` if the sink has no database with such limits.
     pub(super) fn of(name: &str, settings: &Settings, state: PipelineState) -> Option<Self> {
-        let mut connections = settings.sink.sql_sink()?.connections();
+        let mut connections = settings.sink.abilities().sql?.connections();
         if !state.needs_connections() {
             connections.count = 0;
         }

@@ -16,7 +16,7 @@ use crate::nats::{Connection, ConnectionSettings};
 
 /// The connections of a pipeline to its own account. A sink that publishes there has a second one.
 pub(crate) fn connections_of(settings: &Settings) -> usize {
-    1 + usize::from(!settings.sink.chosen().publishes_to().is_empty())
+    1 + usize::from(!settings.sink_facts().own_subjects().is_empty())
 }
 
 /// Holds the `needed` connections at once, and one more that stands for all other clients.

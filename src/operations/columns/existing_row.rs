@@ -121,7 +121,7 @@ impl ColumnProposer {
             return Err(ChoiceObstacle::Deletes);
         }
         let table = table.ok_or(ChoiceObstacle::NoTable)?;
-        let has_ledger = proposal.ledger.is_some() || settings.sink.chosen().has_ledger();
+        let has_ledger = proposal.ledger.is_some() || settings.sink_facts().has_ledger();
         if has_builtin_columns(table) || !has_ledger {
             return Err(ChoiceObstacle::OwnTable);
         }

@@ -42,7 +42,7 @@ impl ColumnProposer {
         proposed: &Settings,
         messages: u64,
     ) -> Result<Option<OverwrittenRows>, NatsError> {
-        let outline = proposed.sink.chosen().table_outline().unwrap_or_default();
+        let outline = proposed.sink.table_outline().unwrap_or_default();
         let mut columns = outline.values.iter();
         let key = columns.find(|(name, _)| proposal.has_generated_key(name));
         let Some(((key, value), catalog)) = key.zip(self.catalog.as_ref()) else {

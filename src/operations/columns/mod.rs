@@ -159,7 +159,7 @@ impl ColumnProposer {
     /// Prepares a proposal for the configured sink. It reads no secret keys: the transform masks
     /// values instead of hashing them, which gives the same type.
     pub(crate) fn open(settings: &Settings) -> Result<Self, UnsuitableConfiguration> {
-        let Some(table) = settings.sink.chosen().table_outline() else {
+        let Some(table) = settings.sink.table_outline() else {
             return Err(UnsuitableConfiguration::NoTable(settings.sink.name()));
         };
         Self::for_table(table, settings)
@@ -458,7 +458,7 @@ impl ColumnProposer {
             outline: &outline,
             table,
             is_bucket: bucket_of(&consumer.stream).is_some(),
-            has_ledger: settings.sink.chosen().has_ledger(),
+            has_ledger: settings.sink_facts().has_ledger(),
             may_follow_source: self.follows_source,
             has_row_choice: self.has_row_choice,
         };

@@ -53,11 +53,7 @@ impl KnownPipeline {
 
     /// Whether the running pipeline locks its output directory against other writers.
     pub(crate) fn locks_directory(&self) -> bool {
-        let settings = self.settings();
-        let exclusive = settings
-            .sink
-            .chosen()
-            .exclusive_use(&settings.consumer.durable);
+        let exclusive = self.settings().sink_sharing.exclusive_use();
         exclusive.is_some_and(|exclusive| exclusive.key == "directory")
     }
 

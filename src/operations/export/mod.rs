@@ -167,7 +167,7 @@ pub(crate) async fn export(
     if let Some(table) = &mut proposed {
         fields::override_columns(table, std::mem::take(&mut layout.columns));
     }
-    let table = proposed.or_else(|| request.pipeline?.sink.chosen().table_outline());
+    let table = proposed.or_else(|| request.pipeline?.sink.table_outline());
     let encoder = ExportEncoder::new(layout, table, file)?;
     let mut writer = ExportWriter::start(
         stages,

@@ -214,7 +214,11 @@ impl Previewer {
         match check {
             SinkCheck::Nothing => Ok(None),
             SinkCheck::Refusals => sink.refuses(record).map_or(Ok(None), Err),
-            SinkCheck::DeclaredTypes => sink.refuses(record).map_or_else(|| sink.rows(record), Err),
+            SinkCheck::DeclaredTypes => match (sink.refuses(record), sink.abilities().table) {
+                (Some(refusal), _) => Err(refusal),
+                (None, Some(table)) => table.rows(record),
+                (None, None) => Ok(None),
+            },
         }
     }
 }

@@ -12,7 +12,7 @@ use super::{RestoreError, RestoreObstacle};
 use crate::base::text::counted;
 use crate::delivery::Sink;
 use crate::jetstream::preflight::DestinationHistory;
-use crate::sinks::{ReadBackError, SinkSettings, stored_sequences};
+use crate::sinks::{ReadBackError, SinkTable, stored_sequences};
 
 /// The sequences in the restored range that the destination already has.
 #[derive(Debug, Default)]
@@ -28,11 +28,11 @@ impl AlreadyStoredMessages {
     /// Reads which messages the destination has. Fails if it has a redriven copy in place of its
     /// original. Adds a warning if it cannot be read, or has gaps that the restore would fill.
     pub(super) async fn compare(
-        sink: &dyn SinkSettings,
+        sink: &SinkTable,
         contents: &SelectedMessages,
         warnings: &mut Vec<String>,
     ) -> Result<Self, RestoreError> {
-        let past = sink.check_destination(&contents.names).await.past;
+        let past = sink.chosen().check_destination(&contents.names).await.past;
         if past == DestinationHistory::New {
             return Ok(Self::default());
         }
@@ -104,6 +104,7 @@ impl AlreadyStoredMessages {
         };
         let summary = &contents.summary;
         let remembered = sink
+            .memory()
             .count_remembered(summary.sequences(), summary.times())
             .await;
         match self

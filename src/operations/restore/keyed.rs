@@ -16,9 +16,7 @@ use crate::delivery::StreamAge;
 use crate::jetstream::preflight::DestinationHistory;
 use crate::message::envelope::{Identity, SourceNames};
 use crate::nats::{ApiError, Connection, StreamReader};
-use crate::sinks::{
-    ReadBackError, ReadScope, RecordTime, RecordVisitor, SinkSettings, StoredRecord,
-};
+use crate::sinks::{ReadBackError, ReadScope, RecordTime, RecordVisitor, SinkTable, StoredRecord};
 
 /// Tables round times by less than this many nanoseconds.
 const ROUNDING_NANOS: i64 = 1_000_000;
@@ -108,13 +106,13 @@ pub(super) enum KeyedTableState {
 /// Reads the table and returns its state. Fails if its rows are, or may be, from another history
 /// than the archive.
 pub(super) async fn check_table(
-    sink: &dyn SinkSettings,
+    sink: &SinkTable,
     source: &Arc<SourceNames>,
     summary: &RestoreSummary,
     archived_stream: ArchivedStream,
 ) -> Result<KeyedTableState, RestoreObstacle> {
     if matches!(
-        sink.check_destination(source).await.past,
+        sink.chosen().check_destination(source).await.past,
         DestinationHistory::New
     ) {
         return Ok(KeyedTableState::New);

@@ -45,7 +45,7 @@ use crate::config::Settings;
 use crate::message::envelope::SourceNames;
 use crate::nats::{ApiError, NatsError};
 use crate::sinks::ReadBackError;
-use crate::sinks::archive::Archive;
+use crate::sinks::archive::{self, ArchiveReader};
 use crate::stages::GateError;
 use crate::stages::encryption::Decryptor;
 
@@ -62,7 +62,7 @@ pub(crate) struct RestoreSource {
 
 /// The archives of one restore. A partitioned pipeline can have one for each partition.
 pub(crate) struct Archives {
-    places: Vec<Archive>,
+    places: Vec<Box<dyn ArchiveReader>>,
     /// Whether the pipeline that writes them has a transform today; `None` if it is not known.
     has_transform: Option<bool>,
 }
@@ -71,7 +71,7 @@ impl Archives {
     /// Opens the archive at this address: a directory, a file or a bucket.
     pub(crate) fn at(address: &str) -> Result<Self, RestoreError> {
         Ok(Self {
-            places: vec![Archive::at(address)?],
+            places: vec![archive::at(address)?],
             has_transform: None,
         })
     }
@@ -82,7 +82,7 @@ impl Archives {
         pipelines.dedup_by(|next, previous| next.sink == previous.sink);
         let places = pipelines.iter().map(|pipeline| {
             let source = SourceNames::shared(&pipeline.consumer.stream, &pipeline.consumer.durable);
-            Archive::of_sink(&pipeline.sink, &source)
+            archive::of_sink(&pipeline.sink, &source)
         });
         Ok(Self {
             places: places.collect::<Result<_, _>>()?,

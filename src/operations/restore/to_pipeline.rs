@@ -157,12 +157,12 @@ impl PipelinePlan {
             );
         }
         let archived_stream = ArchivedStream::of(connection, summary).await?;
-        let sink = settings.sink.chosen();
+        let sink = &settings.sink;
         let mut table = KeyedTableState::New;
         let mut catch_up = AlreadyStoredMessages::default();
         // A keyed table must be able to tell which message is newer. Any other destination is
         // checked for duplicates, unless the operator has chosen where to start.
-        if sink.record_key().is_some() {
+        if settings.sink_facts().key.is_some() {
             table = keyed::check_table(sink, &contents.names, summary, archived_stream).await?;
             warnings.push(
                 "the table gets rows for expired keys, and for deleted keys whose delete is not \
@@ -192,7 +192,7 @@ impl PipelinePlan {
 
     /// Where the messages go, as the end of a sentence.
     pub(crate) fn destination(&self) -> String {
-        self.settings.sink.chosen().destination()
+        self.settings.sink_facts().destination
     }
 
     /// How long the writes in flight can take after a stop.
@@ -202,7 +202,7 @@ impl PipelinePlan {
 
     /// Whether a second restore can find out which messages the destination has.
     fn can_read_back(&self) -> bool {
-        let reader = self.settings.sink.chosen().read_back(&self.contents.names);
+        let reader = self.settings.sink.read_back(&self.contents.names);
         !(self.catch_up.is_unknown || matches!(reader, Err(ReadBackError::Unsupported)))
     }
 

@@ -109,11 +109,11 @@ struct SampleCounts {
 impl SampleTrial {
     fn open(settings: &Settings) -> Result<Self, GateError> {
         let rules = subject_rules(&settings.gate).into_iter();
-        let table = settings.sink.chosen().table_outline();
+        let table = settings.sink.table_outline();
         Ok(Self {
             previewer: Previewer::open(settings, PreviewStages::All, PreviewKeys::SignaturesOnly)?,
             tables: RowCheck::default(),
-            has_ledger: settings.sink.chosen().has_ledger(),
+            has_ledger: settings.sink_facts().has_ledger(),
             table_warnings: Vec::new(),
             dropped_subjects: table
                 .filter(TableOutline::drops_subject)

@@ -163,7 +163,7 @@ fn another_format_is_recognized_only_in_the_same_directory_of_a_bucket() {
             "type = 'object_store', object_store = {{ {keys} }}"
         ));
         assert_eq!(
-            recorded.is_other_format_of(&parquet.sink),
+            recorded.is_other_format_of(&parquet.sink_facts()),
             is_other_format,
             "{keys}"
         );

@@ -1,7 +1,7 @@
 //! The part of a record that identifies the destination, and when a pipeline has left it.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +10,7 @@ use super::record::PipelineRecord;
 use crate::base::mount::mount_point_of;
 use crate::base::text::{on_one_line, short_digest};
 use crate::config::Settings;
-use crate::sinks::SinkTable;
+use crate::sinks::{DestinationKind, SinkAddress, SinkFacts};
 
 /// An address can have a secret. So short a digest notices a change, but confirms no guess.
 const DIGEST_BYTES: usize = 2;
@@ -70,39 +70,45 @@ pub(crate) struct DestinationRecord {
 
 impl DestinationRecord {
     pub(super) fn of(settings: &Settings) -> Self {
-        let sink = &settings.sink;
+        let facts = settings.sink_facts();
         // An MQTT sink names its instance in the client id, which is not part of the destination.
-        if settings.has_sink_per_instance && sink.as_mqtt_publisher().is_none() {
+        if settings.has_sink_per_instance && settings.sink.abilities().gateway.is_none() {
             return Self::default();
         }
         let is_url_in_file = settings.has_written_url && settings.location.flags.is_none();
+        let (address, kind) = (&facts.address, &facts.kind);
         Self {
-            destination: Some(sink.chosen().destination()),
-            route: digest(sink.secret_route()),
-            host: digest(sink.host_name()),
-            url: digest(sink.secret_url().filter(|_| is_url_in_file)),
-            relative: written_path(settings).and_then(digests_of_relative),
-            environment: digest(sink.command_variables()),
-            ledgers: digest(sink.address_of_ledgers()),
-            keyed: digest(sink.keyed_address()),
-            ..Self::of_address(sink)
+            destination: Some(facts.destination.clone()),
+            brokers: kind.brokers().map(str::to_owned),
+            route: digest(address.route()),
+            host: digest(address.host_name()),
+            url: digest(address.url().filter(|_| is_url_in_file)),
+            relative: written_path(settings)
+                .as_deref()
+                .and_then(digests_of_relative),
+            environment: digest(kind.command().map(|command| command.variables.clone())),
+            ledgers: digest(facts.address_of_ledgers()),
+            keyed: digest(facts.keyed_address()),
+            ..Self::of_address(address)
         }
     }
 
-    fn of_address(sink: &SinkTable) -> Self {
-        let place = sink.secret_place();
+    fn of_address(address: &SinkAddress) -> Self {
+        let place = address.place();
         Self {
-            address: digest(sink.secret_address()),
+            address: digest(address.whole()),
             place: place.map(|place| short_digest(&place, PLACE_DIGEST_BYTES)),
-            brokers: sink.brokers(),
             ..Self::default()
         }
     }
 
     pub(super) fn of_writer(settings: &Settings) -> Self {
-        let directory = settings.sink.command_directory();
+        let kind = settings.sink_facts().kind;
+        let directory = kind
+            .command()
+            .and_then(|command| command.directory.as_ref());
         let directory = directory.filter(|_| !settings.has_sink_per_instance);
-        let mount = settings.sink.local_path().and_then(mount_point_of);
+        let mount = kind.local_path().and_then(mount_point_of);
         Self {
             directory: directory.map(|directory| directory.display().to_string()),
             mount: mount.map(|mount| mount.display().to_string()),
@@ -161,9 +167,12 @@ impl DestinationRecord {
     }
 
     /// Whether this is the bucket and the directory of `sink`, with another format of objects.
-    pub(super) fn is_other_format_of(&self, sink: &SinkTable) -> bool {
-        let mut formats = sink.in_other_formats().into_iter();
-        formats.any(|format| self.is_shared_with(&Self::of_address(&format)))
+    pub(super) fn is_other_format_of(&self, sink: &SinkFacts) -> bool {
+        let DestinationKind::Bucket { other_formats } = &sink.kind else {
+            return false;
+        };
+        let mut formats = other_formats.iter();
+        formats.any(|format| self.is_shared_with(&Self::of_address(format)))
     }
 
     /// Whether both write to Kafka, and have no broker in common.
@@ -210,8 +219,12 @@ pub(super) fn other_destination(
         location.derives(&settings.consumer.durable) || differ(&recorded.file, &current.file);
     // A keyed destination is wrong without the earlier messages, whoever has chosen it.
     let must_stay = is_borrowed || earlier.filled;
-    let is_same =
-        earlier.is_shared_with(present) && !differ(&earlier.environment, &present.environment);
+    // If nothing tells the destinations apart, a copy of the file is taken to have another.
+    let is_unknown_copy =
+        settings.sink_facts().address.is_unknown && current.is_beside_file_of(recorded);
+    let is_same = earlier.is_shared_with(present)
+        && !differ(&earlier.environment, &present.environment)
+        && !is_unknown_copy;
     // A URL from outside the file can have the address of the node on which a pod runs.
     let has_other_address = match (&present.url, &present.route) {
         (None, Some(_)) => differ(&earlier.route, &present.route),
@@ -221,6 +234,7 @@ pub(super) fn other_destination(
     };
     let has_moved = (must_stay && has_other_address)
         || (is_borrowed && earlier.has_other_cluster(present))
+        || is_unknown_copy
         || differ(&earlier.url, &present.url)
         || differ(&earlier.host, &present.host);
     let is_elsewhere = match (&earlier.relative, &present.relative) {
@@ -228,7 +242,8 @@ pub(super) fn other_destination(
         _ => false,
     };
     let (seen, remedy) = if is_elsewhere {
-        let path = written_path(settings)?.display();
+        let path = written_path(settings)?;
+        let path = path.display();
         let seen = format!("the relative path {path} leads elsewhere from this working directory");
         let remedy = "start jetsink in the earlier directory, or write an absolute path";
         (seen, remedy.to_owned())
@@ -293,10 +308,10 @@ pub(super) fn other_directory(
 }
 
 /// The local path as the user has written it.
-fn written_path(settings: &Settings) -> Option<&Path> {
+fn written_path(settings: &Settings) -> Option<PathBuf> {
     let flags = settings.location.flags.as_deref();
-    let of_flags = flags.and_then(|flags| flags.relative_path.as_deref());
-    of_flags.or_else(|| settings.sink.local_path())
+    let of_flags = flags.and_then(|flags| flags.relative_path.clone());
+    of_flags.or_else(|| Some(settings.sink_facts().kind.local_path()?.to_owned()))
 }
 
 fn digests_of_relative(path: &Path) -> Option<[String; 2]> {

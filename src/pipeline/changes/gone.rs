@@ -32,7 +32,7 @@ impl Review<'_> {
         if let Some(harm) = self.vanished_destination().await {
             return Some(harm);
         }
-        let audit = audit.filter(|_| self.settings.sink.chosen().has_ledger() && !self.is_new())?;
+        let audit = audit.filter(|_| self.settings.sink_facts().has_ledger() && !self.is_new())?;
         self.destination().await.filter(|state| !state.is_missing)?;
         let (stream, durable) = self.stream.as_ref().zip(self.durable.as_ref())?;
         audit(self.settings, self.connection, stream, durable).await
@@ -42,10 +42,11 @@ impl Review<'_> {
     pub(super) fn missing_disk(&self) -> Option<Harm> {
         let recorded = self.recorded()?.target;
         let mount = Path::new(recorded.mount.as_ref()?);
-        let path = std::path::absolute(self.settings.sink.local_path()?).ok()?;
+        let path = std::path::absolute(self.settings.sink_facts().kind.local_path()?).ok()?;
         // A link can lead there from a path that does not show the mount point.
         let is_below = path.starts_with(mount) || self.current.target.is_shared_with(&recorded);
-        let is_gone = is_below && !is_mount_point(mount) && self.settings.sink.is_unused_path();
+        let is_gone =
+            is_below && !is_mount_point(mount) && self.settings.sink_facts().kind.is_unused_path();
         is_gone.then(|| Harm {
             kind: HarmKind::DiskMissing,
             mark: recorded.moves.to_string(),
@@ -71,7 +72,7 @@ impl Review<'_> {
             mark: recorded.moves.to_string(),
             seen: format!(
                 "the pipeline has written {}, which is gone, and durable {} does not deliver those messages again",
-                self.settings.sink.chosen().destination(),
+                self.settings.sink_facts().destination,
                 self.settings.consumer.durable
             ),
             remedy: "restore the destination, or fill it again with a new durable".to_owned(),

@@ -122,7 +122,8 @@ impl RecordKeeper {
         let is_marked = used
             .zip(review.durable.as_ref())
             .and_then(|(used, durable)| used.is(durable));
-        state.needs_mark = review.settings.sink.has_lasting_effects() && is_marked != Some(true);
+        state.needs_mark =
+            review.settings.sink_facts().has_lasting_effects && is_marked != Some(true);
         state.held_subject = None;
         state.ahead_at = None;
     }

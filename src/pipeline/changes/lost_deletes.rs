@@ -8,7 +8,7 @@ use crate::sinks::deletes::BucketDeletes;
 
 /// The harm, if the settings alone prove it.
 pub(super) fn of_file(settings: &Settings) -> Option<Harm> {
-    unknown_key(settings).filter(|_| !settings.sink.may_only_append())
+    unknown_key(settings).filter(|_| !settings.sink_facts().deletes.may_only_append)
 }
 
 impl Review<'_> {
@@ -23,7 +23,7 @@ impl Review<'_> {
         let config = &self.stream.as_ref()?.config;
         let bucket = bucket_of(&config.name)?;
         let expires = config.max_age > 0 || config.allow_msg_ttl;
-        let takes_markers = self.settings.sink.chosen().takes_markers(&config.name);
+        let takes_markers = self.settings.sink_facts().deletes.takes_markers;
         let harm = (takes_markers && expires && config.subject_delete_marker_ttl == 0).then(|| Harm {
             kind: HarmKind::ExpiryUnmarked,
             mark: String::new(),
@@ -41,7 +41,7 @@ impl Review<'_> {
 
     /// For a sink with a key. If the destination must tell and is down, the review notes that outage.
     async fn is_mirror(&mut self) -> bool {
-        if !self.settings.sink.may_only_append() {
+        if !self.settings.sink_facts().deletes.may_only_append {
             return true;
         }
         let state = self.destination().await;
@@ -52,7 +52,7 @@ impl Review<'_> {
 fn unknown_key(settings: &Settings) -> Option<Harm> {
     let stream = &settings.consumer.stream;
     let bucket = bucket_of(stream)?;
-    let BucketDeletes::Lost(setting) = settings.sink.bucket_deletes(stream) else {
+    let BucketDeletes::Lost(setting) = settings.sink_facts().deletes.of_bucket else {
         return None;
     };
     if settings.gate.transform.gives_deletes_a_payload() {

@@ -9,7 +9,6 @@ use super::review::Review;
 use crate::base::derived_durable::position_advice;
 use crate::base::text::on_one_line;
 use crate::config::Settings;
-use crate::sinks::WrittenIn;
 use crate::sinks::misreading::{Corrected, KeyValue, Misreading};
 use crate::stages::watch::ReachableSubjects;
 
@@ -68,7 +67,7 @@ impl Review<'_> {
             return Vec::new();
         };
         let mut corrected = self.current.clone();
-        for misreading in misreadings_of_sink(settings) {
+        for misreading in settings.sink_facts().misreadings {
             match misreading.corrects {
                 Corrected::Address => corrected.target.suppose_other_address(),
                 Corrected::Url => corrected.target.suppose_other_url(),
@@ -96,18 +95,10 @@ fn derives_durable(settings: &Settings) -> bool {
     flags.is_some_and(|flags| flags.derives_durable)
 }
 
-fn misreadings_of_sink(settings: &Settings) -> Vec<Misreading> {
-    let written_in = match settings.location.flags {
-        Some(_) => WrittenIn::Flags,
-        None => WrittenIn::File,
-    };
-    settings.sink.misreadings(written_in)
-}
-
 fn find(settings: &Settings, reach: Option<&ReachableSubjects>) -> Vec<Harm> {
-    let literal = misreadings_of_sink(settings).into_iter();
+    let literal = settings.sink_facts().misreadings.into_iter();
     let literal = literal.map(|Misreading { seen, remedy, .. }| harm(seen, remedy));
-    let values = settings.sink.key_values();
+    let values = settings.sink_facts().key_values;
     let masked = values
         .iter()
         .filter_map(|value| masked_key(value, settings, reach));

@@ -79,7 +79,8 @@ pub(crate) async fn findings(
     harms.extend(ahead.map(|position| gone::durable_ahead(&settings.consumer, position)));
     // A check on another machine than the daemon's has none of its directories.
     let mount = review.recorded().and_then(|recorded| recorded.target.mount);
-    let parent = settings.sink.local_path().and_then(Path::parent);
+    let kind = settings.sink_facts().kind;
+    let parent = kind.local_path().and_then(Path::parent);
     let directory = mount.as_deref().map(Path::new).or(parent);
     if directory.is_none_or(|directory| directory.join(".").is_dir()) {
         harms.extend(Box::pin(review.lost_data(Some(audit))).await);

@@ -80,7 +80,7 @@ impl Review<'_> {
 
     fn exposure(&self, neighbours: &[Neighbour]) -> Vec<Harm> {
         // Nothing shows that two pipelines share their standard output.
-        if self.settings.sink.chosen().writes_to_stdout() {
+        if self.settings.sink_facts().writes_to_stdout() {
             return Vec::new();
         }
         let reach = self.reach();
@@ -114,13 +114,13 @@ impl Review<'_> {
     }
 
     async fn repetition(&mut self, neighbours: &[Neighbour]) -> Option<Harm> {
-        let sink = &self.settings.sink;
-        let repeated = if sink.has_lasting_effects() {
+        let sink = self.settings.sink_facts();
+        let repeated = if sink.has_lasting_effects {
             match self.lost_durable() {
                 Some(harm) => Some(harm),
                 None => self.repeated_effects(neighbours).await,
             }
-        } else if sink.chosen().has_ledger() {
+        } else if sink.has_ledger() {
             self.second_ledger(neighbours).await
         } else {
             self.stored_again(neighbours).await
@@ -184,7 +184,7 @@ impl Review<'_> {
     /// A ledger belongs to one pipeline, so a new one does not know what the table has got. A key makes
     /// that harmless.
     async fn second_ledger(&mut self, neighbours: &[Neighbour]) -> Option<Harm> {
-        if self.settings.sink.chosen().record_key().is_some() {
+        if self.settings.sink_facts().key.is_some() {
             return None;
         }
         let earlier = self.predecessors_with_same_condition(neighbours);

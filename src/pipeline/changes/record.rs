@@ -10,8 +10,8 @@ use super::destination::{DestinationRecord, differ};
 use crate::base::text::{digested_name, names_match, short_digest};
 use crate::config::Settings;
 use crate::jetstream::api::{ConsumerInfo, RECORD_KEY};
-use crate::sinks::LateMessageRisk;
 use crate::sinks::table_repair::BUILTIN_COLUMNS;
+use crate::sinks::{LateMessageRisk, LateWrite};
 use crate::stages::protection::Protection;
 
 /// A longer record has digests in place of names, since every `CONSUMER.INFO` carries it.
@@ -68,10 +68,10 @@ pub(crate) struct PipelineRecord {
 impl PipelineRecord {
     /// What the settings alone say. It reads the hash key.
     pub(crate) fn of(settings: &Settings) -> Self {
-        let (sink, location) = (&settings.sink, &settings.location);
+        let (sink, location) = (settings.sink_facts(), &settings.location);
         let transform = &settings.gate.transform;
         let letters = settings.dead_letter.as_ref();
-        let outline = sink.chosen().table_outline().unwrap_or_default();
+        let outline = settings.sink.table_outline().unwrap_or_default();
         let columns = outline.values.iter();
         let filter = || short_digest(&transform.filter_hash(), SOURCE_DIGEST_BYTES);
         Self {
@@ -83,8 +83,11 @@ impl PipelineRecord {
                 .collect(),
             follows_source: outline.follows_source,
             late_messages: outline.late_message_risk(),
-            last_write_wins: sink.chosen().last_write_wins().is_some() || sink.updates_fixed_url(),
-            sink_settings: BTreeSet::from_iter(sink.decisive_settings()),
+            last_write_wins: matches!(
+                sink.late_write,
+                LateWrite::ReplacesTarget | LateWrite::ReplacesFixedUrl
+            ),
+            sink_settings: BTreeSet::from_iter(sink.decisive_settings),
             letters_without_payload: letters.is_some_and(|letters| !letters.record.include_payload),
             target: DestinationRecord::of(settings),
             flags: location.flags.is_some(),
@@ -96,7 +99,9 @@ impl PipelineRecord {
     /// The record of a process that writes. A check often runs on another machine than the daemon,
     /// so only a writer's surroundings count.
     pub(super) fn of_writer(settings: &Settings) -> Self {
-        let passed = settings.sink.passed_variables().iter().cloned();
+        let kind = settings.sink_facts().kind;
+        let command = kind.command().into_iter();
+        let passed = command.flat_map(|command| command.passed_variables.clone());
         let (variables, unset_variables) =
             passed.partition(|name| std::env::var_os(name).is_some());
         Self {

@@ -20,13 +20,13 @@ impl Review<'_> {
     /// The harm, if the durable would begin with restored messages, unless the destination shows that
     /// it lacks their originals. A row key makes repeats harmless.
     pub(super) async fn restored_messages(&mut self) -> Option<Harm> {
-        let (consumer, sink) = (&self.settings.consumer, self.settings.sink.chosen());
+        let (consumer, sink) = (&self.settings.consumer, self.settings.sink_facts());
         let (name, durable) = (&consumer.stream, &consumer.durable);
         let stream = self.stream.as_ref()?;
         let oldest = stream.state.first_seq;
         let is_start_named =
             consumer.deliver_policy.is_some() || self.first_unsettled_sequence() > oldest;
-        if is_start_named || sink.record_key().is_some() || sink.writes_to_stdout() {
+        if is_start_named || sink.key.is_some() || sink.writes_to_stdout() {
             return None;
         }
         let before_restore = Timestamp(stream.exists_since() - 1);
@@ -39,7 +39,7 @@ impl Review<'_> {
         let sequences = original.sequence..=original.sequence.saturating_add(SEARCHED_SEQUENCES);
         let times = original.stored_at..=before_restore;
         let source = SourceNames::shared(name, durable);
-        let search = stored_sequences(sink, &source, sequences, times);
+        let search = stored_sequences(&self.settings.sink, &source, sequences, times);
         let consequence = match timeout(SEARCH_TIMEOUT, search).await {
             Ok(Ok(stored)) if stored.is_empty() => return None,
             Ok(Ok(_)) => "the destination has their originals, and would store them a second time",

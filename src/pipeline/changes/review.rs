@@ -92,7 +92,7 @@ impl<'a> Review<'a> {
             destination: None,
             outage: None,
         };
-        if review.has_foreign_durable() || settings.sink.has_lasting_effects() {
+        if review.has_foreign_durable() || settings.sink_facts().has_lasting_effects {
             let found = Box::pin(find_advisory_reader(connection, settings)).await;
             review.advisory_reader = found.map(|(_, reader)| reader);
         }
@@ -172,9 +172,9 @@ impl<'a> Review<'a> {
 
     /// Whether the destination is known to lack what the `recorded` pipeline has written.
     async fn lacks_data(&mut self, recorded: &PipelineRecord) -> bool {
-        let sink = &self.settings.sink;
-        let has_other_format = recorded.target.is_other_format_of(sink);
-        if sink.has_lasting_effects() || sink.chosen().writes_to_stdout() || has_other_format {
+        let sink = self.settings.sink_facts();
+        let has_other_format = recorded.target.is_other_format_of(&sink);
+        if sink.has_lasting_effects || sink.writes_to_stdout() || has_other_format {
             return true;
         }
         self.destination().await.is_some_and(|state| state.is_new())

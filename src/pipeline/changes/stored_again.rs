@@ -26,7 +26,7 @@ impl Review<'_> {
         let since = Timestamp(stream.exists_since().min(first_time));
         let since = consumer.start_time.map_or(since, |start| start.max(since));
         let created = Timestamp(nanoseconds(&stream.created));
-        let destination = settings.sink.chosen().destination();
+        let destination = settings.sink_facts().destination;
         // A start of the user's choice may well be the one that a remedy asks for.
         let is_start_named = consumer.start_sequence.is_some() || consumer.start_time.is_some();
         let contents = settings.sink.unrecognized_contents(source, created, since);
@@ -82,9 +82,10 @@ impl Review<'_> {
 
     /// Another durable writes another format to the same place, perhaps with its first object to come.
     fn second_format(&self, neighbours: &[Neighbour]) -> Option<Harm> {
+        let sink = self.settings.sink_facts();
         let has_other_format = |other: &&Neighbour| {
             let has_more = other.durable.open() > 0 || other.durable.num_waiting > 0;
-            has_more && other.record.target.is_other_format_of(&self.settings.sink)
+            has_more && other.record.target.is_other_format_of(&sink)
         };
         let other = neighbours.iter().find(has_other_format)?;
         let owner = format!("durable {} writes", other.durable.name);
@@ -93,7 +94,7 @@ impl Review<'_> {
 }
 
 fn other_format(settings: &Settings, owner: &str) -> Harm {
-    let destination = settings.sink.chosen().destination();
+    let destination = settings.sink_facts().destination;
     Harm {
         kind: HarmKind::OtherFormat,
         mark: String::new(),

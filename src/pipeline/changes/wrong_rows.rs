@@ -6,7 +6,7 @@ use crate::config::Settings;
 
 pub(super) fn harms(settings: &Settings) -> Vec<Harm> {
     let mut harms = Vec::new();
-    let has_key = settings.sink.chosen().record_key().is_some();
+    let has_key = settings.sink_facts().key.is_some();
     if has_key && settings.gate.transform.filter_leaves_old_rows() {
         harms.push(Harm {
             kind: HarmKind::OldRowsKept,

@@ -38,7 +38,7 @@ impl UnreadSettler {
     }
 
     pub(super) fn sink_takes_markers(&self) -> bool {
-        self.sink.takes_markers()
+        self.sink.profile().takes_markers
     }
 
     /// Settles a message without reading it, since it has reached the crash limit, the server gave

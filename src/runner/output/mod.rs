@@ -161,7 +161,7 @@ impl Output {
     }
 
     pub(super) fn sink_takes_large_batches(&self) -> bool {
-        self.rounds.writer.sink().takes_large_batches()
+        self.rounds.writer.sink().profile().takes_large_batches
     }
 
     /// Follows the changes of `delivery.dead_letter_sequences`.

@@ -142,7 +142,7 @@ impl Replay {
         // The seed is for the jitter of retry delays, and a replay has fixed delays.
         let unused_seed = 0;
         let parts = RunnerParts::new(&ports, settings, metrics, Activity::default(), unused_seed);
-        let limits = ports.sink.limits();
+        let limits = ports.sink.profile().limits;
         Self {
             batch: Vec::new(),
             bytes: 0,
@@ -236,7 +236,7 @@ impl Replay {
             flushed.failed.push((identity, Arc::clone(&detail)));
             flushed.has_unclear_response |= failure.is_unclear_response();
             if let Err(cause) = self.failures.note(failure) {
-                let sink = self.sink.name();
+                let sink = self.sink.profile().name;
                 flushed.error = Some(WriteError {
                     sink,
                     detail,
@@ -326,7 +326,9 @@ mod tests {
     use super::*;
     use crate::base::clock::SystemClock;
     use crate::base::reason::ReasonCode;
-    use crate::delivery::{Guarantee, Order, SinkLimits, Turn, WriteBatch, WriteReport};
+    use crate::delivery::{
+        Guarantee, Order, SinkLimits, SinkProfile, Turn, WriteBatch, WriteReport,
+    };
     use crate::disposition::{Fault, Refusal};
     use crate::stages::{Gate, GateSettings};
     use crate::testing::builders;
@@ -340,19 +342,14 @@ mod tests {
     }
 
     impl Sink for ScriptedSink {
-        fn name(&self) -> &'static str {
-            "scripted"
-        }
-
-        fn limits(&self) -> SinkLimits {
-            SinkLimits {
-                max_records: 50,
-                max_bytes: 1 << 20,
+        fn profile(&self) -> SinkProfile {
+            SinkProfile {
+                limits: SinkLimits {
+                    max_records: 50,
+                    max_bytes: 1 << 20,
+                },
+                ..SinkProfile::new("scripted", Guarantee::OnceWithOneWriter)
             }
-        }
-
-        fn guarantee(&self) -> Guarantee {
-            Guarantee::OnceWithOneWriter
         }
 
         fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {
@@ -372,14 +369,6 @@ mod tests {
                 (0..batch.len()).for_each(|index| report.commit(index));
                 report
             })
-        }
-
-        fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
-            Box::pin(async { Ok(()) })
-        }
-
-        fn close(&self, _deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {
-            Box::pin(async { Ok(()) })
         }
     }
 

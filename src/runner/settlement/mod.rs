@@ -72,7 +72,7 @@ impl Settler {
         };
         Self {
             sender: SettlementSender::new(context, confirm),
-            ownership: Ownership::new(ports.sink.guarantee(), settings).map(Arc::new),
+            ownership: Ownership::new(ports.sink.profile().guarantee, settings).map(Arc::new),
             freeze: Arc::default(),
             returned_histories: Mutex::default(),
             context: Arc::clone(context),

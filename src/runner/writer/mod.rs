@@ -131,11 +131,11 @@ impl SinkWriter {
     }
 
     pub(super) fn sink_name(&self) -> &'static str {
-        self.sink.name()
+        self.sink.profile().name
     }
 
     pub(super) fn sink_limits(&self) -> SinkLimits {
-        self.sink.limits()
+        self.sink.profile().limits
     }
 
     /// `delivery.write_timeout`.
@@ -225,7 +225,7 @@ impl SinkWriter {
             for request in &mut in_flight {
                 request.write_began = timed.began;
             }
-            let sink_agrees = self.sink.takes_large_batches();
+            let sink_agrees = self.sink.profile().takes_large_batches;
             self.large_batches.end_write(
                 timed,
                 written.committed.len(),
@@ -333,10 +333,13 @@ impl SinkWriter {
     /// Returns true if the sink confirms that it would still accept a record that it stored
     /// earlier.
     pub(super) async fn still_accepts(&self) -> bool {
+        let Some(rehearsal) = self.sink.rehearsal() else {
+            return false;
+        };
         let accepts = if self.context.settings.give_up_after == Some(GiveUpAfter::Never) {
-            self.sink.certainly_accepts()
+            rehearsal.rehearse()
         } else {
-            self.sink.still_accepts()
+            rehearsal.still_accepts()
         };
         timeout(self.timeout, accepts).await == Ok(Some(true))
     }
@@ -344,7 +347,9 @@ impl SinkWriter {
     /// Has the sink write a known good record and undo the write. Returns `None` if the result is
     /// unknown.
     pub(super) async fn rehearse(&self) -> Option<bool> {
-        timeout(self.timeout, self.sink.rehearse()).await.ok()?
+        timeout(self.timeout, self.sink.rehearsal()?.rehearse())
+            .await
+            .ok()?
     }
 
     /// Starts to time a write, or a probe that can hang like one.

@@ -47,7 +47,7 @@ impl ClickhouseAudit {
 
 impl ClickhouseSettings {
     /// See [`Schema::repair_risks`]. `None` if the table cannot be read, which fails the repair too.
-    pub(in crate::sinks) async fn repair_risks(&self) -> Option<Vec<String>> {
+    pub(super) async fn read_repair_risks(&self) -> Option<Vec<String>> {
         let server = Server::new(self, self.client().ok()?).ok()?;
         let (name, layout) = (&self.table.table, TableLayout::new(&self.table));
         let schema = next_in_time(name, Schema::read(&server, name, &layout)).await;

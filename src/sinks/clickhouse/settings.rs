@@ -24,7 +24,7 @@ use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::kit::web;
 use crate::sinks::kit::web_client::{Protocol, WebClient};
 use crate::sinks::sql_failure::SqlFailure;
-use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError};
+use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError, SinkAddress};
 
 /// Writes each message as a row of a ClickHouse table. See docs/guides/databases.md#clickhouse.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -103,7 +103,6 @@ impl SqlSettings for ClickhouseSettings {
     fn profile(&self) -> SqlSinkProfile {
         SqlSinkProfile {
             name: "clickhouse",
-            shorthand: super::shorthand::SHORTHAND,
             column_limits: ColumnLimits::DEFAULT,
             // Each insert makes a part of the table, which ClickHouse must merge with others. It
             // wants few and large ones.
@@ -150,6 +149,14 @@ impl SqlSettings for ClickhouseSettings {
             description,
             remedy,
         );
+    }
+
+    fn address(&self) -> SinkAddress {
+        SinkAddress::of_server("clickhouse", self, self.table.shown_name().clone())
+    }
+
+    async fn find_repair_risks(&self) -> Vec<String> {
+        self.read_repair_risks().await.unwrap_or_default()
     }
 
     fn location(&self) -> String {

@@ -2,37 +2,41 @@
 
 use url::Url;
 
+use super::settings::ClickhouseSettings;
 use crate::base::value::InvalidValue;
-use crate::sinks::{Address, Destination, Shorthand};
+use crate::sinks::{Address, Destination, Forms, Shorthand};
 
-pub(super) const SHORTHAND: Shorthand = Shorthand {
-    form: "clickhouse://USER@HOST/DATABASE (clickhouses:// for TLS)",
-    schemes: &["clickhouse", "clickhouses"],
-    read,
-};
+impl Shorthand for ClickhouseSettings {
+    fn forms(&self) -> Forms {
+        Forms::new(
+            "clickhouse://USER@HOST/DATABASE (clickhouses:// for TLS)",
+            &["clickhouse", "clickhouses"],
+        )
+    }
 
-fn read(address: &Address<'_>) -> Result<Destination, InvalidValue> {
-    let mut url = http_url(address).ok_or_else(|| {
+    fn read(&self, address: &Address<'_>) -> Result<Destination, InvalidValue> {
+        let mut url = http_url(address).ok_or_else(|| {
         InvalidValue::new(
             "is not a URL of ClickHouse",
             "write it like clickhouse://user@host:8123/database, without a query; in a password, \
              write / as %2F, ? as %3F and # as %23",
         )
     })?;
-    let identity = format!(
-        "{}:{}?{}\n{}",
-        url.host_str().unwrap_or_default(),
-        url.port_or_known_default().unwrap_or_default(),
-        url.query().unwrap_or_default(),
-        address.table
-    );
-    let destination = Destination::new(identity)
-        .with("url", url.as_str())
-        .with("table", address.table);
-    if url.password().is_some() && url.set_password(None).is_ok() {
-        return Ok(destination.with_password_in("CLICKHOUSE_PASSWORD", url.into()));
+        let identity = format!(
+            "{}:{}?{}\n{}",
+            url.host_str().unwrap_or_default(),
+            url.port_or_known_default().unwrap_or_default(),
+            url.query().unwrap_or_default(),
+            address.table
+        );
+        let destination = Destination::new(identity)
+            .with("url", url.as_str())
+            .with("table", address.table);
+        if url.password().is_some() && url.set_password(None).is_ok() {
+            return Ok(destination.with_password_in("CLICKHOUSE_PASSWORD", url.into()));
+        }
+        Ok(destination)
     }
-    Ok(destination)
 }
 
 /// The URL as the sink takes it: with its port, and with the database in the query.

@@ -33,7 +33,6 @@ mod writer;
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::time::Duration;
 
 pub use settings::ElasticsearchSettings;
 
@@ -43,7 +42,7 @@ use self::response::DivertedDocuments;
 use self::writer::BulkWriter;
 use crate::base::clock::Timestamp;
 use crate::delivery::{
-    BoxFuture, Guarantee, Sink, SinkLimits, SinkNotice, Turn, WriteBatch, WriteReport,
+    BoxFuture, Guarantee, Memory, Sink, SinkNotice, SinkProfile, Turn, WriteBatch, WriteReport,
 };
 use crate::disposition::Fault;
 use crate::message::envelope::{Identity, SourceNames};
@@ -88,20 +87,11 @@ impl ElasticsearchSink {
 }
 
 impl Sink for ElasticsearchSink {
-    fn name(&self) -> &'static str {
-        "elasticsearch"
-    }
-
-    fn limits(&self) -> SinkLimits {
-        driver::LIMITS
-    }
-
-    fn guarantee(&self) -> Guarantee {
-        Guarantee::EffectivelyOnce
-    }
-
-    fn takes_markers(&self) -> bool {
-        self.settings.has_deletes_by_subject(&self.source.stream)
+    fn profile(&self) -> SinkProfile {
+        SinkProfile {
+            takes_markers: self.settings.has_deletes_by_subject(&self.source.stream),
+            ..SinkProfile::new("elasticsearch", Guarantee::EffectivelyOnce)
+        }
     }
 
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {
@@ -124,6 +114,18 @@ impl Sink for ElasticsearchSink {
         }))
     }
 
+    fn take_notices(&self) -> Vec<SinkNotice> {
+        let mut notices = self.indices.notices.take();
+        notices.extend(self.diverted.dropped.take_notice());
+        notices
+    }
+
+    fn memory(&self) -> &dyn Memory {
+        self
+    }
+}
+
+impl Memory for ElasticsearchSink {
     fn remembers(&self, identity: Identity) -> BoxFuture<'_, Option<bool>> {
         Box::pin(async move {
             let cluster = self.cluster().ok()?;
@@ -142,15 +144,5 @@ impl Sink for ElasticsearchSink {
             let count = lookup::count(&cluster, &self.settings, stream, sequences, stored_at).await;
             lookup::empty_if_unreadable(count).ok()
         })
-    }
-
-    fn take_notices(&self) -> Vec<SinkNotice> {
-        let mut notices = self.indices.notices.take();
-        notices.extend(self.diverted.dropped.take_notice());
-        notices
-    }
-
-    fn close(&self, _deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(std::future::ready(Ok(())))
     }
 }

@@ -17,13 +17,17 @@ use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::message::envelope::{SourceNames, bucket_of};
 use crate::message::expression::{Expression, Operand};
 use crate::message::record::{FieldPath, PayloadMode, Record, RecordContent, Template};
-use crate::sinks::deletes::BucketDeletes;
+use crate::sinks::abilities::{Auditable, Tabular};
+use crate::sinks::deletes::{BucketDeletes, DeleteHandling};
+use crate::sinks::facts::names_in_use;
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::kit::web;
+use crate::sinks::misreading::KeyValue;
 use crate::sinks::{
-    BatchDefaults, DestinationCheck, OpenError, Outage, ReadBack, ReadBackError, RecordKey,
-    RowValue, Shorthand, SinkSettings, TableRows,
+    Abilities, BatchDefaults, DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext,
+    LateWrite, OpenError, Outage, ReadBack, ReadBackError, RecordKey, RowValue, Sharing,
+    SinkAddress, SinkFacts, SinkSettings, TableRows,
 };
 
 secret_setting! {
@@ -497,37 +501,90 @@ impl SinkSettings for ElasticsearchSettings {
         }
     }
 
-    fn destination(&self) -> String {
-        format!("into index {} of {}", self.index, self.shown_cluster_url())
-    }
-
-    fn component_template(&self, only_fields: bool) -> Option<String> {
-        let template = additions::component_template(self, only_fields);
-        (self.record == RecordContent::Full).then(|| format!("{template:#}"))
-    }
-
-    fn shorthand(&self) -> Option<Shorthand> {
-        Some(super::shorthand::SHORTHAND)
-    }
-
-    /// An index has no order, so batches are written side by side. With `id` the order decides
-    /// between two messages of the same time. Small hosted clusters take 10 MiB in a request,
-    /// which has a searchable payload twice.
-    fn batch_defaults(&self) -> BatchDefaults {
-        let batch_bytes = match self.search {
-            Search::Fields => ByteSize(5 << 20),
-            Search::Payload => ByteSize(3 << 20),
-        };
-        BatchDefaults {
-            batch_size: Some(1000),
-            batch_bytes: Some(batch_bytes),
-            order: self.id.is_none().then_some(Order::Any),
-            ..BatchDefaults::default()
+    fn facts(&self, pipeline: &FactsContext<'_>) -> SinkFacts {
+        let mut decisive_settings = names_in_use([("delete_when", self.delete_when.is_some())]);
+        decisive_settings.extend(self.id.as_ref().map(|id| format!("id = {id}")));
+        SinkFacts {
+            destination: format!("into index {} of {}", self.index, self.shown_cluster_url()),
+            address: SinkAddress::of_server("elasticsearch", self, self.index.to_string())
+                .or_else(vec![self.frozen_address(), self.index.to_string()]),
+            kind: DestinationKind::Plain,
+            sharing: Sharing::Shared,
+            has_lasting_effects: false,
+            key: self.record_key(),
+            ledger: None,
+            keeps_key_order: false,
+            late_write: LateWrite::Harmless,
+            deletes: DeleteHandling {
+                of_bucket: self.bucket_deletes(),
+                takes_markers: self.has_deletes_by_subject(pipeline.stream),
+                addressed_by: self.id.is_none().then(Vec::new),
+                may_only_append: false,
+            },
+            decisive_settings,
+            keys_reading_body: self.keys_reading_body(),
+            key_values: KeyValue::all(
+                "sink.elasticsearch.id",
+                self.id.iter().flat_map(Expression::paths),
+            ),
+            misreadings: Vec::new(),
+            partial_outages: PartialOutages::of_template(self.index.names_messages()),
+            delivery: DeliveryNeeds {
+                batches: self.batch_defaults(),
+                ..DeliveryNeeds::default()
+            },
         }
     }
 
-    fn partial_outages(&self) -> PartialOutages {
-        PartialOutages::of_template(self.index.names_messages())
+    fn abilities(&self) -> Abilities<'_> {
+        Abilities {
+            shorthand: Some(self),
+            audit: Some(self),
+            table: Some(self),
+            advice: self.search_advice(),
+            ..Abilities::default()
+        }
+    }
+
+    fn refuses(&self, record: &Record) -> Option<Refusal> {
+        Bulk::new(self, &[]).add(self, record).err()
+    }
+
+    fn check_destination<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, DestinationCheck> {
+        Box::pin(check::check(self, &source.stream))
+    }
+
+    fn open<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
+        Box::pin(async move {
+            match ElasticsearchSink::open(self, source).await {
+                Ok(sink) => Ok(Arc::new(sink) as _),
+                Err(fault) => Err(OpenError::Down(Outage::from(format!(
+                    "cannot use {}: {}",
+                    self.shown_cluster_url(),
+                    fault.detail()
+                )))),
+            }
+        })
+    }
+}
+
+impl ElasticsearchSettings {
+    fn record_key(&self) -> Option<RecordKey> {
+        let reads_subject = self.id.as_ref()?.outline().reads.iter().any(
+            |read| matches!(&read.operand, Operand::Message(path) if path.follows_from_subject()),
+        );
+        let mut index_paths = self.index.paths();
+        Some(RecordKey {
+            separates_subjects: reads_subject
+                || index_paths.any(|path| path.follows_from_subject()),
+            ..RecordKey::default()
+        })
     }
 
     fn keys_reading_body(&self) -> Vec<String> {
@@ -550,22 +607,30 @@ impl SinkSettings for ElasticsearchSettings {
         keys
     }
 
-    fn refuses(&self, record: &Record) -> Option<Refusal> {
-        Bulk::new(self, &[]).add(self, record).err()
+    /// An index has no order, so batches are written side by side. With `id` the order decides
+    /// between two messages of the same time. Small hosted clusters take 10 MiB in a request,
+    /// which has a searchable payload twice.
+    fn batch_defaults(&self) -> BatchDefaults {
+        let batch_bytes = match self.search {
+            Search::Fields => ByteSize(5 << 20),
+            Search::Payload => ByteSize(3 << 20),
+        };
+        BatchDefaults {
+            batch_size: Some(1000),
+            batch_bytes: Some(batch_bytes),
+            order: self.id.is_none().then_some(Order::Any),
+            ..BatchDefaults::default()
+        }
     }
+}
 
-    fn record_key(&self) -> Option<RecordKey> {
-        let reads_subject = self.id.as_ref()?.outline().reads.iter().any(
-            |read| matches!(&read.operand, Operand::Message(path) if path.follows_from_subject()),
-        );
-        let mut index_paths = self.index.paths();
-        Some(RecordKey {
-            separates_subjects: reads_subject
-                || index_paths.any(|path| path.follows_from_subject()),
-            ..RecordKey::default()
-        })
+impl Auditable for ElasticsearchSettings {
+    fn read_back(&self, source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError> {
+        Ok(Box::new(IndexReader::new(self, &source.stream)?))
     }
+}
 
+impl Tabular for ElasticsearchSettings {
     /// With `id`, the index and the key.
     fn rows(&self, record: &Record) -> Result<Option<TableRows>, Refusal> {
         let Some(id) = &self.id else {
@@ -585,34 +650,8 @@ impl SinkSettings for ElasticsearchSettings {
         }))
     }
 
-    fn takes_markers(&self, stream: &str) -> bool {
-        self.has_deletes_by_subject(stream)
-    }
-
-    fn check_destination<'a>(
-        &'a self,
-        source: &'a Arc<SourceNames>,
-    ) -> BoxFuture<'a, DestinationCheck> {
-        Box::pin(check::check(self, &source.stream))
-    }
-
-    fn read_back(&self, source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError> {
-        Ok(Box::new(IndexReader::new(self, &source.stream)?))
-    }
-
-    fn open<'a>(
-        &'a self,
-        source: &'a Arc<SourceNames>,
-    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
-        Box::pin(async move {
-            match ElasticsearchSink::open(self, source).await {
-                Ok(sink) => Ok(Arc::new(sink) as _),
-                Err(fault) => Err(OpenError::Down(Outage::from(format!(
-                    "cannot use {}: {}",
-                    self.shown_cluster_url(),
-                    fault.detail()
-                )))),
-            }
-        })
+    fn component_template(&self, only_fields: bool) -> Option<String> {
+        let template = additions::component_template(self, only_fields);
+        (self.record == RecordContent::Full).then(|| format!("{template:#}"))
     }
 }

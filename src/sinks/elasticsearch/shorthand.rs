@@ -2,48 +2,56 @@
 
 use url::{Host, Url};
 
+use super::settings::ElasticsearchSettings;
 use crate::base::value::InvalidValue;
-use crate::sinks::{Address, Destination, Shorthand};
+use crate::sinks::{Address, Destination, Forms, Shorthand};
 
 const DEFAULT_PORT: u16 = 9200;
 
-pub(super) const SHORTHAND: Shorthand = Shorthand {
-    form: "elasticsearch://USER@HOST/INDEX (elasticsearch+https:// for TLS)",
-    schemes: &[
-        "elasticsearch",
-        "elasticsearch+http",
-        "elasticsearch+https",
-        "opensearch",
-        "opensearch+http",
-        "opensearch+https",
-    ],
-    read,
-};
+impl Shorthand for ElasticsearchSettings {
+    fn forms(&self) -> Forms {
+        Forms {
+            own_part_keys: &["index"],
+            has_documents: true,
+            ..Forms::new(
+                "elasticsearch://USER@HOST/INDEX (elasticsearch+https:// for TLS)",
+                &[
+                    "elasticsearch",
+                    "elasticsearch+http",
+                    "elasticsearch+https",
+                    "opensearch",
+                    "opensearch+http",
+                    "opensearch+https",
+                ],
+            )
+        }
+    }
 
-fn read(address: &Address<'_>) -> Result<Destination, InvalidValue> {
-    let (mut url, index) = url_and_index(address).ok_or_else(|| {
+    fn read(&self, address: &Address<'_>) -> Result<Destination, InvalidValue> {
+        let (mut url, index) = url_and_index(address).ok_or_else(|| {
         InvalidValue::new(
             "is not a URL of Elasticsearch or OpenSearch",
             "write it like elasticsearch://user@host:9200/index, without a query; in a password, \
              write / as %2F, ? as %3F and # as %23",
         )
     })?;
-    let identity = format!(
-        "{}:{}\n{index}",
-        url.host_str().unwrap_or_default(),
-        url.port_or_known_default().unwrap_or_default(),
-    );
-    let mut destination = Destination::new(identity)
-        .with("url", url.as_str())
-        .with("index", index)
-        .with("search", "payload");
-    let scheme = address.text.split(':').next();
-    let scheme = scheme.filter(|scheme| !scheme.contains('+') && !is_on_this_machine(&url));
-    destination.implicitly_plain = scheme.map(str::to_owned);
-    if url.password().is_some() && url.set_password(None).is_ok() {
-        return Ok(destination.with_password_in("ELASTICSEARCH_PASSWORD", url.into()));
+        let identity = format!(
+            "{}:{}\n{index}",
+            url.host_str().unwrap_or_default(),
+            url.port_or_known_default().unwrap_or_default(),
+        );
+        let mut destination = Destination::new(identity)
+            .with("url", url.as_str())
+            .with("index", index)
+            .with("search", "payload");
+        let scheme = address.text.split(':').next();
+        let scheme = scheme.filter(|scheme| !scheme.contains('+') && !is_on_this_machine(&url));
+        destination.implicitly_plain = scheme.map(str::to_owned);
+        if url.password().is_some() && url.set_password(None).is_ok() {
+            return Ok(destination.with_password_in("ELASTICSEARCH_PASSWORD", url.into()));
+        }
+        Ok(destination)
     }
-    Ok(destination)
 }
 
 fn is_on_this_machine(url: &Url) -> bool {

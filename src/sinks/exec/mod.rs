@@ -34,7 +34,7 @@ pub use settings::ExecSettings;
 
 use self::protocol::{Failure, FailureKind, Response};
 use self::supervisor::Supervisor;
-use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
+use crate::delivery::{BoxFuture, Sink, SinkProfile, Turn, WriteBatch, WriteReport};
 use crate::disposition::{Destination, Fault, Quote, Refusal};
 use crate::message::record::{BYTES_PER_RECORD, PayloadMode, Record, RecordContent, RecordEncoder};
 use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
@@ -133,16 +133,8 @@ impl Writer for ExecSink {
 }
 
 impl Sink for ExecSink {
-    fn name(&self) -> &'static str {
-        "exec"
-    }
-
-    fn limits(&self) -> SinkLimits {
-        driver::LIMITS
-    }
-
-    fn guarantee(&self) -> Guarantee {
-        self.supervisor.guarantee()
+    fn profile(&self) -> SinkProfile {
+        SinkProfile::new("exec", self.supervisor.guarantee())
     }
 
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use super::ExecSink;
 use super::each_message::{CommandSink, check_message};
 use super::launch;
-use super::shell_syntax::assigned_variable;
+use super::shell_syntax::{ShellSyntax, assigned_variable};
 use super::supervisor::Supervisor;
 use crate::base::value::secret::secret_setting;
 use crate::base::value::{Checks, ConfigDuration, Form, duration};
@@ -20,11 +20,18 @@ use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::message::envelope::SourceNames;
 use crate::message::record::{PayloadMode, Record, RecordContent, RecordEncoder};
-use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, Shorthand, SinkSettings};
+use crate::sinks::deletes::DeleteHandling;
+use crate::sinks::misreading::{Corrected, Misreading};
+use crate::sinks::{
+    Abilities, BatchDefaults, CommandFacts, DeliveryNeeds, DestinationCheck, DestinationKind,
+    FactsContext, LateWrite, OpenError, Sharing, SinkAddress, SinkFacts, SinkSettings, WrittenIn,
+};
 
 /// How long the plug-in gets to exit after a check.
 const CHECK_GRACE: Duration = Duration::from_secs(2);
 const MAX_START_TIMEOUT: Duration = Duration::from_secs(3600);
+const INPUT_OF_COMMAND: &str = "The command gets the payload on standard input, and only the variables PATH, HOME and MESSAGE_*;\n\
+    sink.exec.pass_environment adds others.";
 
 /// Runs a command for each message, or hands batches to a plug-in: a program in any language. See
 /// docs/guides/exec-sink.md.
@@ -163,38 +170,47 @@ impl SinkSettings for ExecSettings {
         );
     }
 
-    /// Without the arguments, where somebody may have put a password.
-    fn destination(&self) -> String {
-        let program = self.shown_program();
-        let program = program.split(' ').next().unwrap_or_default();
-        if self.each_message {
-            format!("to the command {program}")
-        } else {
-            format!("to a plug-in run by {program}")
+    fn facts(&self, pipeline: &FactsContext<'_>) -> SinkFacts {
+        SinkFacts {
+            destination: self.destination(),
+            address: SinkAddress::new("exec", self.command.clone()),
+            kind: DestinationKind::Command(CommandFacts {
+                variables: self.variables(),
+                passed_variables: self.pass_environment.clone(),
+                directory: self.directory_of_arguments(),
+                input: self.each_message.then_some(INPUT_OF_COMMAND),
+            }),
+            sharing: Sharing::Shared,
+            has_lasting_effects: true,
+            key: None,
+            ledger: None,
+            // Only the command knows what it does, so it may overwrite.
+            keeps_key_order: self.each_message,
+            late_write: LateWrite::Harmless,
+            deletes: DeleteHandling::STORED,
+            decisive_settings: Vec::new(),
+            keys_reading_body: Vec::new(),
+            key_values: Vec::new(),
+            misreadings: Vec::from_iter(self.misreading(pipeline.written_in)),
+            partial_outages: PartialOutages {
+                looks_like_bad_messages: true,
+                has_subjects_as_keys: true,
+                ..PartialOutages::default()
+            },
+            delivery: DeliveryNeeds {
+                batches: BatchDefaults {
+                    batch_size: self.each_message.then_some(1),
+                    ..BatchDefaults::default()
+                },
+                ..DeliveryNeeds::default()
+            },
         }
     }
 
-    fn batch_defaults(&self) -> BatchDefaults {
-        BatchDefaults {
-            batch_size: self.each_message.then_some(1),
-            ..BatchDefaults::default()
-        }
-    }
-
-    fn shorthand(&self) -> Option<Shorthand> {
-        Some(super::shorthand::SHORTHAND)
-    }
-
-    /// Only the command knows what it does, so it may overwrite.
-    fn overwrites_destinations(&self) -> bool {
-        self.each_message
-    }
-
-    fn partial_outages(&self) -> PartialOutages {
-        PartialOutages {
-            looks_like_bad_messages: true,
-            has_subjects_as_keys: true,
-            ..PartialOutages::default()
+    fn abilities(&self) -> Abilities<'_> {
+        Abilities {
+            shorthand: Some(self),
+            ..Abilities::default()
         }
     }
 
@@ -235,6 +251,29 @@ impl SinkSettings for ExecSettings {
             Arc::new(ExecSink::new(self))
         };
         Box::pin(std::future::ready(Ok(sink)))
+    }
+}
+
+impl ExecSettings {
+    /// Without the arguments, where somebody may have put a password.
+    fn destination(&self) -> String {
+        let program = self.shown_program();
+        let program = program.split(' ').next().unwrap_or_default();
+        if self.each_message {
+            format!("to the command {program}")
+        } else {
+            format!("to a plug-in run by {program}")
+        }
+    }
+
+    /// The arguments of a plug-in can be its own templates.
+    fn misreading(&self, written_in: WrittenIn) -> Option<Misreading> {
+        let syntax = ShellSyntax::find(&self.command, written_in).filter(|_| self.each_message)?;
+        Some(Misreading {
+            seen: format!("the command {}", syntax.problem()),
+            remedy: syntax.remedy(written_in),
+            corrects: Corrected::Address,
+        })
     }
 }
 

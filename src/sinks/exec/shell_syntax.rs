@@ -2,6 +2,7 @@
 //! get them as arguments, and its exit code 0 would acknowledge a message whose work is not done.
 
 use crate::message::record::has_path_in_braces;
+use crate::sinks::WrittenIn;
 
 /// These programs pass their arguments to a shell, or expand the variables themselves.
 const EXPANDING_PROGRAMS: [&str; 2] = ["ssh", "envsubst"];
@@ -24,13 +25,6 @@ pub(in crate::sinks) enum ShellSyntax {
     MessageVariable,
     /// Such as `{payload.id}`, which other settings take as a template.
     Template,
-}
-
-/// Where the user has written the command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum WrittenIn {
-    Flags,
-    File,
 }
 
 impl ShellSyntax {

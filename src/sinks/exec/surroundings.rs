@@ -16,10 +16,6 @@ impl ExecSettings {
         lines.collect::<Vec<_>>().join("\n")
     }
 
-    pub(in crate::sinks) fn passed_variables(&self) -> &[String] {
-        &self.pass_environment
-    }
-
     /// The working directory, if an argument seems to name a file relative to it.
     pub(in crate::sinks) fn directory_of_arguments(&self) -> Option<PathBuf> {
         let mut arguments = self.command.iter().skip(1);

@@ -6,18 +6,24 @@ use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use tokio::task::spawn_blocking;
 
 use super::FileSink;
 use super::read_back::SegmentReader;
+use crate::base::clock::Timestamp;
 use crate::base::value::{ByteSize, Checks, ConfigDuration, is_not_set};
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{PartialOutages, Refusal};
 use crate::message::envelope::SourceNames;
 use crate::message::record::{PayloadMode, Record, RecordContent};
+use crate::sinks::abilities::{Auditable, FileOutput};
+use crate::sinks::archive::ArchiveReader;
+use crate::sinks::deletes::DeleteHandling;
 use crate::sinks::kit::disk::{self, Layout, OutputDirectory, Partition};
 use crate::sinks::{
-    BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, ReadBack, ReadBackError, Shorthand,
-    SinkSettings,
+    Abilities, DeliveryNeeds, DestinationCheck, DestinationKind, ExclusiveUse, FactsContext,
+    LateWrite, OpenError, ReadBack, ReadBackError, Sharing, SinkAddress, SinkFacts, SinkSettings,
+    UnrecognizedContents, archive,
 };
 
 /// Each new segment needs several syncs, so smaller segments would make the sink slow.
@@ -113,33 +119,42 @@ impl SinkSettings for FileSettings {
         }
     }
 
-    fn batch_defaults(&self) -> BatchDefaults {
-        // Fewer syncs, and enough messages in memory that the server seldom waits for a pull
-        // (docs/internals/performance.md).
-        BatchDefaults {
-            batch_size: Some(1250),
-            ..BatchDefaults::default()
+    fn facts(&self, _pipeline: &FactsContext<'_>) -> SinkFacts {
+        SinkFacts {
+            destination: format!("below {}", self.directory.display()),
+            address: SinkAddress::of_path("file", &self.directory, None),
+            kind: DestinationKind::Directory(self.directory.clone()),
+            sharing: Sharing::Exclusive(ExclusiveUse::of_directory(&self.directory)),
+            has_lasting_effects: false,
+            key: None,
+            ledger: None,
+            keeps_key_order: false,
+            late_write: LateWrite::Harmless,
+            deletes: DeleteHandling::STORED,
+            decisive_settings: Vec::new(),
+            keys_reading_body: self.partition.key_reading_body().into_iter().collect(),
+            key_values: Vec::new(),
+            misreadings: Vec::new(),
+            partial_outages: PartialOutages::of_template(self.partition.separates_messages()),
+            // Fewer syncs, and enough messages in memory that the server seldom waits for a pull
+            // (docs/internals/performance.md).
+            delivery: DeliveryNeeds::with_batches_of(1250),
         }
     }
 
-    fn shorthand(&self) -> Option<Shorthand> {
-        Some(super::shorthand::SHORTHAND)
-    }
-
-    fn destination(&self) -> String {
-        format!("below {}", self.directory.display())
-    }
-
-    fn exclusive_use(&self, _durable: &str) -> Option<ExclusiveUse> {
-        Some(ExclusiveUse::of_directory(&self.directory))
-    }
-
-    fn partial_outages(&self) -> PartialOutages {
-        PartialOutages::of_template(self.partition.separates_messages())
-    }
-
-    fn keys_reading_body(&self) -> Vec<String> {
-        self.partition.key_reading_body().into_iter().collect()
+    fn abilities(&self) -> Abilities<'_> {
+        Abilities {
+            shorthand: Some(self),
+            audit: Some(self),
+            files: Some(self),
+            // Files that `show-config` of 0.10.0 has printed have this key.
+            unsupported_keys: &[(
+                &["layout"],
+                "remove it if it is \"segments\"; for \"one_file_per_message\", set sink.type = \"files\" \
+                 and rename [sink.file] to [sink.files], which continues the directory",
+            )],
+            ..Abilities::default()
+        }
     }
 
     fn refuses(&self, record: &Record) -> Option<Refusal> {
@@ -156,6 +171,16 @@ impl SinkSettings for FileSettings {
         )))
     }
 
+    fn open<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
+        let (settings, source) = (self.clone(), Arc::clone(source));
+        Box::pin(disk::open(move || FileSink::open(&settings, &source)))
+    }
+}
+
+impl Auditable for FileSettings {
     fn read_back(&self, source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError> {
         Ok(Box::new(SegmentReader::new(self, source)?))
     }
@@ -163,18 +188,27 @@ impl SinkSettings for FileSettings {
     fn open_for_repair<'a>(
         &'a self,
         source: &'a Arc<SourceNames>,
-    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
+    ) -> Option<BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>>> {
         let (settings, source) = (self.clone(), Arc::clone(source));
-        Box::pin(disk::open(move || {
+        Some(Box::pin(disk::open(move || {
             FileSink::open_for_repair(&settings, &source)
-        }))
+        })))
+    }
+}
+
+impl FileOutput for FileSettings {
+    fn archive(&self, source: &SourceNames) -> Result<Box<dyn ArchiveReader>, ReadBackError> {
+        archive::of_directory(self.as_directory(), source)
     }
 
-    fn open<'a>(
-        &'a self,
-        source: &'a Arc<SourceNames>,
-    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
-        let (settings, source) = (self.clone(), Arc::clone(source));
-        Box::pin(disk::open(move || FileSink::open(&settings, &source)))
+    fn unrecognized_contents(
+        &self,
+        source: Arc<SourceNames>,
+        _stream_created: Timestamp,
+        since: Timestamp,
+    ) -> BoxFuture<'_, Option<UnrecognizedContents>> {
+        let settings = self.clone();
+        let search = move || settings.unindexed_segments(&source, since);
+        Box::pin(async move { spawn_blocking(search).await.ok()? })
     }
 }

@@ -1,19 +1,33 @@
 //! Translates `--to DIRECTORY` into the settings of the file sink.
 
+use super::settings::FileSettings;
 use crate::base::value::InvalidValue;
-use crate::sinks::{Address, Destination, Shorthand};
+use crate::sinks::{Address, Destination, Forms, Shorthand};
 
-pub(super) const SHORTHAND: Shorthand = Shorthand {
-    form: "DIRECTORY",
-    schemes: &["", "file"],
-    read,
-};
+impl Shorthand for FileSettings {
+    fn forms(&self) -> Forms {
+        Forms {
+            is_local: true,
+            has_directories: true,
+            own_part_keys: &["directory"],
+            formats: &[
+                ("ndjson", &[("compression", "none")]),
+                ("ndjson.gz", &[("compression", "gzip")]),
+                ("ndjson.zst", &[("compression", "zstd")]),
+                ("text", &[("compression", "none")]),
+                ("text.gz", &[("compression", "gzip")]),
+                ("text.zst", &[("compression", "zstd")]),
+            ],
+            ..Forms::new("DIRECTORY", &["", "file"])
+        }
+    }
 
-fn read(address: &Address<'_>) -> Result<Destination, InvalidValue> {
-    let path = address.path()?;
-    let warning = file_name_warning(address.text);
-    let destination = Destination::new(path.clone()).with("directory", path);
-    Ok(destination.with_warning(warning))
+    fn read(&self, address: &Address<'_>) -> Result<Destination, InvalidValue> {
+        let path = address.path()?;
+        let warning = file_name_warning(address.text);
+        let destination = Destination::new(path.clone()).with("directory", path);
+        Ok(destination.with_warning(warning))
+    }
 }
 
 /// The warning for a directory name that looks like a file name. A trailing slash shows that the

@@ -13,9 +13,14 @@ use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{PartialOutages, Refusal};
 use crate::message::envelope::SourceNames;
 use crate::message::record::{PayloadMode, Record, RecordContent};
+use crate::sinks::abilities::{Auditable, FileOutput};
+use crate::sinks::archive::ArchiveReader;
+use crate::sinks::deletes::DeleteHandling;
 use crate::sinks::kit::disk::{self, Layout, OutputDirectory, Partition};
 use crate::sinks::{
-    DestinationCheck, ExclusiveUse, OpenError, ReadBack, ReadBackError, SinkSettings,
+    Abilities, DeliveryNeeds, DestinationCheck, DestinationKind, ExclusiveUse, FactsContext,
+    LateWrite, OpenError, ReadBack, ReadBackError, Sharing, SinkAddress, SinkFacts, SinkSettings,
+    archive,
 };
 
 /// Writes one file for each message. See docs/guides/file-sink.md.
@@ -62,20 +67,33 @@ impl SinkSettings for FilesSettings {
         }
     }
 
-    fn destination(&self) -> String {
-        format!("below {}", self.directory.display())
+    fn facts(&self, _pipeline: &FactsContext<'_>) -> SinkFacts {
+        SinkFacts {
+            destination: format!("below {}", self.directory.display()),
+            address: SinkAddress::of_path("files", &self.directory, None),
+            kind: DestinationKind::Directory(self.directory.clone()),
+            sharing: Sharing::Exclusive(ExclusiveUse::of_directory(&self.directory)),
+            has_lasting_effects: false,
+            key: None,
+            ledger: None,
+            keeps_key_order: false,
+            late_write: LateWrite::Harmless,
+            deletes: DeleteHandling::STORED,
+            decisive_settings: Vec::new(),
+            keys_reading_body: self.partition.key_reading_body().into_iter().collect(),
+            key_values: Vec::new(),
+            misreadings: Vec::new(),
+            partial_outages: PartialOutages::of_template(self.partition.separates_messages()),
+            delivery: DeliveryNeeds::default(),
+        }
     }
 
-    fn exclusive_use(&self, _durable: &str) -> Option<ExclusiveUse> {
-        Some(ExclusiveUse::of_directory(&self.directory))
-    }
-
-    fn partial_outages(&self) -> PartialOutages {
-        PartialOutages::of_template(self.partition.separates_messages())
-    }
-
-    fn keys_reading_body(&self) -> Vec<String> {
-        self.partition.key_reading_body().into_iter().collect()
+    fn abilities(&self) -> Abilities<'_> {
+        Abilities {
+            audit: Some(self),
+            files: Some(self),
+            ..Abilities::default()
+        }
     }
 
     fn refuses(&self, record: &Record) -> Option<Refusal> {
@@ -92,15 +110,23 @@ impl SinkSettings for FilesSettings {
         )))
     }
 
-    fn read_back(&self, source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError> {
-        Ok(Box::new(FilesReader::new(self, source)?))
-    }
-
     fn open<'a>(
         &'a self,
         source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
         let (settings, source) = (self.clone(), Arc::clone(source));
         Box::pin(disk::open(move || FilesSink::open(&settings, &source)))
+    }
+}
+
+impl Auditable for FilesSettings {
+    fn read_back(&self, source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError> {
+        Ok(Box::new(FilesReader::new(self, source)?))
+    }
+}
+
+impl FileOutput for FilesSettings {
+    fn archive(&self, source: &SourceNames) -> Result<Box<dyn ArchiveReader>, ReadBackError> {
+        archive::of_directory(self.as_directory(), source)
     }
 }

@@ -203,30 +203,37 @@ async fn stored_messages_are_found_in_every_kind_of_directory() {
             write_ok(&open(&settings), messages(1..=3)).await;
             let sink = open(&settings);
             assert_eq!(
-                sink.remembers(message(2).identity()).await,
+                sink.memory().remembers(message(2).identity()).await,
                 Some(true),
                 "{template}"
             );
-            assert_eq!(sink.remembers(message(4).identity()).await, Some(false));
+            assert_eq!(
+                sink.memory().remembers(message(4).identity()).await,
+                Some(false)
+            );
             let later = Timestamp(message(3).stored_at.0 + 1);
             let namesake = Envelope {
                 stored_at: later,
                 ..message(2)
             };
-            assert_eq!(sink.remembers(namesake.identity()).await, Some(false));
             assert_eq!(
-                sink.count_remembered(2..=9, always()).await,
+                sink.memory().remembers(namesake.identity()).await,
+                Some(false)
+            );
+            assert_eq!(
+                sink.memory().count_remembered(2..=9, always()).await,
                 Some(2),
                 "{template}"
             );
             assert_eq!(
-                sink.count_remembered(1..=9, later..=Timestamp(i64::MAX))
+                sink.memory()
+                    .count_remembered(1..=9, later..=Timestamp(i64::MAX))
                     .await,
                 Some(0)
             );
             write_ok(&sink, messages([4])).await;
             assert_eq!(
-                sink.count_remembered(4..=4, always()).await,
+                sink.memory().count_remembered(4..=4, always()).await,
                 Some(1),
                 "written after the listing"
             );
@@ -247,11 +254,15 @@ async fn half_a_file_is_not_remembered_and_a_directory_that_is_away_gives_no_ans
         .unwrap()
         .set_len(9)
         .unwrap();
-    assert_eq!(sink.remembers(message(1).identity()).await, Some(false));
-    fs::rename(&directory, outer.path().join("away")).unwrap();
-    assert_eq!(sink.remembers(message(1).identity()).await, None);
     assert_eq!(
-        sink.count_remembered(1..=1, Timestamp(0)..=Timestamp(i64::MAX))
+        sink.memory().remembers(message(1).identity()).await,
+        Some(false)
+    );
+    fs::rename(&directory, outer.path().join("away")).unwrap();
+    assert_eq!(sink.memory().remembers(message(1).identity()).await, None);
+    assert_eq!(
+        sink.memory()
+            .count_remembered(1..=1, Timestamp(0)..=Timestamp(i64::MAX))
             .await,
         None
     );

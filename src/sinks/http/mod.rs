@@ -31,7 +31,7 @@ use self::secrets::Secrets;
 use self::url::UrlTemplate;
 use crate::base::secret::names_credential;
 use crate::delivery::{
-    BoxFuture, Guarantee, NewerWrites, Sink, SinkLimits, Turn, WriteBatch, WriteReport,
+    BoxFuture, Guarantee, NewerWrites, Sink, SinkProfile, Turn, WriteBatch, WriteReport,
 };
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::record::Record;
@@ -209,25 +209,14 @@ impl Writer for Sender<'_> {
 }
 
 impl Sink for HttpSink {
-    fn name(&self) -> &'static str {
-        "http"
-    }
-
-    fn limits(&self) -> SinkLimits {
-        driver::LIMITS
-    }
-
-    fn quiet_probe_interval(&self) -> Duration {
-        // The owner of an endpoint may pay for each request.
-        Duration::from_secs(300)
-    }
-
-    fn guarantee(&self) -> Guarantee {
-        Guarantee::AtLeastOnce
-    }
-
-    fn takes_markers(&self) -> bool {
-        self.settings.bucket_deletes_at(&self.first_url) == BucketDeletes::Applied
+    fn profile(&self) -> SinkProfile {
+        SinkProfile {
+            takes_markers: self.settings.bucket_deletes_at(&self.first_url)
+                == BucketDeletes::Applied,
+            // The owner of an endpoint may pay for each request.
+            quiet_probe_interval: Duration::from_secs(300),
+            ..SinkProfile::new("http", Guarantee::AtLeastOnce)
+        }
     }
 
     fn order_key(&self, record: &Record) -> Option<u64> {
@@ -255,9 +244,5 @@ impl Sink for HttpSink {
             let probed = self.client.probe(self.send_probe(Method::HEAD)).await;
             probed.map(drop)
         })
-    }
-
-    fn close(&self, _deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(std::future::ready(Ok(())))
     }
 }

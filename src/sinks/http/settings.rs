@@ -18,16 +18,20 @@ use crate::base::value::secret::secret_setting;
 use crate::base::value::{Checks, JsonObject, Url};
 use crate::delivery::{BacklogStrategy, BoxFuture, Order, Sink};
 use crate::disposition::{Fault, PartialOutages, Refusal};
-use crate::message::envelope::SourceNames;
+use crate::message::envelope::{SourceNames, bucket_of};
 use crate::message::expression::Expression;
 use crate::message::record::{PayloadMode, Record, RecordContent, Template};
-use crate::sinks::deletes::BucketDeletes;
+use crate::sinks::abilities::Overwriting;
+use crate::sinks::deletes::{BucketDeletes, DeleteHandling};
+use crate::sinks::facts::names_in_use;
 use crate::sinks::kit::oauth::OAuth2Settings;
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::last_write::TemplateTargets;
+use crate::sinks::misreading::{Corrected, KeyValue, Misreading};
 use crate::sinks::{
-    BatchDefaults, DestinationCheck, LastWriteWins, OpenError, Shorthand, SinkSettings,
+    Abilities, BatchDefaults, DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext,
+    LastWriteWins, LateWrite, OpenError, Sharing, SinkAddress, SinkFacts, SinkSettings,
 };
 
 /// Sends messages to an HTTP endpoint. See docs/guides/http-sink.md.
@@ -275,6 +279,9 @@ impl UrlSettings for HttpSettings {
 
 impl SinkSettings for HttpSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
+        self.is_of_bucket = checks
+            .pipeline()
+            .is_some_and(|pipeline| bucket_of(&pipeline.stream).is_some());
         self.check_url_keys(checks);
         self.tls.check(checks);
         self.oauth2.check("http", &self.tls, checks);
@@ -322,99 +329,56 @@ impl SinkSettings for HttpSettings {
         }
     }
 
-    /// With one message in a request, jetsink sends many requests at the same time.
-    fn batch_defaults(&self) -> BatchDefaults {
-        match self.batch {
-            Batching::None => BatchDefaults {
-                batch_size: Some(100),
-                order: Some(Order::Any),
-                ..BatchDefaults::default()
+    fn facts(&self, _pipeline: &FactsContext<'_>) -> SinkFacts {
+        let of_bucket = self.bucket_deletes();
+        SinkFacts {
+            destination: format!("to {}", self.shown_url()),
+            address: SinkAddress::of_endpoint("http", self),
+            kind: DestinationKind::Plain,
+            sharing: Sharing::Shared,
+            has_lasting_effects: true,
+            key: None,
+            ledger: None,
+            keeps_key_order: self.overwrites_destinations(),
+            late_write: if self.updates_fixed_url() {
+                LateWrite::ReplacesFixedUrl
+            } else {
+                LateWrite::replacing_if(self.last_write_wins().is_some())
             },
-            Batching::Ndjson | Batching::Lines | Batching::JsonArray => BatchDefaults::default(),
+            deletes: DeleteHandling {
+                of_bucket,
+                takes_markers: of_bucket == BucketDeletes::Applied,
+                addressed_by: Some(self.addressing_paths()),
+                may_only_append: false,
+            },
+            decisive_settings: names_in_use([
+                ("delete_when", self.delete_when.is_some()),
+                ("method", self.overwrites_keys_of_bucket()),
+                ("body", self.body.is_some()),
+            ]),
+            keys_reading_body: self.keys_reading_body(),
+            key_values: KeyValue::all(
+                "sink.http.url",
+                self.url_of_messages().iter().flat_map(|url| url.paths()),
+            ),
+            misreadings: Vec::from_iter(self.misreading()),
+            partial_outages: self.partial_outages(),
+            delivery: DeliveryNeeds {
+                batches: self.batch_defaults(),
+                backlog_strategy: self.backlog_strategy(),
+                max_requests_in_flight: Some(self.concurrency),
+                has_request_per_message: self.batch == Batching::None,
+                ..DeliveryNeeds::default()
+            },
         }
     }
 
-    /// Single requests have small batches, so that a slow endpoint leaves the backlog to other
-    /// daemons. Where requests keep an order, the next request waits for the acknowledgement.
-    fn backlog_strategy(&self) -> BacklogStrategy {
-        if self.batch == Batching::None && !self.overwrites_destinations() {
-            BacklogStrategy::EarlyPulls
-        } else {
-            BacklogStrategy::Ordinary
+    fn abilities(&self) -> Abilities<'_> {
+        Abilities {
+            shorthand: Some(self),
+            overwriting: Some(self),
+            ..Abilities::default()
         }
-    }
-
-    fn shorthand(&self) -> Option<Shorthand> {
-        Some(super::shorthand::SHORTHAND)
-    }
-
-    fn destination(&self) -> String {
-        format!("to {}", self.shown_url())
-    }
-
-    fn partial_outages(&self) -> PartialOutages {
-        let has_template = self
-            .url_template()
-            .is_ok_and(|url| self.has_destinations(&url));
-        PartialOutages {
-            has_template,
-            batches_by_destination: has_template && self.batch != Batching::None,
-            looks_like_bad_messages: true,
-            ..PartialOutages::default()
-        }
-    }
-
-    fn overwrites_destinations(&self) -> bool {
-        self.method != Method::Post || self.delete_condition().is_some()
-    }
-
-    fn last_write_wins(&self) -> Option<Box<dyn LastWriteWins>> {
-        if !self.overwrites_destinations() {
-            return None;
-        }
-        let url = self.url_template().ok();
-        let follows_from_subject = match &url {
-            Some(UrlTemplate::PerMessage(template)) if !template.is_unique() => {
-                // The headers of a batch are a part of its destination.
-                template.follows_from_subject()
-                    && (self.batch == Batching::None
-                        || self.headers.values().all(Template::follows_from_subject))
-            }
-            Some(_) => return None,
-            None => false,
-        };
-        let settings = self.clone();
-        Some(Box::new(TemplateTargets {
-            target: url.map(|url| {
-                move |record: &Record| destination(&settings, &url, record).ok()?.as_order_key()
-            }),
-            is_partial: self.method == Method::Patch,
-            follows_from_subject,
-        }))
-    }
-
-    fn takes_markers(&self, _stream: &str) -> bool {
-        self.bucket_deletes() == BucketDeletes::Applied
-    }
-
-    fn max_requests_in_flight(&self) -> Option<usize> {
-        Some(self.concurrency)
-    }
-
-    fn has_request_per_message(&self) -> bool {
-        self.batch == Batching::None
-    }
-
-    fn keys_reading_body(&self) -> Vec<String> {
-        let url =
-            matches!(self.url_template(), Ok(UrlTemplate::PerMessage(url)) if url.reads_body());
-        let headers = self.headers.iter().filter(|(_, value)| value.reads_body());
-        let headers = headers.map(|(name, _)| format!("headers.{name}"));
-        let expressions = self.expressions().filter(|(_, value)| value.reads_body());
-        headers
-            .chain(expressions.map(|(key, _)| key.to_owned()))
-            .chain(url.then(|| "url".to_owned()))
-            .collect()
     }
 
     fn refuses(&self, record: &Record) -> Option<Refusal> {
@@ -444,5 +408,95 @@ impl SinkSettings for HttpSettings {
                 .map(|sink| Arc::new(sink) as _)
                 .map_err(|fault| OpenError::Down(fault.detail().to_owned().into()))
         })
+    }
+}
+
+impl HttpSettings {
+    pub(super) fn overwrites_destinations(&self) -> bool {
+        self.method != Method::Post || self.delete_condition().is_some()
+    }
+
+    fn keys_reading_body(&self) -> Vec<String> {
+        let url =
+            matches!(self.url_template(), Ok(UrlTemplate::PerMessage(url)) if url.reads_body());
+        let headers = self.headers.iter().filter(|(_, value)| value.reads_body());
+        let headers = headers.map(|(name, _)| format!("headers.{name}"));
+        let expressions = self.expressions().filter(|(_, value)| value.reads_body());
+        headers
+            .chain(expressions.map(|(key, _)| key.to_owned()))
+            .chain(url.then(|| "url".to_owned()))
+            .collect()
+    }
+
+    fn partial_outages(&self) -> PartialOutages {
+        let has_template = self
+            .url_template()
+            .is_ok_and(|url| self.has_destinations(&url));
+        PartialOutages {
+            has_template,
+            batches_by_destination: has_template && self.batch != Batching::None,
+            looks_like_bad_messages: true,
+            ..PartialOutages::default()
+        }
+    }
+
+    /// With one message in a request, jetsink sends many requests at the same time.
+    fn batch_defaults(&self) -> BatchDefaults {
+        match self.batch {
+            Batching::None => BatchDefaults {
+                batch_size: Some(100),
+                order: Some(Order::Any),
+                ..BatchDefaults::default()
+            },
+            Batching::Ndjson | Batching::Lines | Batching::JsonArray => BatchDefaults::default(),
+        }
+    }
+
+    /// Single requests have small batches, so that a slow endpoint leaves the backlog to other
+    /// daemons. Where requests keep an order, the next request waits for the acknowledgement.
+    fn backlog_strategy(&self) -> BacklogStrategy {
+        if self.batch == Batching::None && !self.overwrites_destinations() {
+            BacklogStrategy::EarlyPulls
+        } else {
+            BacklogStrategy::Ordinary
+        }
+    }
+
+    fn misreading(&self) -> Option<Misreading> {
+        let (cause, remedy) = self.literal_field_in_url()?;
+        Some(Misreading {
+            seen: format!(
+                "sink.http.url has braces that name a field, but they would be sent as text because the URL {cause}"
+            ),
+            remedy,
+            corrects: Corrected::Url,
+        })
+    }
+}
+
+impl Overwriting for HttpSettings {
+    fn last_write_wins(&self) -> Option<Box<dyn LastWriteWins>> {
+        if !self.overwrites_destinations() {
+            return None;
+        }
+        let url = self.url_template().ok();
+        let follows_from_subject = match &url {
+            Some(UrlTemplate::PerMessage(template)) if !template.is_unique() => {
+                // The headers of a batch are a part of its destination.
+                template.follows_from_subject()
+                    && (self.batch == Batching::None
+                        || self.headers.values().all(Template::follows_from_subject))
+            }
+            Some(_) => return None,
+            None => false,
+        };
+        let settings = self.clone();
+        Some(Box::new(TemplateTargets {
+            target: url.map(|url| {
+                move |record: &Record| destination(&settings, &url, record).ok()?.as_order_key()
+            }),
+            is_partial: self.method == Method::Patch,
+            follows_from_subject,
+        }))
     }
 }

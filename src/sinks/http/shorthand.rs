@@ -2,9 +2,10 @@
 
 use url::{Position, Url};
 
+use super::settings::HttpSettings;
 use super::url::UrlError;
 use crate::base::value::InvalidValue;
-use crate::sinks::{Address, Destination, Shorthand};
+use crate::sinks::{Address, Destination, Forms, Shorthand};
 
 /// A query parameter with one of these in its name is taken for a credential.
 const CREDENTIALS: [&str; 8] = [
@@ -20,28 +21,37 @@ const CREDENTIALS: [&str; 8] = [
 /// A path segment of this length can be the token of a webhook.
 const TOKEN_LENGTH: usize = 16;
 
-pub(super) const SHORTHAND: Shorthand = Shorthand {
-    form: "https://HOST/PATH",
-    schemes: &["http", "https"],
-    read,
-};
+impl Shorthand for HttpSettings {
+    fn forms(&self) -> Forms {
+        Forms {
+            takes_headers: true,
+            formats: &[
+                ("ndjson", &[("batch", "ndjson"), ("compression", "none")]),
+                ("ndjson.gz", &[("batch", "ndjson"), ("compression", "gzip")]),
+                ("text", &[("compression", "none")]),
+                ("text.gz", &[("compression", "gzip")]),
+            ],
+            ..Forms::new("https://HOST/PATH", &["http", "https"])
+        }
+    }
 
-fn read(address: &Address<'_>) -> Result<Destination, InvalidValue> {
-    let url = Url::parse(address.text).map_err(|_| {
-        InvalidValue::new(UrlError::Invalid.to_string(), UrlError::Invalid.remedy())
-    })?;
-    let destination = Destination::new(identity(&url)).with("url", address.text);
-    // An `@` anywhere, since a password with a slash in it is parsed as a path.
-    let may_have_secret = address.text.contains(['@', '?', '#'])
-        || url
-            .path()
-            .split('/')
-            .any(|part| literal_length(part) >= TOKEN_LENGTH);
-    Ok(if may_have_secret {
-        destination.with_url_in("WEBHOOK_URL")
-    } else {
-        destination
-    })
+    fn read(&self, address: &Address<'_>) -> Result<Destination, InvalidValue> {
+        let url = Url::parse(address.text).map_err(|_| {
+            InvalidValue::new(UrlError::Invalid.to_string(), UrlError::Invalid.remedy())
+        })?;
+        let destination = Destination::new(identity(&url)).with("url", address.text);
+        // An `@` anywhere, since a password with a slash in it is parsed as a path.
+        let may_have_secret = address.text.contains(['@', '?', '#'])
+            || url
+                .path()
+                .split('/')
+                .any(|part| literal_length(part) >= TOKEN_LENGTH);
+        Ok(if may_have_secret {
+            destination.with_url_in("WEBHOOK_URL")
+        } else {
+            destination
+        })
+    }
 }
 
 /// The length of a percent-encoded path segment without its placeholders, such as `{payload.id}`.

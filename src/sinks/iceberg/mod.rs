@@ -62,7 +62,8 @@ use self::table::Table;
 use self::writer::BatchWriter;
 use crate::base::clock::Timestamp;
 use crate::delivery::{
-    BoxFuture, Guarantee, Sink, SinkLimits, SinkNotice, Turn, WriteBatch, WriteReport,
+    BoxFuture, Guarantee, Memory, Sink, SinkLimits, SinkNotice, SinkProfile, Turn, WriteBatch,
+    WriteReport,
 };
 use crate::disposition::Fault;
 use crate::message::envelope::Identity;
@@ -104,19 +105,14 @@ impl IcebergSink {
 }
 
 impl Sink for IcebergSink {
-    fn name(&self) -> &'static str {
-        "iceberg"
-    }
-
-    fn limits(&self) -> SinkLimits {
-        SinkLimits {
-            max_records: 1_000_000,
-            max_bytes: 256 << 20,
+    fn profile(&self) -> SinkProfile {
+        SinkProfile {
+            limits: SinkLimits {
+                max_records: 1_000_000,
+                max_bytes: 256 << 20,
+            },
+            ..SinkProfile::new("iceberg", Guarantee::EffectivelyOnce)
         }
-    }
-
-    fn guarantee(&self) -> Guarantee {
-        Guarantee::EffectivelyOnce
     }
 
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {
@@ -133,6 +129,27 @@ impl Sink for IcebergSink {
         })
     }
 
+    fn take_notices(&self) -> Vec<SinkNotice> {
+        self.table.notices.take()
+    }
+
+    fn close(&self, deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {
+        Box::pin(async move {
+            if self.table.has_commit_to_verify() {
+                // Nothing is left to store, so a catalog that fails now is no error.
+                let limit = LAST_CHECK_TIMEOUT.min(deadline / 2);
+                drop(timeout(limit, self.table.load()).await);
+            }
+            Ok(())
+        })
+    }
+
+    fn memory(&self) -> &dyn Memory {
+        self
+    }
+}
+
+impl Memory for IcebergSink {
     fn remembers(&self, identity: Identity) -> BoxFuture<'_, Option<bool>> {
         Box::pin(async move {
             let messages = [identity];
@@ -148,20 +165,5 @@ impl Sink for IcebergSink {
     ) -> BoxFuture<'_, Option<u64>> {
         let search = Search::within(&sequences, &stored_at);
         Box::pin(async move { self.count(search).await.ok() })
-    }
-
-    fn take_notices(&self) -> Vec<SinkNotice> {
-        self.table.notices.take()
-    }
-
-    fn close(&self, deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(async move {
-            if self.table.has_commit_to_verify() {
-                // Nothing is left to store, so a catalog that fails now is no error.
-                let limit = LAST_CHECK_TIMEOUT.min(deadline / 2);
-                drop(timeout(limit, self.table.load()).await);
-            }
-            Ok(())
-        })
     }
 }

@@ -15,15 +15,18 @@ use super::{IcebergSink, check, expiry, partition, schema};
 use crate::base::value::{ByteSize, Checks, ConfigDuration};
 use crate::delivery::{BoxFuture, Order, Sink};
 use crate::diagnostics::{Code, Finding};
-use crate::disposition::Refusal;
+use crate::disposition::{PartialOutages, Refusal};
 use crate::message::envelope::SourceNames;
 use crate::message::record::{PayloadMode, Record};
+use crate::sinks::abilities::{Auditable, Tabular};
+use crate::sinks::deletes::DeleteHandling;
 use crate::sinks::kit::parquet::{
     BUILTIN_COLUMNS, IDENTITY_COLUMNS, ParquetEncoder, check_columns, outline,
 };
 use crate::sinks::kit::table::DeclaredColumns;
 use crate::sinks::{
-    BatchDefaults, DestinationCheck, OpenError, ReadBack, ReadBackError, Shorthand, SinkSettings,
+    Abilities, BatchDefaults, DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext,
+    LateWrite, OpenError, ReadBack, ReadBackError, Sharing, SinkAddress, SinkFacts, SinkSettings,
     TableOutline, TableRows,
 };
 
@@ -146,13 +149,6 @@ impl IcebergSettings {
 }
 
 impl IcebergSettings {
-    /// The file of a local catalog.
-    pub(in crate::sinks) fn catalog_file(&self) -> Option<&std::path::Path> {
-        self.catalog.file()
-    }
-}
-
-impl IcebergSettings {
     /// A part of the address whose digest durables store. Unlike the text for the log, it never changes.
     pub(in crate::sinks) fn frozen_address(&self) -> String {
         let (table, catalog) = (self.catalog.table_name(), &self.catalog.catalog);
@@ -177,47 +173,56 @@ impl SinkSettings for IcebergSettings {
         }
     }
 
-    fn destination(&self) -> String {
-        self.catalog.destination()
-    }
-
-    fn shorthand(&self) -> Option<Shorthand> {
-        Some(super::shorthand::SHORTHAND)
-    }
-
-    fn table_outline(&self) -> Option<TableOutline> {
-        Some(outline(&self.columns))
-    }
-
-    /// One batch is one commit, so a batch is large and waits for more messages.
-    fn batch_defaults(&self) -> BatchDefaults {
-        BatchDefaults {
-            batch_size: Some(50_000),
-            batch_bytes: Some(ByteSize(32 << 20)),
-            linger: Some(ConfigDuration(Duration::from_secs(60))),
-            max_in_flight_batches: Some(2),
-            order: Some(Order::Any),
-            ..BatchDefaults::default()
+    fn facts(&self, _pipeline: &FactsContext<'_>) -> SinkFacts {
+        let catalog_file = self.catalog.file().map(ToOwned::to_owned);
+        SinkFacts {
+            destination: self.catalog.destination(),
+            address: SinkAddress::new("iceberg", vec![self.frozen_address()]),
+            kind: catalog_file.map_or(DestinationKind::Plain, DestinationKind::CatalogFile),
+            sharing: Sharing::Shared,
+            has_lasting_effects: false,
+            key: None,
+            ledger: None,
+            keeps_key_order: false,
+            late_write: LateWrite::Harmless,
+            deletes: DeleteHandling::STORED,
+            decisive_settings: Vec::new(),
+            keys_reading_body: self.columns.keys_reading_body(),
+            key_values: Vec::new(),
+            misreadings: Vec::new(),
+            partial_outages: PartialOutages::default(),
+            // One batch is one commit, so a batch is large and waits for more messages.
+            delivery: DeliveryNeeds {
+                batches: BatchDefaults {
+                    batch_size: Some(50_000),
+                    batch_bytes: Some(ByteSize(32 << 20)),
+                    linger: Some(ConfigDuration(Duration::from_secs(60))),
+                    max_in_flight_batches: Some(2),
+                    order: Some(Order::Any),
+                    ..BatchDefaults::default()
+                },
+                needs_large_batches: true,
+                ..DeliveryNeeds::default()
+            },
         }
     }
 
-    fn needs_large_batches(&self) -> bool {
-        true
-    }
-
-    fn keys_reading_body(&self) -> Vec<String> {
-        self.columns.keys_reading_body()
+    fn abilities(&self) -> Abilities<'_> {
+        Abilities {
+            shorthand: Some(self),
+            audit: Some(self),
+            table: Some(self),
+            unsupported_keys: &[(
+                &["key", "delete_when", "rows", "parent_key"],
+                "remove it: the iceberg sink appends one row for each message; a view can show the \
+                 newest row of each key (docs/guides/iceberg-sink.md)",
+            )],
+            ..Abilities::default()
+        }
     }
 
     fn refuses(&self, record: &Record) -> Option<Refusal> {
         self.rows(record).err()
-    }
-
-    fn rows(&self, record: &Record) -> Result<Option<TableRows>, Refusal> {
-        let Some(encoder) = self.declared_encoder() else {
-            return Ok(None);
-        };
-        Ok(Some(TableRows::single(encoder.preview(record)?)))
     }
 
     fn check_destination<'a>(
@@ -226,12 +231,6 @@ impl SinkSettings for IcebergSettings {
     ) -> BoxFuture<'a, DestinationCheck> {
         let inspect = move |metadata: &TableMetadata| self.inspect(metadata);
         Box::pin(check::check(&self.catalog, inspect))
-    }
-
-    fn read_back(&self, source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError> {
-        let catalog = self.catalog.open_to_read();
-        let catalog = catalog.map_err(|error| ReadBackError::Refused(error.to_string()))?;
-        Ok(Box::new(TableReader::new(catalog, &source.stream)))
     }
 
     fn open<'a>(
@@ -249,5 +248,26 @@ impl SinkSettings for IcebergSettings {
                 Err(error) => Err(OpenError::Down(error.to_string().into())),
             }
         })
+    }
+}
+
+impl Auditable for IcebergSettings {
+    fn read_back(&self, source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError> {
+        let catalog = self.catalog.open_to_read();
+        let catalog = catalog.map_err(|error| ReadBackError::Refused(error.to_string()))?;
+        Ok(Box::new(TableReader::new(catalog, &source.stream)))
+    }
+}
+
+impl Tabular for IcebergSettings {
+    fn outline(&self) -> Option<TableOutline> {
+        Some(outline(&self.columns))
+    }
+
+    fn rows(&self, record: &Record) -> Result<Option<TableRows>, Refusal> {
+        let Some(encoder) = self.declared_encoder() else {
+            return Ok(None);
+        };
+        Ok(Some(TableRows::single(encoder.preview(record)?)))
     }
 }

@@ -1,26 +1,33 @@
 //! `--to iceberg:FOLDER` for the embedded catalog, and `--to iceberg:URL` for a REST catalog.
 
 use super::catalog::TableName;
+use super::settings::IcebergSettings;
 use crate::base::value::InvalidValue;
-use crate::sinks::{Address, Destination, Shorthand};
+use crate::sinks::{Address, Destination, Forms, Shorthand};
 
 /// The name of the embedded catalog in its directory.
 const CATALOG_FILE: &str = "catalog.db";
 
-pub(super) const SHORTHAND: Shorthand = Shorthand {
-    form: "iceberg:DIRECTORY (or iceberg:URL of a REST catalog)",
-    schemes: &["iceberg"],
-    read,
-};
+impl Shorthand for IcebergSettings {
+    fn forms(&self) -> Forms {
+        Forms {
+            is_local: true,
+            ..Forms::new(
+                "iceberg:DIRECTORY (or iceberg:URL of a REST catalog)",
+                &["iceberg"],
+            )
+        }
+    }
 
-fn read(address: &Address<'_>) -> Result<Destination, InvalidValue> {
-    let catalog = catalog(address)?;
-    // The check of the settings reports a name that is wrong.
-    let table = TableName::parse(address.table)
-        .map_or_else(|| address.table.to_owned(), |name| name.to_string());
-    Ok(Destination::new(format!("{catalog}\n{table}"))
-        .with("catalog", catalog)
-        .with("table", table))
+    fn read(&self, address: &Address<'_>) -> Result<Destination, InvalidValue> {
+        let catalog = catalog(address)?;
+        // The check of the settings reports a name that is wrong.
+        let table = TableName::parse(address.table)
+            .map_or_else(|| address.table.to_owned(), |name| name.to_string());
+        Ok(Destination::new(format!("{catalog}\n{table}"))
+            .with("catalog", catalog)
+            .with("table", table))
+    }
 }
 
 fn catalog(address: &Address<'_>) -> Result<String, InvalidValue> {
@@ -55,7 +62,9 @@ mod tests {
     use super::*;
 
     fn identity(text: &str, table: &str) -> Option<String> {
-        let destination = read(&Address::new(text, table)).ok()?;
+        let destination = IcebergSettings::default()
+            .read(&Address::new(text, table))
+            .ok()?;
         Some(destination.identity().to_owned())
     }
 

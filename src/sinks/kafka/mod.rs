@@ -50,12 +50,12 @@ use self::request::{Request, Shared};
 use self::transactions::Transactions;
 use crate::base::clock::Timestamp;
 use crate::delivery::{
-    BoxFuture, Guarantee, Sink, SinkLimits, SinkNotice, SinkNotices, Turn, WriteBatch, WriteReport,
+    BoxFuture, Guarantee, Memory, Sink, SinkNotice, SinkNotices, SinkProfile, Turn, WriteBatch,
+    WriteReport,
 };
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::envelope::{Identity, SourceNames};
 use crate::message::record::Record;
-use crate::sinks::SinkSettings as _;
 use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
 
 struct KafkaSink {
@@ -227,23 +227,15 @@ impl Writer for BatchWriter<'_> {
 }
 
 impl Sink for KafkaSink {
-    fn name(&self) -> &'static str {
-        "kafka"
-    }
-
-    fn limits(&self) -> SinkLimits {
-        driver::LIMITS
-    }
-
-    fn guarantee(&self) -> Guarantee {
-        match self.transactions {
+    fn profile(&self) -> SinkProfile {
+        let guarantee = match self.transactions {
             Some(_) => Guarantee::EffectivelyOnce,
             None => Guarantee::AtLeastOnce,
+        };
+        SinkProfile {
+            takes_markers: self.takes_markers,
+            ..SinkProfile::new("kafka", guarantee)
         }
-    }
-
-    fn takes_markers(&self) -> bool {
-        self.takes_markers
     }
 
     fn order_key(&self, record: &Record) -> Option<u64> {
@@ -259,6 +251,25 @@ impl Sink for KafkaSink {
         Box::pin(async move { Ok(self.reach_brokers().await?) })
     }
 
+    fn take_notices(&self) -> Vec<SinkNotice> {
+        self.notices.take()
+    }
+
+    fn close(&self, deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {
+        Box::pin(async move {
+            // Returns before the caller's own deadline: nothing is lost if a client is slow to end.
+            let deadline = (deadline / 2).min(clients::CLOSE_TIMEOUT);
+            self.disconnect(deadline).await;
+            Ok(())
+        })
+    }
+
+    fn memory(&self) -> &dyn Memory {
+        self
+    }
+}
+
+impl Memory for KafkaSink {
     fn remembers(&self, identity: Identity) -> BoxFuture<'_, Option<bool>> {
         let Identity {
             sequence,
@@ -286,19 +297,6 @@ impl Sink for KafkaSink {
             transactions.note_ack_floor(sequence);
         }
         Box::pin(std::future::ready(()))
-    }
-
-    fn take_notices(&self) -> Vec<SinkNotice> {
-        self.notices.take()
-    }
-
-    fn close(&self, deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(async move {
-            // Returns before the caller's own deadline: nothing is lost if a client is slow to end.
-            let deadline = (deadline / 2).min(clients::CLOSE_TIMEOUT);
-            self.disconnect(deadline).await;
-            Ok(())
-        })
     }
 }
 

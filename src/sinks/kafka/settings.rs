@@ -18,11 +18,15 @@ use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{PartialOutages, Refusal};
 use crate::message::envelope::SourceNames;
 use crate::message::record::{BrokerRecord, FieldPath, Record, Template};
-use crate::sinks::deletes::BucketDeletes;
+use crate::sinks::abilities::Overwriting;
+use crate::sinks::deletes::{BucketDeletes, DeleteHandling};
+use crate::sinks::facts::names_in_use;
 use crate::sinks::kit::oauth::OAuth2Settings;
 use crate::sinks::kit::tls::TlsFiles;
+use crate::sinks::misreading::{Corrected, KeyValue, Misreading};
 use crate::sinks::{
-    BatchDefaults, DestinationCheck, LastWriteWins, OpenError, Shorthand, SinkSettings,
+    Abilities, DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext, LastWriteWins,
+    LateWrite, OpenError, Sharing, SinkAddress, SinkFacts, SinkSettings,
 };
 
 const DEFAULT_PORT: u16 = 9092;
@@ -353,55 +357,61 @@ impl SinkSettings for KafkaSettings {
         self.properties.check(self.transactional, checks);
     }
 
-    fn destination(&self) -> String {
-        format!("into Kafka topic {} at {}", self.topic, self.brokers)
-    }
-
-    fn shorthand(&self) -> Option<Shorthand> {
-        Some(super::shorthand::SHORTHAND)
-    }
-
-    /// Each batch ends with a wait for the last confirmations, so large batches are faster.
-    fn batch_defaults(&self) -> BatchDefaults {
-        BatchDefaults {
-            batch_size: Some(2000),
-            ..BatchDefaults::default()
+    fn facts(&self, pipeline: &FactsContext<'_>) -> SinkFacts {
+        let templates = self.key.iter().chain([&self.topic]);
+        let key_setting = |key: &Template| format!("key = {key}");
+        let mut decisive_settings = names_in_use([
+            ("tombstones", self.tombstones),
+            ("transactional", self.transactional),
+        ]);
+        decisive_settings.extend(self.key.as_ref().map(key_setting));
+        // Kafka allows no braces in a topic, so only the key can be misread.
+        let misread_key = |key| {
+            Misreading::of_template("sink.kafka.key", key, Corrected::Setting(key_setting(key)))
+        };
+        SinkFacts {
+            destination: format!("into Kafka topic {} at {}", self.topic, self.brokers),
+            address: SinkAddress::new("kafka", vec![self.topic.to_string()]),
+            kind: DestinationKind::Cluster {
+                brokers: self.brokers.clone(),
+            },
+            // A second producer with the same transactional id would fence the daemon.
+            sharing: if self.transactional {
+                Sharing::OneWriter
+            } else {
+                Sharing::Shared
+            },
+            has_lasting_effects: true,
+            key: None,
+            ledger: None,
+            keeps_key_order: self.key.is_some(),
+            late_write: LateWrite::replacing_if(self.has_shared_keys()),
+            deletes: DeleteHandling {
+                of_bucket: self.bucket_deletes(),
+                takes_markers: self.takes_markers(pipeline.stream),
+                addressed_by: Some(templates.flat_map(Template::paths).cloned().collect()),
+                may_only_append: true,
+            },
+            decisive_settings,
+            keys_reading_body: self.keys_reading_body(),
+            key_values: KeyValue::all("sink.kafka.key", self.key.iter().flat_map(Template::paths)),
+            misreadings: Vec::from_iter(self.key.as_ref().and_then(misread_key)),
+            partial_outages: PartialOutages {
+                has_template: !self.topic.is_fixed(),
+                needs_whole_history: self.key.is_some(),
+                ..PartialOutages::default()
+            },
+            // Each batch ends with a wait for the last confirmations, so large batches are faster.
+            delivery: DeliveryNeeds::with_batches_of(2000),
         }
     }
 
-    fn overwrites_destinations(&self) -> bool {
-        self.key.is_some()
-    }
-
-    fn partial_outages(&self) -> PartialOutages {
-        PartialOutages {
-            has_template: !self.topic.is_fixed(),
-            needs_whole_history: self.key.is_some(),
-            ..PartialOutages::default()
+    fn abilities(&self) -> Abilities<'_> {
+        Abilities {
+            shorthand: Some(self),
+            overwriting: Some(self),
+            ..Abilities::default()
         }
-    }
-
-    fn takes_markers(&self, stream: &str) -> bool {
-        self.has_tombstones_for_markers()
-            || self.bucket_deletes().for_stream(stream) == BucketDeletes::Applied
-    }
-
-    fn last_write_wins(&self) -> Option<Box<dyn LastWriteWins>> {
-        let has_shared_keys = self.key.as_ref().is_some_and(|key| !key.is_unique());
-        has_shared_keys.then(|| Box::new(Compaction::new(self)) as _)
-    }
-
-    /// A second producer with the same transactional id would fence the daemon.
-    fn allows_writes_beside_daemon(&self) -> bool {
-        !self.transactional
-    }
-
-    fn keys_reading_body(&self) -> Vec<String> {
-        let templates = [("topic", Some(&self.topic)), ("key", self.key.as_ref())];
-        let reading = templates
-            .into_iter()
-            .filter(|(_, template)| template.is_some_and(Template::reads_body));
-        reading.map(|(key, _)| key.to_owned()).collect()
     }
 
     fn refuses(&self, record: &Record) -> Option<Refusal> {
@@ -425,6 +435,32 @@ impl SinkSettings for KafkaSettings {
                 Err(error) => Err(OpenError::Down(error.to_string().into())),
             }
         })
+    }
+}
+
+impl KafkaSettings {
+    pub(super) fn takes_markers(&self, stream: &str) -> bool {
+        self.has_tombstones_for_markers()
+            || self.bucket_deletes().for_stream(stream) == BucketDeletes::Applied
+    }
+
+    fn keys_reading_body(&self) -> Vec<String> {
+        let templates = [("topic", Some(&self.topic)), ("key", self.key.as_ref())];
+        let reading = templates
+            .into_iter()
+            .filter(|(_, template)| template.is_some_and(Template::reads_body));
+        reading.map(|(key, _)| key.to_owned()).collect()
+    }
+
+    fn has_shared_keys(&self) -> bool {
+        self.key.as_ref().is_some_and(|key| !key.is_unique())
+    }
+}
+
+impl Overwriting for KafkaSettings {
+    fn last_write_wins(&self) -> Option<Box<dyn LastWriteWins>> {
+        self.has_shared_keys()
+            .then(|| Box::new(Compaction::new(self)) as _)
     }
 }
 

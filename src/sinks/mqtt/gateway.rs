@@ -15,12 +15,42 @@ use crate::message::envelope::{
 };
 use crate::message::record::Record;
 use crate::nats::Connection;
-use crate::sinks::mqtt_publisher::MqttPublisher;
+use crate::sinks::abilities::GatewayClient;
 
 /// What stands for a `>`, so that a template finds the tokens that it names.
 const WILDCARD_EXAMPLES: [&str; 4] = ["x", "x.x", "x.x.x", "x.x.x.x"];
 
-impl MqttPublisher for MqttSettings {
+impl GatewayClient for MqttSettings {
+    fn leads_back<'a>(
+        &'a self,
+        server: &'a Connection,
+        source: &'a SourceNames,
+        reachable: &'a [SubjectPattern],
+        captured: &'a [SubjectPattern],
+    ) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let mut subjects = reachable
+                .iter()
+                .flat_map(|pattern| self.gateway_subjects(pattern));
+            if !subjects.any(|subject| captured.iter().any(|pattern| pattern.matches(&subject))) {
+                return false;
+            }
+            // A gateway turns away an id that has just been in use, such as that of the check.
+            let connector = Connector::new(&self.for_check("probe"), source);
+            let Ok(link) = connector.connect(None).await else {
+                return false;
+            };
+            let is_own = link.protocol() == Protocol::V311
+                && server.has_mqtt_session(connector.client_id()).await;
+            link.disconnect().await;
+            is_own
+        })
+    }
+}
+
+impl MqttSettings {
+    /// The subjects that a gateway would make of the topics of some messages with these subjects. An
+    /// `x` stands for each value that is not known.
     fn gateway_subjects(&self, subjects: &SubjectPattern) -> Vec<String> {
         let examples = WILDCARD_EXAMPLES.map(|tail| {
             let tokens = subjects.as_str().split('.').map(|token| match token {
@@ -44,26 +74,6 @@ impl MqttPublisher for MqttSettings {
         subjects.collect()
     }
 
-    fn is_gateway_of<'a>(
-        &'a self,
-        server: &'a Connection,
-        source: &'a SourceNames,
-    ) -> BoxFuture<'a, bool> {
-        Box::pin(async move {
-            // A gateway turns away an id that has just been in use, such as that of the check.
-            let connector = Connector::new(&self.for_check("probe"), source);
-            let Ok(link) = connector.connect(None).await else {
-                return false;
-            };
-            let is_own = link.protocol() == Protocol::V311
-                && server.has_mqtt_session(connector.client_id()).await;
-            link.disconnect().await;
-            is_own
-        })
-    }
-}
-
-impl MqttSettings {
     fn example_topic(&self, subject: String) -> Option<String> {
         let Some(template) = &self.topic else {
             return subject_to_topic(&subject);

@@ -37,7 +37,7 @@ use self::publishing::Publishing;
 use self::session::{BrokerFacts, Session};
 use self::topic::{Target, Topics};
 use crate::delivery::{
-    BoxFuture, Guarantee, Sink, SinkLimits, SinkNotice, Turn, WriteBatch, WriteReport,
+    BoxFuture, Guarantee, Sink, SinkNotice, SinkProfile, Turn, WriteBatch, WriteReport,
 };
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::envelope::{Envelope, Headers, SourceNames};
@@ -176,24 +176,15 @@ impl Writer for MqttSink {
 }
 
 impl Sink for MqttSink {
-    fn name(&self) -> &'static str {
-        "mqtt"
-    }
-
-    fn limits(&self) -> SinkLimits {
-        driver::LIMITS
-    }
-
-    fn guarantee(&self) -> Guarantee {
-        Guarantee::AtLeastOnce
+    fn profile(&self) -> SinkProfile {
+        SinkProfile {
+            takes_markers: self.takes_markers,
+            ..SinkProfile::new("mqtt", Guarantee::AtLeastOnce)
+        }
     }
 
     fn order_key(&self, record: &Record) -> Option<u64> {
         Destination::named(&self.topics.target_of(record).ok()?.topic).as_order_key()
-    }
-
-    fn takes_markers(&self) -> bool {
-        self.takes_markers
     }
 
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {

@@ -20,13 +20,16 @@ use crate::diagnostics::{Code, Finding};
 use crate::disposition::{PartialOutages, Refusal};
 use crate::message::envelope::SourceNames;
 use crate::message::record::{BrokerRecord, Record, Template};
-use crate::sinks::deletes::BucketDeletes;
+use crate::sinks::abilities::Overwriting;
+use crate::sinks::deletes::{BucketDeletes, DeleteHandling};
+use crate::sinks::facts::names_in_use;
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::last_write::TemplateTargets;
+use crate::sinks::misreading::{Corrected, KeyValue, Misreading};
 use crate::sinks::{
-    BatchDefaults, DestinationCheck, ExclusiveUse, LastWriteWins, OpenError, Shorthand,
-    SinkSettings,
+    Abilities, DeliveryNeeds, DestinationCheck, DestinationKind, ExclusiveUse, FactsContext,
+    LastWriteWins, LateWrite, OpenError, Sharing, SinkAddress, SinkFacts, SinkSettings,
 };
 
 /// The default client id, without the instance at its end.
@@ -323,70 +326,48 @@ impl SinkSettings for MqttSettings {
         checks.needs_bodies("url", "another sink.type");
     }
 
-    /// Each batch ends with a wait for the last responses, so large batches are faster.
-    fn batch_defaults(&self) -> BatchDefaults {
-        BatchDefaults {
-            batch_size: Some(2000),
-            ..BatchDefaults::default()
+    fn facts(&self, pipeline: &FactsContext<'_>) -> SinkFacts {
+        let topic = self.topic.as_ref();
+        let paths = || topic.into_iter().flat_map(Template::paths);
+        let misread = |topic| Misreading::of_template("sink.mqtt.topic", topic, Corrected::Address);
+        let replaces_values = self.last_write_wins().is_some();
+        SinkFacts {
+            destination: format!("to {}", self.shown_url()),
+            address: SinkAddress::of_server(
+                "mqtt",
+                self,
+                topic.map(ToString::to_string).unwrap_or_default(),
+            ),
+            kind: DestinationKind::Plain,
+            sharing: Sharing::Exclusive(self.exclusive_use(pipeline.durable)),
+            has_lasting_effects: true,
+            key: None,
+            ledger: None,
+            keeps_key_order: replaces_values,
+            late_write: LateWrite::replacing_if(replaces_values),
+            deletes: DeleteHandling {
+                of_bucket: self.bucket_deletes(),
+                takes_markers: self.takes_markers(pipeline.stream),
+                addressed_by: Some(paths().cloned().collect()),
+                may_only_append: false,
+            },
+            decisive_settings: names_in_use([("retain", self.retain)]),
+            keys_reading_body: self.keys_reading_body(),
+            key_values: KeyValue::all("sink.mqtt.topic", paths()),
+            misreadings: Vec::from_iter(topic.and_then(misread)),
+            partial_outages: self.partial_outages(),
+            // Each batch ends with a wait for the last responses, so large batches are faster.
+            delivery: DeliveryNeeds::with_batches_of(2000),
         }
     }
 
-    fn shorthand(&self) -> Option<Shorthand> {
-        Some(super::shorthand::SHORTHAND)
-    }
-
-    fn destination(&self) -> String {
-        format!("to {}", self.shown_url())
-    }
-
-    fn exclusive_use(&self, durable: &str) -> Option<ExclusiveUse> {
-        let id = self.client_id.replace("{durable}", durable);
-        Some(ExclusiveUse::new(
-            "client_id",
-            format!("the MQTT client id {id:?} at {}", self.shown_url()),
-            "give each pipeline its own id, such as \"jetsink-{instance}-{durable}\"",
-        ))
-    }
-
-    fn overwrites_destinations(&self) -> bool {
-        self.last_write_wins().is_some()
-    }
-
-    fn partial_outages(&self) -> PartialOutages {
-        let has_template = self.topic.as_ref().is_some_and(|topic| !topic.is_fixed());
-        PartialOutages::of_template(has_template || self.topic_per_field)
-    }
-
-    fn last_write_wins(&self) -> Option<Box<dyn LastWriteWins>> {
-        if !self.retain || self.topic.as_ref().is_some_and(Template::is_unique) {
-            return None;
+    fn abilities(&self) -> Abilities<'_> {
+        Abilities {
+            shorthand: Some(self),
+            overwriting: Some(self),
+            gateway: Some(self),
+            ..Abilities::default()
         }
-        let topics = Topics::new(self);
-        Some(Box::new(TemplateTargets {
-            target: Some(move |record: &Record| {
-                topics
-                    .destination(&topics.target_of(record).ok()?.topic)
-                    .as_order_key()
-            }),
-            is_partial: self.topic_per_field,
-            follows_from_subject: self
-                .topic
-                .as_ref()
-                .is_none_or(Template::follows_from_subject),
-        }))
-    }
-
-    fn takes_markers(&self, stream: &str) -> bool {
-        self.bucket_deletes().for_stream(stream) == BucketDeletes::Applied
-    }
-
-    fn keys_reading_body(&self) -> Vec<String> {
-        let reads_body = self.topic.as_ref().is_some_and(Template::reads_body);
-        let mut keys = Vec::from_iter(reads_body.then(|| "topic".to_owned()));
-        if self.topic_per_field {
-            keys.push("topic_per_field".to_owned());
-        }
-        keys
     }
 
     fn refuses(&self, record: &Record) -> Option<Refusal> {
@@ -440,6 +421,56 @@ impl SinkSettings for MqttSettings {
                 .map(|sink| Arc::new(sink) as _)
                 .map_err(|fault| OpenError::Down(fault.detail().to_owned().into()))
         })
+    }
+}
+
+impl MqttSettings {
+    pub(super) fn takes_markers(&self, stream: &str) -> bool {
+        self.bucket_deletes().for_stream(stream) == BucketDeletes::Applied
+    }
+
+    fn exclusive_use(&self, durable: &str) -> ExclusiveUse {
+        let id = self.client_id.replace("{durable}", durable);
+        ExclusiveUse::new(
+            "client_id",
+            format!("the MQTT client id {id:?} at {}", self.shown_url()),
+            "give each pipeline its own id, such as \"jetsink-{instance}-{durable}\"",
+        )
+    }
+
+    fn keys_reading_body(&self) -> Vec<String> {
+        let reads_body = self.topic.as_ref().is_some_and(Template::reads_body);
+        let mut keys = Vec::from_iter(reads_body.then(|| "topic".to_owned()));
+        if self.topic_per_field {
+            keys.push("topic_per_field".to_owned());
+        }
+        keys
+    }
+
+    fn partial_outages(&self) -> PartialOutages {
+        let has_template = self.topic.as_ref().is_some_and(|topic| !topic.is_fixed());
+        PartialOutages::of_template(has_template || self.topic_per_field)
+    }
+}
+
+impl Overwriting for MqttSettings {
+    fn last_write_wins(&self) -> Option<Box<dyn LastWriteWins>> {
+        if !self.retain || self.topic.as_ref().is_some_and(Template::is_unique) {
+            return None;
+        }
+        let topics = Topics::new(self);
+        Some(Box::new(TemplateTargets {
+            target: Some(move |record: &Record| {
+                topics
+                    .destination(&topics.target_of(record).ok()?.topic)
+                    .as_order_key()
+            }),
+            is_partial: self.topic_per_field,
+            follows_from_subject: self
+                .topic
+                .as_ref()
+                .is_none_or(Template::follows_from_subject),
+        }))
     }
 }
 

@@ -10,12 +10,12 @@ use super::schema::Schema;
 use super::time_zone::{self, Writer};
 use crate::sinks::hazard::Hazard;
 use crate::sinks::kit::table::lifecycle::in_time;
-use crate::sinks::kit::table::qualified;
+use crate::sinks::kit::table::{SqlSettings, qualified};
 use crate::sinks::kit::url::UrlSettings as _;
 use crate::sinks::sql_failure::SqlFailure;
 use crate::sinks::sql_text::Grammar;
 
-/// See [`SinkTable::hazards`](crate::sinks::SinkTable::hazards). A pipeline that has run without
+/// See [`SqlSettings::find_hazards`]. A pipeline that has run without
 /// `time_zone` goes on in UTC, as its earlier rows are.
 pub(in crate::sinks) async fn find(
     settings: &MysqlSettings,

@@ -15,6 +15,7 @@ use crate::base::value::{Checks, Password, Url};
 use crate::base::variable;
 use crate::delivery::BacklogStrategy;
 use crate::sinks::connection_limits::ServerLimits;
+use crate::sinks::hazard::Hazard;
 use crate::sinks::kit::table::ledger::{ConnectionPurpose, LedgerConnection};
 use crate::sinks::kit::table::{
     AuditConnection, Database, Dialect, SqlSettings, SqlSinkProfile, TableSettings, lifecycle,
@@ -23,7 +24,7 @@ use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::outline::DecimalStorage;
 use crate::sinks::sql_failure::SqlFailure;
-use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError};
+use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError, SinkAddress};
 
 /// Writes each message as a row of a table in MySQL or MariaDB. See docs/guides/databases.md#mysql-and-mariadb.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -84,7 +85,6 @@ impl SqlSettings for MysqlSettings {
     fn profile(&self) -> SqlSinkProfile {
         SqlSinkProfile {
             name: "mysql",
-            shorthand: super::shorthand::SHORTHAND,
             // A row has 8,126 bytes, and the unique index takes some.
             column_limits: ColumnLimits {
                 row_width: 6800,
@@ -121,6 +121,18 @@ impl SqlSettings for MysqlSettings {
         self.check_url_keys(checks);
         self.tls.check(checks);
         time_zone::check(self.time_zone.as_deref(), checks);
+    }
+
+    fn address(&self) -> SinkAddress {
+        SinkAddress::of_server("mysql", self, self.table.shown_name().clone())
+    }
+
+    fn has_local_zone(&self) -> bool {
+        self.time_zone.as_deref().is_some_and(time_zone::is_local)
+    }
+
+    async fn find_hazards(&self, stream: &str, is_new: bool) -> Option<Vec<Hazard>> {
+        super::hazards::find(self, stream, is_new).await
     }
 
     fn location(&self) -> String {

@@ -3,30 +3,31 @@
 use url::Url;
 
 use super::server::{SCHEMES, Server};
+use super::settings::MysqlSettings;
 use crate::base::value::InvalidValue;
 use crate::sinks::kit::tls::TlsFiles;
-use crate::sinks::{Address, Destination, Shorthand};
+use crate::sinks::{Address, Destination, Forms, Shorthand};
 
-pub(super) const SHORTHAND: Shorthand = Shorthand {
-    form: "mysql://USER@HOST/DATABASE",
-    schemes: SCHEMES,
-    read,
-};
-
-fn read(address: &Address<'_>) -> Result<Destination, InvalidValue> {
-    let server = Server::parse(address.text, &TlsFiles::default())?;
-    let location = server
-        .socket
-        .unwrap_or_else(|| format!("{}:{}", server.host, server.port));
-    let identity = format!("{location}/{}\n{}", server.database, address.table);
-    let destination = Destination::new(identity)
-        .with("url", address.text)
-        .with("table", address.table);
-    if server.password.is_some()
-        && let Ok(mut url) = Url::parse(address.text)
-        && url.set_password(None).is_ok()
-    {
-        return Ok(destination.with_password_in("MYSQL_PWD", url.into()));
+impl Shorthand for MysqlSettings {
+    fn forms(&self) -> Forms {
+        Forms::new("mysql://USER@HOST/DATABASE", SCHEMES)
     }
-    Ok(destination)
+
+    fn read(&self, address: &Address<'_>) -> Result<Destination, InvalidValue> {
+        let server = Server::parse(address.text, &TlsFiles::default())?;
+        let location = server
+            .socket
+            .unwrap_or_else(|| format!("{}:{}", server.host, server.port));
+        let identity = format!("{location}/{}\n{}", server.database, address.table);
+        let destination = Destination::new(identity)
+            .with("url", address.text)
+            .with("table", address.table);
+        if server.password.is_some()
+            && let Ok(mut url) = Url::parse(address.text)
+            && url.set_password(None).is_ok()
+        {
+            return Ok(destination.with_password_in("MYSQL_PWD", url.into()));
+        }
+        Ok(destination)
+    }
 }

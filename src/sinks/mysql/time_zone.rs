@@ -3,7 +3,6 @@
 
 use mysql_async::Error;
 
-use super::MysqlSettings;
 use super::connect::{Connection, cell};
 use super::schema::{Column, Schema};
 use super::types::TypeName;
@@ -30,14 +29,7 @@ const SERVER_ZONE: &str = "SELECT @@global.time_zone FROM DUAL \
     WHERE CONVERT_TZ('2026-01-01', '+00:00', @@global.time_zone) <> TIMESTAMP '2026-01-01 00:00:00' \
     OR CONVERT_TZ('2026-07-01', '+00:00', @@global.time_zone) <> TIMESTAMP '2026-07-01 00:00:00'";
 
-impl MysqlSettings {
-    /// Whether `time_zone` names another zone than UTC.
-    pub(in crate::sinks) fn has_local_zone(&self) -> bool {
-        self.time_zone.as_deref().is_some_and(is_local)
-    }
-}
-
-fn is_local(zone: &str) -> bool {
+pub(super) fn is_local(zone: &str) -> bool {
     !UTC.contains(&zone)
 }
 

@@ -23,7 +23,7 @@ pub use settings::NatsSettings;
 
 use self::copy::{Copies, Copy};
 use self::target::Target;
-use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
+use crate::delivery::{BoxFuture, Guarantee, Sink, SinkProfile, Turn, WriteBatch, WriteReport};
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::record::{BrokerRecord, Record, Template};
 use crate::nats::{
@@ -276,16 +276,8 @@ fn place_down(subject: &str, detail: String) -> Fault {
 }
 
 impl Sink for NatsSink {
-    fn name(&self) -> &'static str {
-        "nats"
-    }
-
-    fn limits(&self) -> SinkLimits {
-        driver::LIMITS
-    }
-
-    fn guarantee(&self) -> Guarantee {
-        Guarantee::EffectivelyOnce
+    fn profile(&self) -> SinkProfile {
+        SinkProfile::new("nats", Guarantee::EffectivelyOnce)
     }
 
     fn order_key(&self, record: &Record) -> Option<u64> {

@@ -16,7 +16,7 @@ use crate::base::value::secret::secret_setting;
 use crate::base::value::{Checks, Name, Server};
 use crate::delivery::{BoxFuture, Sink};
 use crate::diagnostics::{Code, Finding};
-use crate::disposition::Refusal;
+use crate::disposition::{PartialOutages, Refusal};
 use crate::jetstream::api::StreamInfo;
 use crate::message::envelope::{SourceNames, bucket_of};
 use crate::message::record::{BrokerRecord, Record, Template};
@@ -24,8 +24,12 @@ use crate::nats::{
     Connection, ConnectionSettings, JetStreamApi, LastTrouble, NatsError, SignIn, TlsSettings,
     apply_context, apply_urls,
 };
+use crate::sinks::abilities::Overwriting;
+use crate::sinks::deletes::{BucketDeletes, DeleteHandling};
+use crate::sinks::misreading::{Corrected, KeyValue, Misreading};
 use crate::sinks::{
-    BatchDefaults, CopyRoute, DestinationCheck, LastWriteWins, OpenError, Shorthand, SinkSettings,
+    Abilities, CopyRoute, DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext,
+    LastWriteWins, LateWrite, OpenError, Sharing, SinkAddress, SinkFacts, SinkSettings,
 };
 
 /// Copies messages into another stream. See docs/guides/nats-sink.md.
@@ -218,58 +222,53 @@ impl SinkSettings for NatsSettings {
         checks.needs_bodies("subject", "sink.type = \"file\"");
     }
 
-    fn shorthand(&self) -> Option<Shorthand> {
-        Some(super::shorthand::SHORTHAND)
-    }
-
-    fn destination(&self) -> String {
-        let servers = match &self.context {
-            Some(context) => format!("the server of context {context}"),
-            None if self.servers.is_empty() => "the same server".to_owned(),
-            None => without_credentials(&self.servers).join(", "),
-        };
-        format!("into stream {} at {servers}", self.stream)
-    }
-
-    /// Each batch ends with a wait for the last confirmations, so large batches are faster.
-    fn batch_defaults(&self) -> BatchDefaults {
-        BatchDefaults {
-            batch_size: Some(2000),
-            ..BatchDefaults::default()
-        }
-    }
-
     fn use_connection(&mut self, own: &ConnectionSettings) {
         *self.own_servers = own.clone();
     }
 
-    fn publishes_to(&self) -> Vec<String> {
-        if !self.publishes_to_own_servers() {
-            return Vec::new();
+    fn facts(&self, _pipeline: &FactsContext<'_>) -> SinkFacts {
+        let replaces_values = self.last_write_wins().is_some();
+        SinkFacts {
+            destination: self.destination(),
+            address: SinkAddress::new(
+                "nats",
+                vec![self.frozen_address(), self.subject.to_string()],
+            ),
+            kind: self.destination_kind(),
+            sharing: Sharing::Shared,
+            has_lasting_effects: true,
+            key: None,
+            ledger: None,
+            keeps_key_order: replaces_values,
+            late_write: LateWrite::replacing_if(replaces_values),
+            deletes: DeleteHandling {
+                of_bucket: BucketDeletes::by_templates(&[("subject", &self.subject)])
+                    .for_stream(&self.stream),
+                addressed_by: Some(self.subject.paths().cloned().collect()),
+                ..DeleteHandling::STORED
+            },
+            decisive_settings: Vec::new(),
+            keys_reading_body: Vec::from_iter(
+                self.subject.reads_body().then(|| "subject".to_owned()),
+            ),
+            key_values: KeyValue::all("sink.nats.subject", self.subject.paths()),
+            misreadings: Vec::from_iter(Misreading::of_template(
+                "sink.nats.subject",
+                &self.subject,
+                Corrected::Address,
+            )),
+            partial_outages: PartialOutages::default(),
+            // Each batch ends with a wait for the last confirmations, so large batches are faster.
+            delivery: DeliveryNeeds::with_batches_of(2000),
         }
-        let api = self
-            .domain
-            .clone()
-            .map_or_else(|| self.own_servers.api.clone(), JetStreamApi::Domain);
-        vec![
-            self.pattern(),
-            format!("{}.STREAM.INFO.{}", api.prefix(), self.stream),
-        ]
     }
 
-    fn overwrites_destinations(&self) -> bool {
-        self.last_write_wins().is_some()
-    }
-
-    fn last_write_wins(&self) -> Option<Box<dyn LastWriteWins>> {
-        if bucket_of(&self.stream).is_none() || self.subject.is_unique() {
-            return None;
+    fn abilities(&self) -> Abilities<'_> {
+        Abilities {
+            shorthand: Some(self),
+            overwriting: Some(self),
+            ..Abilities::default()
         }
-        Some(Box::new(BucketKeys::new(self)))
-    }
-
-    fn keys_reading_body(&self) -> Vec<String> {
-        Vec::from_iter(self.subject.reads_body().then(|| "subject".to_owned()))
     }
 
     fn refuses(&self, record: &Record) -> Option<Refusal> {
@@ -318,6 +317,42 @@ impl SinkSettings for NatsSettings {
             let connection = self.connect(Arc::clone(&last_error)).await?;
             Ok(Arc::new(NatsSink::new(connection, last_error, self)) as _)
         })
+    }
+}
+
+impl NatsSettings {
+    fn destination_kind(&self) -> DestinationKind {
+        if !self.publishes_to_own_servers() {
+            return DestinationKind::Plain;
+        }
+        let api = self
+            .domain
+            .clone()
+            .map_or_else(|| self.own_servers.api.clone(), JetStreamApi::Domain);
+        DestinationKind::OwnAccount {
+            subjects: vec![
+                self.pattern(),
+                format!("{}.STREAM.INFO.{}", api.prefix(), self.stream),
+            ],
+        }
+    }
+
+    fn destination(&self) -> String {
+        let servers = match &self.context {
+            Some(context) => format!("the server of context {context}"),
+            None if self.servers.is_empty() => "the same server".to_owned(),
+            None => without_credentials(&self.servers).join(", "),
+        };
+        format!("into stream {} at {servers}", self.stream)
+    }
+}
+
+impl Overwriting for NatsSettings {
+    fn last_write_wins(&self) -> Option<Box<dyn LastWriteWins>> {
+        if bucket_of(&self.stream).is_none() || self.subject.is_unique() {
+            return None;
+        }
+        Some(Box::new(BucketKeys::new(self)))
     }
 }
 

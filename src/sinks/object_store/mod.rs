@@ -32,7 +32,6 @@ mod writer;
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Once};
-use std::time::Duration;
 
 use object_store::path::Path;
 
@@ -48,8 +47,8 @@ use self::writer::BatchWriter;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::text::on_one_line;
 use crate::delivery::{
-    BoxFuture, Guarantee, OlderStream, Sink, SinkLimits, SinkNotice, SinkNotices, Turn, WriteBatch,
-    WriteReport,
+    BoxFuture, Guarantee, Memory, OlderStream, Sink, SinkLimits, SinkNotice, SinkNotices,
+    SinkProfile, StreamHistory, Turn, WriteBatch, WriteReport,
 };
 use crate::disposition::Fault;
 use crate::message::envelope::{Identity, SourceNames};
@@ -178,19 +177,14 @@ impl Bucket {
 }
 
 impl Sink for Bucket {
-    fn name(&self) -> &'static str {
-        "object_store"
-    }
-
-    fn limits(&self) -> SinkLimits {
-        SinkLimits {
-            max_records: 1_000_000,
-            max_bytes: 256 << 20,
+    fn profile(&self) -> SinkProfile {
+        SinkProfile {
+            limits: SinkLimits {
+                max_records: 1_000_000,
+                max_bytes: 256 << 20,
+            },
+            ..SinkProfile::new("object_store", Guarantee::OnceWithOneWriter)
         }
-    }
-
-    fn guarantee(&self) -> Guarantee {
-        Guarantee::OnceWithOneWriter
     }
 
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {
@@ -212,6 +206,16 @@ impl Sink for Bucket {
         })
     }
 
+    fn take_notices(&self) -> Vec<SinkNotice> {
+        self.notices.take()
+    }
+
+    fn memory(&self) -> &dyn Memory {
+        self
+    }
+}
+
+impl Memory for Bucket {
     fn remembers(&self, identity: Identity) -> BoxFuture<'_, Option<bool>> {
         Box::pin(async move {
             // The subject is not known, so the message can be in any directory below those that its
@@ -265,20 +269,17 @@ impl Sink for Bucket {
         })
     }
 
-    fn note_stream(&self, stream_created: i64, _older: Option<OlderStream>) -> BoxFuture<'_, ()> {
+    fn note_stream(
+        &self,
+        stream_created: i64,
+        _older: Option<OlderStream>,
+        _history: Option<Arc<dyn StreamHistory>>,
+    ) -> BoxFuture<'_, ()> {
         self.stream_created.store(stream_created, Ordering::Relaxed);
         Box::pin(async move {
             if let Some(local) = &self.store.local {
                 disk::save_stream(local.base_dir().path().to_owned(), stream_created).await;
             }
         })
-    }
-
-    fn take_notices(&self) -> Vec<SinkNotice> {
-        self.notices.take()
-    }
-
-    fn close(&self, _deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(std::future::ready(Ok(())))
     }
 }

@@ -8,7 +8,6 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::Bucket;
 use super::columns::ColumnKeys;
 use super::format::{Encoding, Format};
 use super::parquet::ObjectEncoder;
@@ -16,6 +15,9 @@ use super::provider::Provider;
 use super::read_back::BucketReader;
 use super::store::Store;
 use super::trial::{Access, is_new};
+use super::whole_records::BucketArchive;
+use super::{Bucket, stored_types};
+use crate::base::clock::Timestamp;
 use crate::base::reason::ReasonCode;
 use crate::base::value::{ByteSize, Checks, ConfigDuration, Url};
 use crate::base::variable;
@@ -24,6 +26,10 @@ use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::jetstream::preflight::DestinationHistory;
 use crate::message::envelope::SourceNames;
 use crate::message::record::{PayloadMode, Record, RecordContent};
+use crate::sinks::abilities::{Auditable, FileOutput, Tabular};
+use crate::sinks::archive::ArchiveReader;
+use crate::sinks::deletes::DeleteHandling;
+use crate::sinks::hazard::Hazard;
 use crate::sinks::kit::bucket::{AccessKey, AccessKeyId, SecretAccessKey};
 use crate::sinks::kit::cloud_variables;
 use crate::sinks::kit::disk::{Owner, check_directory_for};
@@ -32,9 +38,13 @@ use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::kit::web;
 use crate::sinks::{
-    BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, Partition, ReadBack, ReadBackError,
-    Shorthand, SinkSettings, TableOutline, TableRows,
+    Abilities, BatchDefaults, ColumnDifferences, DeliveryNeeds, DestinationCheck, DestinationKind,
+    ExclusiveUse, FactsContext, LateWrite, OpenError, Partition, ReadBack, ReadBackError, Sharing,
+    SinkAddress, SinkFacts, SinkSettings, TableOutline, TableRows, UnrecognizedContents, archive,
 };
+
+/// The results of [`ObjectStoreSettings::format_name`].
+const FORMAT_NAMES: [&str; 3] = ["parquet", "raw", "ndjson"];
 
 /// The default partitioning: by day and hour, in the form that DuckDB, Athena, Trino and Spark
 /// read.
@@ -274,21 +284,6 @@ impl ObjectStoreSettings {
         }
     }
 
-    /// These settings with each other [name of a format](Self::format_name).
-    pub(in crate::sinks) fn in_other_formats(&self) -> impl Iterator<Item = Self> {
-        let formats = [
-            (Format::Parquet, RecordContent::Full),
-            (Format::Ndjson, RecordContent::Raw),
-            (Format::Ndjson, RecordContent::Full),
-        ];
-        let all = formats.into_iter().map(|(format, record)| Self {
-            format,
-            record,
-            ..self.clone()
-        });
-        all.filter(|other| other.format_name() != self.format_name())
-    }
-
     /// Replaces `{partition}` in the URL. The objects of consumer partitions have overlapping
     /// sequences, so in one directory each write would download those of the other partitions to
     /// look for its messages.
@@ -406,53 +401,49 @@ impl SinkSettings for ObjectStoreSettings {
         self.warn_of_hidden_columns(checks);
     }
 
-    fn shorthand(&self) -> Option<Shorthand> {
-        Some(super::shorthand::SHORTHAND)
-    }
-
-    fn destination(&self) -> String {
-        match &self.directory {
-            Some(directory) => format!("below {}", directory.display()),
-            None => format!("into {}", self.shown_url()),
+    fn facts(&self, _pipeline: &FactsContext<'_>) -> SinkFacts {
+        let (address, kind, sharing) = self.location();
+        SinkFacts {
+            destination: self.destination(),
+            address,
+            kind,
+            sharing,
+            has_lasting_effects: false,
+            key: None,
+            ledger: None,
+            keeps_key_order: false,
+            late_write: LateWrite::Harmless,
+            deletes: DeleteHandling::STORED,
+            decisive_settings: Vec::new(),
+            keys_reading_body: self.keys_reading_body(),
+            key_values: Vec::new(),
+            misreadings: Vec::new(),
+            partial_outages: PartialOutages::of_template(self.partition.separates_messages()),
+            // One batch is one object, so a batch is large and waits for more messages.
+            delivery: DeliveryNeeds {
+                batches: BatchDefaults {
+                    batch_size: Some(20_000),
+                    batch_bytes: Some(ByteSize(16 << 20)),
+                    linger: Some(ConfigDuration(Duration::from_secs(10))),
+                    max_in_flight_batches: Some(3),
+                    order: Some(Order::Any),
+                    ..BatchDefaults::default()
+                },
+                has_file_per_batch: self.directory.is_some(),
+                needs_ownership: true,
+                ..DeliveryNeeds::default()
+            },
         }
     }
 
-    fn exclusive_use(&self, _durable: &str) -> Option<ExclusiveUse> {
-        self.directory.as_deref().map(ExclusiveUse::of_directory)
-    }
-
-    fn table_outline(&self) -> Option<TableOutline> {
-        (self.format == Format::Parquet).then(|| self.outline())
-    }
-
-    fn needs_ownership(&self) -> bool {
-        true
-    }
-
-    /// One batch is one object, so a batch is large and waits for more messages.
-    fn batch_defaults(&self) -> BatchDefaults {
-        BatchDefaults {
-            batch_size: Some(20_000),
-            batch_bytes: Some(ByteSize(16 << 20)),
-            linger: Some(ConfigDuration(Duration::from_secs(10))),
-            max_in_flight_batches: Some(3),
-            order: Some(Order::Any),
-            ..BatchDefaults::default()
+    fn abilities(&self) -> Abilities<'_> {
+        Abilities {
+            shorthand: Some(self),
+            audit: Some(self),
+            table: Some(self),
+            files: Some(self),
+            ..Abilities::default()
         }
-    }
-
-    fn partial_outages(&self) -> PartialOutages {
-        PartialOutages::of_template(self.partition.separates_messages())
-    }
-
-    fn keys_reading_body(&self) -> Vec<String> {
-        let columns = self.value_columns().into_iter();
-        let columns = columns.filter(|(_, column)| column.value.is_within_payload());
-        let columns = columns.map(|(name, _)| format!("columns.{name}"));
-        columns
-            .chain(self.declared_columns().keys_reading_body())
-            .chain(self.partition.key_reading_body())
-            .collect()
     }
 
     fn refuses(&self, record: &Record) -> Option<Refusal> {
@@ -461,14 +452,6 @@ impl SinkSettings for ObjectStoreSettings {
         directory
             .and_then(|_| Encoding::new(self).object([record].into_iter()).add(record))
             .err()
-    }
-
-    fn rows(&self, record: &Record) -> Result<Option<TableRows>, Refusal> {
-        if self.format != Format::Parquet {
-            return Ok(None);
-        }
-        let row = ObjectEncoder::new(self).preview(record)?;
-        Ok(Some(TableRows::single(row)))
     }
 
     fn check_destination<'a>(
@@ -505,6 +488,71 @@ impl SinkSettings for ObjectStoreSettings {
         })
     }
 
+    fn open<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
+        Box::pin(async move {
+            let store = Store::open_to_write(self, source).await?;
+            let bucket = Bucket::new(store, source);
+            with_timeout(bucket.test_access())
+                .await
+                .map_err(|fault| OpenError::Down(fault.detail().to_owned().into()))?;
+            Ok(Arc::new(bucket) as Arc<dyn Sink>)
+        })
+    }
+}
+
+impl ObjectStoreSettings {
+    fn destination(&self) -> String {
+        match &self.directory {
+            Some(directory) => format!("below {}", directory.display()),
+            None => format!("into {}", self.shown_url()),
+        }
+    }
+
+    fn keys_reading_body(&self) -> Vec<String> {
+        let columns = self.value_columns().into_iter();
+        let columns = columns.filter(|(_, column)| column.value.is_within_payload());
+        let columns = columns.map(|(name, _)| format!("columns.{name}"));
+        columns
+            .chain(self.declared_columns().keys_reading_body())
+            .chain(self.partition.key_reading_body())
+            .collect()
+    }
+
+    fn location(&self) -> (SinkAddress, DestinationKind, Sharing) {
+        if let Some(directory) = &self.directory {
+            return (
+                SinkAddress::of_path("object_store", directory, None),
+                DestinationKind::Directory(directory.clone()),
+                Sharing::Exclusive(ExclusiveUse::of_directory(directory)),
+            );
+        }
+        // No lock keeps a second job with another format out of a bucket.
+        let with_format =
+            |format: &str| SinkAddress::of_server("object_store", self, format.to_owned());
+        let address = with_format(self.format_name());
+        let Some(url) = address.url() else {
+            return (address, DestinationKind::Plain, Sharing::Shared);
+        };
+        let others = FORMAT_NAMES
+            .into_iter()
+            .filter(|format| *format != self.format_name());
+        let without_slash = |url: &str| url.trim_end_matches('/').to_owned();
+        let sharing = Sharing::Bucket {
+            url: without_slash(&url),
+            endpoint: self
+                .endpoint
+                .as_ref()
+                .map(|url| without_slash(url.expose())),
+        };
+        let other_formats = others.map(with_format).collect();
+        (address, DestinationKind::Bucket { other_formats }, sharing)
+    }
+}
+
+impl Auditable for ObjectStoreSettings {
     fn read_back(&self, source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError> {
         if self.record == RecordContent::Raw {
             return Err(ReadBackError::Refused(
@@ -521,18 +569,46 @@ impl SinkSettings for ObjectStoreSettings {
         let store = Store::open_to_read(self)?;
         Ok(Box::new(BucketReader::new(store, &source.stream)))
     }
+}
 
-    fn open<'a>(
+impl Tabular for ObjectStoreSettings {
+    fn outline(&self) -> Option<TableOutline> {
+        (self.format == Format::Parquet).then(|| self.outline())
+    }
+
+    fn rows(&self, record: &Record) -> Result<Option<TableRows>, Refusal> {
+        if self.format != Format::Parquet {
+            return Ok(None);
+        }
+        let row = ObjectEncoder::new(self).preview(record)?;
+        Ok(Some(TableRows::single(row)))
+    }
+
+    fn hazards<'a>(
         &'a self,
-        source: &'a Arc<SourceNames>,
-    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
-        Box::pin(async move {
-            let store = Store::open_to_write(self, source).await?;
-            let bucket = Bucket::new(store, source);
-            with_timeout(bucket.test_access())
-                .await
-                .map_err(|fault| OpenError::Down(fault.detail().to_owned().into()))?;
-            Ok(Arc::new(bucket) as Arc<dyn Sink>)
-        })
+        _stream: &'a str,
+        _is_new: bool,
+    ) -> BoxFuture<'a, Option<Vec<Hazard>>> {
+        Box::pin(stored_types::changed_types(self))
+    }
+}
+
+impl FileOutput for ObjectStoreSettings {
+    fn archive(&self, _source: &SourceNames) -> Result<Box<dyn ArchiveReader>, ReadBackError> {
+        archive::require_whole_records(self.record)?;
+        Ok(Box::new(BucketArchive::open(self)?))
+    }
+
+    fn unrecognized_contents(
+        &self,
+        source: Arc<SourceNames>,
+        stream_created: Timestamp,
+        _since: Timestamp,
+    ) -> BoxFuture<'_, Option<UnrecognizedContents>> {
+        Box::pin(async move { self.foreign_files(&source, stream_created).await })
+    }
+
+    fn column_differences(&self) -> BoxFuture<'_, ColumnDifferences> {
+        Box::pin(stored_types::column_differences(self))
     }
 }

@@ -1,21 +1,43 @@
 //! `--to s3://BUCKET/FOLDER`. Credentials, region and endpoint come from the provider's variables.
 //! `--to DIRECTORY --format parquet` also chooses this sink.
 
-use crate::sinks::{Address, Destination, Shorthand};
+use super::settings::ObjectStoreSettings;
+use crate::base::value::InvalidValue;
+use crate::sinks::{Address, Destination, Forms, Shorthand};
 
-pub(super) const SHORTHAND: Shorthand = Shorthand {
-    form: "s3://BUCKET/DIRECTORY (also gs:// and az://)",
-    schemes: &["s3", "gs", "az"],
-    read: |address| Ok(read(address)),
-};
+impl Shorthand for ObjectStoreSettings {
+    fn forms(&self) -> Forms {
+        Forms {
+            format_of_paths: Some("parquet"),
+            has_directories: true,
+            own_part_keys: &["url", "directory"],
+            formats: &[
+                ("ndjson", &[("format", "ndjson")]),
+                ("ndjson.gz", &[("format", "ndjson.gz")]),
+                ("ndjson.zst", &[("format", "ndjson.zst")]),
+                ("parquet", &[("format", "parquet")]),
+                ("text", &[("format", "ndjson")]),
+                ("text.gz", &[("format", "ndjson.gz")]),
+                ("text.zst", &[("format", "ndjson.zst")]),
+            ],
+            ..Forms::new(
+                "s3://BUCKET/DIRECTORY (also gs:// and az://)",
+                &["s3", "gs", "az"],
+            )
+        }
+    }
 
-fn read(address: &Address<'_>) -> Destination {
-    let identity = address.text.trim_end_matches('/');
-    Destination::new(identity.to_owned()).with("url", address.text)
+    fn read(&self, address: &Address<'_>) -> Result<Destination, InvalidValue> {
+        if let Some(path) = address.as_path() {
+            return Ok(of_directory(path));
+        }
+        let identity = address.text.trim_end_matches('/');
+        Ok(Destination::new(identity.to_owned()).with("url", address.text))
+    }
 }
 
 /// The destination for the absolute path of a local directory.
-pub(in crate::sinks) fn of_directory(path: String) -> Destination {
+fn of_directory(path: String) -> Destination {
     let warning = path.ends_with(".parquet").then(|| {
         format!(
             "{path} is a directory of Parquet files. For one file, use jetsink export --to FILE."

@@ -15,9 +15,9 @@ use super::parquet::ObjectEncoder;
 use super::store::Store;
 use super::{Format, ObjectStoreSettings, RECENT_NANOS};
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
+use crate::sinks::ColumnDifferences;
 use crate::sinks::hazard::Hazard;
 use crate::sinks::kit::parquet::{BUILTIN_COLUMNS, ParquetField, stored_type};
-use crate::sinks::stored_columns::ColumnDifferences;
 
 /// The comparison must not delay a start or a repair for long.
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(5);

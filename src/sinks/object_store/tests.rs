@@ -118,8 +118,14 @@ async fn another_daemon_finds_what_is_there_whatever_its_batches_are() {
     sequences.sort_unstable();
     assert_eq!(sequences, (1..=25).collect::<Vec<_>>());
     let other = bucket(&store, "");
-    assert_eq!(other.remembers(message(7).identity()).await, Some(true));
-    assert_eq!(other.remembers(message(26).identity()).await, Some(false));
+    assert_eq!(
+        other.memory().remembers(message(7).identity()).await,
+        Some(true)
+    );
+    assert_eq!(
+        other.memory().remembers(message(26).identity()).await,
+        Some(false)
+    );
 }
 
 #[tokio::test]
@@ -156,16 +162,16 @@ async fn stored_messages_are_counted_in_every_kind_of_directory() {
         let sink = bucket(&store, settings);
         for (sequences, count) in [(2..=5, 3), (3..=3, 0), (6..=6, 1), (7..=9, 0)] {
             assert_eq!(
-                sink.count_remembered(sequences, always()).await,
+                sink.memory().count_remembered(sequences, always()).await,
                 Some(count),
                 "{settings}"
             );
         }
         let later = Timestamp(message(6).stored_at.0 + 1)..=Timestamp(i64::MAX);
-        assert_eq!(sink.count_remembered(1..=9, later).await, Some(0));
-        sink.note_stream(EPOCH - 2, None).await;
+        assert_eq!(sink.memory().count_remembered(1..=9, later).await, Some(0));
+        sink.memory().note_stream(EPOCH - 2, None, None).await;
         assert_eq!(
-            sink.count_remembered(1..=9, always()).await,
+            sink.memory().count_remembered(1..=9, always()).await,
             Some(0),
             "they are from another stream"
         );
@@ -192,7 +198,7 @@ async fn directories_follow_the_stored_time_and_the_subject() {
         "{names:?}"
     );
     assert_eq!(
-        sink.remembers(message(1).identity()).await,
+        sink.memory().remembers(message(1).identity()).await,
         Some(true),
         "in a directory that the time does not name"
     );
@@ -303,12 +309,15 @@ async fn another_creation_time_of_the_stream_doubles_no_message() {
         let store = Arc::new(InMemory::new());
         let sink = bucket(&store, settings);
         assert_eq!(write_now(&sink, messages(1..=3)).await, []);
-        sink.note_stream(EPOCH + 1, None).await;
-        assert_eq!(sink.remembers(message(2).identity()).await, Some(true));
+        sink.memory().note_stream(EPOCH + 1, None, None).await;
+        assert_eq!(
+            sink.memory().remembers(message(2).identity()).await,
+            Some(true)
+        );
         assert_eq!(write_now(&sink, messages(2..=4)).await, []);
         // A daemon that may not read the stream knows no time at all.
         let other = bucket(&store, settings);
-        other.note_stream(0, None).await;
+        other.memory().note_stream(0, None, None).await;
         assert_eq!(write_now(&other, messages(1..=5)).await, []);
         assert_eq!(sequences(&store).await, [1, 2, 3, 4, 5]);
     }
@@ -444,7 +453,10 @@ async fn objects_in_the_former_directories_are_recognized() {
             .await
             .unwrap();
         let sink = bucket(&store, &settings);
-        assert_eq!(sink.remembers(hidden(1).identity()).await, Some(true));
+        assert_eq!(
+            sink.memory().remembers(hidden(1).identity()).await,
+            Some(true)
+        );
         assert_eq!(write_now(&sink, vec![hidden(1), hidden(2)]).await, []);
         assert_eq!(sequences(&store).await, [1, 2], "{moved}");
         assert!(moved.starts_with(&format!("archive/{former}/0")), "{moved}");
@@ -590,6 +602,6 @@ async fn directories_follow_a_time_in_the_message() {
             "{objects:?}"
         );
         let sink = bucket(&store, &settings);
-        assert_eq!(sink.remembers(late.identity()).await, Some(true));
+        assert_eq!(sink.memory().remembers(late.identity()).await, Some(true));
     }
 }

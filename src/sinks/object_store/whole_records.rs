@@ -13,7 +13,9 @@ use super::download::{Download, MAX_CONCURRENT_DOWNLOADS, list_objects};
 use super::name::Name;
 use super::store::Store;
 use crate::base::clock::Timestamp;
+use crate::delivery::BoxFuture;
 use crate::sinks::ReadBackError;
+use crate::sinks::archive::ArchiveReader;
 use crate::sinks::kit::format::{
     ArchiveScope, ArchiveVisitor, FileContent, FileFormat, TEXT_IS_NOT_READ, is_text,
     refuse_iceberg,
@@ -38,13 +40,23 @@ enum Content {
     Foreign,
 }
 
+impl ArchiveReader for BucketArchive {
+    fn read<'a>(
+        &'a self,
+        scope: &'a ArchiveScope,
+        visitor: &'a mut dyn ArchiveVisitor,
+    ) -> BoxFuture<'a, Result<(), ReadBackError>> {
+        Box::pin(self.read_objects(scope, visitor))
+    }
+}
+
 impl BucketArchive {
     pub(in crate::sinks) fn open(settings: &ObjectStoreSettings) -> Result<Self, ReadBackError> {
         let store = Store::open_to_read(settings)?;
         Ok(Self { store })
     }
 
-    pub(in crate::sinks) async fn read(
+    async fn read_objects(
         &self,
         scope: &ArchiveScope,
         visitor: &mut dyn ArchiveVisitor,

@@ -23,7 +23,7 @@ use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::outline::DecimalStorage;
 use crate::sinks::sql_failure::SqlFailure;
-use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError};
+use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError, SinkAddress};
 
 /// Writes each message as a row of a PostgreSQL table. See docs/guides/databases.md#postgresql.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -91,7 +91,6 @@ impl SqlSettings for PostgresSettings {
     fn profile(&self) -> SqlSinkProfile {
         SqlSinkProfile {
             name: "postgres",
-            shorthand: super::shorthand::SHORTHAND,
             // A row has 8,160 bytes, and jetsink's own columns take some.
             column_limits: ColumnLimits {
                 row_width: 7700,
@@ -126,6 +125,10 @@ impl SqlSettings for PostgresSettings {
     fn check_database_values(&mut self, checks: &mut Checks<'_>) {
         self.check_url_keys(checks);
         self.tls.check(checks);
+    }
+
+    fn address(&self) -> SinkAddress {
+        SinkAddress::of_server("postgres", self, self.table.shown_name().clone())
     }
 
     fn location(&self) -> String {

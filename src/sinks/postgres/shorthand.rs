@@ -2,34 +2,35 @@
 
 use percent_encoding::percent_decode_str;
 
+use super::settings::PostgresSettings;
 use crate::base::value::{InvalidValue, PostgresUrl};
-use crate::sinks::{Address, Destination, Shorthand};
+use crate::sinks::{Address, Destination, Forms, Shorthand};
 
 /// The options of a URL that can lead to another table.
 const LOCATION_OPTIONS: [&str; 5] = ["host", "hostaddr", "port", "dbname", "options"];
 
-pub(super) const SHORTHAND: Shorthand = Shorthand {
-    form: "postgres://USER@HOST/DATABASE",
-    schemes: &["postgres", "postgresql"],
-    read,
-};
+impl Shorthand for PostgresSettings {
+    fn forms(&self) -> Forms {
+        Forms::new("postgres://USER@HOST/DATABASE", &["postgres", "postgresql"])
+    }
 
-fn read(address: &Address<'_>) -> Result<Destination, InvalidValue> {
-    let url = PostgresUrl::split(address.text).ok_or_else(|| {
-        InvalidValue::new(
-            "is not a URL of PostgreSQL",
-            "write it like postgres://user@host:5432/database",
-        )
-    })?;
-    let destination = Destination::new(format!("{}\n{}", identity(url), address.table))
-        .with("url", address.text)
-        .with("table", address.table);
-    let has_password = url.user_info != user(url) || options(url).any(is_password);
-    Ok(if has_password {
-        destination.with_password_in("PGPASSWORD", without_password(url))
-    } else {
-        destination
-    })
+    fn read(&self, address: &Address<'_>) -> Result<Destination, InvalidValue> {
+        let url = PostgresUrl::split(address.text).ok_or_else(|| {
+            InvalidValue::new(
+                "is not a URL of PostgreSQL",
+                "write it like postgres://user@host:5432/database",
+            )
+        })?;
+        let destination = Destination::new(format!("{}\n{}", identity(url), address.table))
+            .with("url", address.text)
+            .with("table", address.table);
+        let has_password = url.user_info != user(url) || options(url).any(is_password);
+        Ok(if has_password {
+            destination.with_password_in("PGPASSWORD", without_password(url))
+        } else {
+            destination
+        })
+    }
 }
 
 /// A text that is equal for URLs of the same database, whatever their password or order of hosts.

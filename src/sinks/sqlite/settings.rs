@@ -20,7 +20,9 @@ use crate::sinks::kit::table::{
 };
 use crate::sinks::outline::DecimalStorage;
 use crate::sinks::sql_failure::SqlFailure;
-use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError};
+use crate::sinks::{
+    BatchDefaults, ColumnLimits, DestinationCheck, DestinationKind, ReadBackError, SinkAddress,
+};
 
 /// Writes each message as a row of a table in one SQLite file. See docs/guides/databases.md#sqlite.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -48,7 +50,6 @@ impl SqlSettings for SqliteSettings {
     fn profile(&self) -> SqlSinkProfile {
         SqlSinkProfile {
             name: "sqlite",
-            shorthand: super::shorthand::SHORTHAND,
             column_limits: ColumnLimits {
                 decimals: DecimalStorage::Float,
                 has_arrays: false,
@@ -97,6 +98,14 @@ impl SqlSettings for SqliteSettings {
             "names a database in memory, which would lose every message",
             "write the path of a database file",
         );
+    }
+
+    fn address(&self) -> SinkAddress {
+        SinkAddress::of_path("sqlite", &self.path, Some(self.table.shown_name().clone()))
+    }
+
+    fn destination_kind(&self) -> DestinationKind {
+        DestinationKind::DatabaseFile(self.path.clone())
     }
 
     fn location(&self) -> String {

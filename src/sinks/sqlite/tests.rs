@@ -139,7 +139,7 @@ async fn a_table_of_the_operator_gets_typed_columns_and_refuses_single_rows() {
 async fn the_newest_message_of_a_key_wins() {
     let directory = tempfile::tempdir().unwrap();
     let sink = open(&settings(&directory, "key = [\"subject\"]")).await;
-    sink.note_stream(1, None).await;
+    sink.memory().note_stream(1, None, None).await;
     assert_eq!(write_now(&*sink, messages(1..7)).await, []);
     assert_eq!(
         write_now(&*sink, messages([2, 4])).await,
@@ -155,7 +155,7 @@ async fn the_newest_message_of_a_key_wins() {
             r#"["orders.2",5]"#
         ]
     );
-    sink.note_stream(2_000_000_000, None).await;
+    sink.memory().note_stream(2_000_000_000, None, None).await;
     assert_eq!(
         write_now(&*sink, messages([1])).await,
         [],
@@ -177,9 +177,13 @@ async fn a_message_whose_age_nobody_knows_replaces_no_row() {
     );
     let mut replayed = message(1);
     replayed.consumer_sequence = 0;
-    sink.note_stream(replayed.stored_at.0, None).await;
+    sink.memory()
+        .note_stream(replayed.stored_at.0, None, None)
+        .await;
     assert_eq!(write_now(&*sink, vec![replayed.clone()]).await, []);
-    sink.note_stream(replayed.stored_at.0 + 1, None).await;
+    sink.memory()
+        .note_stream(replayed.stored_at.0 + 1, None, None)
+        .await;
     let failed = write_now(&*sink, vec![replayed]).await;
     assert!(
         matches!(&failed[..], [(1, Fault::Refused(_))]),
@@ -218,8 +222,14 @@ async fn a_dropped_table_is_a_sink_that_is_down_until_it_is_back() {
     );
     sink.probe().await.unwrap();
     assert_eq!(write_now(&*sink, messages([2])).await, []);
-    assert_eq!(sink.remembers(message(2).identity()).await, Some(true));
-    assert_eq!(sink.remembers(message(3).identity()).await, Some(false));
+    assert_eq!(
+        sink.memory().remembers(message(2).identity()).await,
+        Some(true)
+    );
+    assert_eq!(
+        sink.memory().remembers(message(3).identity()).await,
+        Some(false)
+    );
 }
 
 #[tokio::test]
@@ -334,12 +344,12 @@ async fn a_rehearsal_takes_the_whole_way_of_a_new_row_and_leaves_nothing() {
     );
     let sink = open(&settings(&directory, "columns = { n = \"payload.n\" }")).await;
     assert_eq!(
-        sink.rehearse().await,
+        sink.rehearsal().unwrap().rehearse().await,
         None,
         "no row is known to be good yet"
     );
     assert_eq!(write_now(&*sink, messages([1])).await, []);
-    assert_eq!(sink.rehearse().await, Some(true));
+    assert_eq!(sink.rehearsal().unwrap().rehearse().await, Some(true));
     let failed = write_now(&*sink, messages([2])).await;
     assert!(
         matches!(failed[..], [(2, Fault::MissingReference { .. })]),
@@ -347,7 +357,7 @@ async fn a_rehearsal_takes_the_whole_way_of_a_new_row_and_leaves_nothing() {
     );
     make(&directory, "PRAGMA foreign_keys = off; DELETE FROM parents");
     assert_eq!(
-        sink.rehearse().await,
+        sink.rehearsal().unwrap().rehearse().await,
         Some(false),
         "a deferred constraint counts"
     );
@@ -356,7 +366,7 @@ async fn a_rehearsal_takes_the_whole_way_of_a_new_row_and_leaves_nothing() {
         "INSERT INTO parents VALUES (1), (2); CREATE UNIQUE INDEX one_each ON orders (n)",
     );
     assert_eq!(
-        sink.rehearse().await,
+        sink.rehearsal().unwrap().rehearse().await,
         None,
         "a unique conflict proves nothing"
     );

@@ -29,7 +29,7 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use self::outlet::Outlet;
 use self::printer::Printer;
 use self::writer::{LineWriter, fault};
-use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
+use crate::delivery::{BoxFuture, Guarantee, Sink, SinkProfile, Turn, WriteBatch, WriteReport};
 use crate::disposition::Fault;
 use crate::sinks::kit::driver;
 
@@ -94,16 +94,8 @@ impl StdoutSink {
 }
 
 impl Sink for StdoutSink {
-    fn name(&self) -> &'static str {
-        "stdout"
-    }
-
-    fn limits(&self) -> SinkLimits {
-        driver::LIMITS
-    }
-
-    fn guarantee(&self) -> Guarantee {
-        Guarantee::AtLeastOnce
+    fn profile(&self) -> SinkProfile {
+        SinkProfile::new("stdout", Guarantee::AtLeastOnce)
     }
 
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {

@@ -8,10 +8,14 @@ use serde::{Deserialize, Serialize};
 use super::StdoutSink;
 use crate::base::value::Checks;
 use crate::delivery::{BoxFuture, Sink};
-use crate::disposition::Refusal;
+use crate::disposition::{PartialOutages, Refusal};
 use crate::message::envelope::SourceNames;
 use crate::message::record::{PayloadMode, Record, RecordContent, RecordEncoder};
-use crate::sinks::{OpenError, Shorthand, SinkSettings};
+use crate::sinks::deletes::DeleteHandling;
+use crate::sinks::{
+    Abilities, DeliveryNeeds, DestinationKind, FactsContext, LateWrite, OpenError, Sharing,
+    SinkAddress, SinkFacts, SinkSettings,
+};
 
 /// Writes each message to standard output.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -31,28 +35,40 @@ impl SinkSettings for StdoutSettings {
         }
     }
 
-    fn shorthand(&self) -> Option<Shorthand> {
-        Some(super::shorthand::SHORTHAND)
+    fn facts(&self, _pipeline: &FactsContext<'_>) -> SinkFacts {
+        SinkFacts {
+            destination: "to standard output".into(),
+            address: SinkAddress::new("stdout", Vec::new()),
+            kind: DestinationKind::Plain,
+            sharing: Sharing::StandardOutput,
+            has_lasting_effects: false,
+            key: None,
+            ledger: None,
+            // The lines that a reader has left unread must come before newer ones in the next run. They have
+            // no key, so none waits within a run.
+            keeps_key_order: true,
+            late_write: LateWrite::Harmless,
+            deletes: DeleteHandling::STORED,
+            decisive_settings: Vec::new(),
+            keys_reading_body: Vec::new(),
+            key_values: Vec::new(),
+            misreadings: Vec::new(),
+            partial_outages: PartialOutages::default(),
+            delivery: DeliveryNeeds::default(),
+        }
     }
 
-    fn destination(&self) -> String {
-        "to standard output".into()
+    fn abilities(&self) -> Abilities<'_> {
+        Abilities {
+            shorthand: Some(self),
+            ..Abilities::default()
+        }
     }
 
     fn refuses(&self, record: &Record) -> Option<Refusal> {
         RecordEncoder::new(self.record, self.payload_mode)
             .write_record(record, &mut Vec::new())
             .err()
-    }
-
-    /// The lines that a reader has left unread must come before newer ones in the next run. They have
-    /// no key, so none waits within a run.
-    fn overwrites_destinations(&self) -> bool {
-        true
-    }
-
-    fn writes_to_stdout(&self) -> bool {
-        true
     }
 
     fn open<'a>(

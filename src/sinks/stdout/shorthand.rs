@@ -1,9 +1,18 @@
 //! `--to -`.
 
-use crate::sinks::{Destination, Shorthand};
+use super::settings::StdoutSettings;
+use crate::base::value::InvalidValue;
+use crate::sinks::{Address, Destination, Forms, Shorthand};
 
-pub(super) const SHORTHAND: Shorthand = Shorthand {
-    form: "- (standard output)",
-    schemes: &["-"],
-    read: |_| Ok(Destination::new(String::new())),
-};
+impl Shorthand for StdoutSettings {
+    fn forms(&self) -> Forms {
+        Forms {
+            formats: &[("ndjson", &[]), ("text", &[])],
+            ..Forms::new("- (standard output)", &["-"])
+        }
+    }
+
+    fn read(&self, _address: &Address<'_>) -> Result<Destination, InvalidValue> {
+        Ok(Destination::new(String::new()))
+    }
+}

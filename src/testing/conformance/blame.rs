@@ -53,7 +53,7 @@ pub async fn run(rig: &Rig, destination: &impl Misbehave) {
         .collect();
     pipeline.stop().await;
     let mut stored = sorted((rig.stored)());
-    if rig.sink.guarantee() == Guarantee::AtLeastOnce {
+    if rig.sink.profile().guarantee == Guarantee::AtLeastOnce {
         stored.dedup();
     }
     assert_eq!(stored, good);

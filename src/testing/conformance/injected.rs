@@ -7,7 +7,9 @@ use parking_lot::Mutex;
 
 use super::blame::{Behaviour, Misbehave};
 use crate::base::backoff::Rng;
-use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
+use crate::delivery::{
+    BoxFuture, Guarantee, Memory, Sink, SinkLimits, SinkProfile, Turn, WriteBatch, WriteReport,
+};
 use crate::disposition::Fault;
 use crate::message::envelope::Identity;
 
@@ -47,16 +49,8 @@ impl Misbehave for Injected {
 }
 
 impl Sink for Injected {
-    fn name(&self) -> &'static str {
-        self.sink.name()
-    }
-
-    fn limits(&self) -> SinkLimits {
-        self.sink.limits()
-    }
-
-    fn guarantee(&self) -> Guarantee {
-        self.sink.guarantee()
+    fn profile(&self) -> SinkProfile {
+        self.sink.profile()
     }
 
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {
@@ -73,11 +67,11 @@ impl Sink for Injected {
         self.sink.probe()
     }
 
-    fn remembers(&self, identity: Identity) -> BoxFuture<'_, Option<bool>> {
-        self.sink.remembers(identity)
-    }
-
     fn close(&self, deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {
         self.sink.close(deadline)
+    }
+
+    fn memory(&self) -> &dyn Memory {
+        self.sink.memory()
     }
 }

@@ -118,7 +118,7 @@ fn assert_stored(rig: &Rig, expected: impl IntoIterator<Item = (u64, usize)>) {
         .into_iter()
         .for_each(|sequence| *counts.entry(sequence).or_insert(0) += 1);
     let expected = expected.into_iter().collect::<BTreeMap<u64, usize>>();
-    match rig.sink.guarantee() {
+    match rig.sink.profile().guarantee {
         Guarantee::EffectivelyOnce | Guarantee::OnceWithOneWriter => assert_eq!(counts, expected),
         Guarantee::AtLeastOnce => {
             assert!(
@@ -187,12 +187,12 @@ async fn redelivery(rig: &Rig, case: &Redelivery) {
 }
 
 async fn the_largest_message(rig: &Rig) {
-    assert!(rig.sink.limits().max_records >= 1);
+    assert!(rig.sink.profile().limits.max_records >= 1);
     let largest = Envelope {
         stream_sequence: 2,
         ..rig.largest.clone()
     };
-    assert!(rig.sink.limits().max_bytes >= largest.weight());
+    assert!(rig.sink.profile().limits.max_bytes >= largest.weight());
     assert_eq!(
         write_now(&*rig.sink, vec![message(1), largest, message(3)]).await,
         []
@@ -252,7 +252,7 @@ async fn turns(rig: &Rig) {
 async fn a_probe(rig: &Rig) {
     assert_eq!(write_now(&*rig.sink, messages(1..=3)).await, []);
     assert_eq!(rig.sink.probe().await, Ok(()));
-    rig.sink.note_ack_floor(3).await;
+    rig.sink.memory().note_ack_floor(3).await;
     assert_eq!(write_now(&*rig.sink, messages(1..=3)).await, []);
     assert_stored(rig, (1..=3).map(|sequence| (sequence, 1)));
 }

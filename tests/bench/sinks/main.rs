@@ -196,7 +196,7 @@ async fn open(sink: &str) -> (Arc<dyn Sink>, Batches) {
         .open(&SourceNames::shared("ORDERS", "sink"))
         .await
         .unwrap();
-    sink.note_stream(1, None).await;
+    sink.memory().note_stream(1, None, None).await;
     (sink, batches)
 }
 

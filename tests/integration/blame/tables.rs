@@ -146,9 +146,9 @@ async fn a_rehearsal_that_meets_a_unique_value_proves_nothing() {
     .await
     .unwrap();
     assert_eq!(write_now(&*sink, messages([1])).await, []);
-    assert_eq!(sink.rehearse().await, Some(true));
+    assert_eq!(sink.rehearsal().unwrap().rehearse().await, Some(true));
     server.sql("CREATE UNIQUE INDEX ON t (n)").await;
-    assert_eq!(sink.rehearse().await, None);
+    assert_eq!(sink.rehearsal().unwrap().rehearse().await, None);
     assert_eq!(postgres::stored(&server, "t").await, [1]);
 }
 

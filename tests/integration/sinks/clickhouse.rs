@@ -189,7 +189,7 @@ async fn the_newest_message_of_a_key_wins() {
             .sql("SELECT subject, stream_sequence FROM state FINAL ORDER BY subject")
             .await
     };
-    sink.note_stream(1_000_000, None).await;
+    sink.memory().note_stream(1_000_000, None, None).await;
     assert_eq!(write_now(&*sink, messages(1..7)).await, []);
     assert_eq!(
         write_now(&*sink, messages([2, 4])).await,
@@ -197,7 +197,7 @@ async fn the_newest_message_of_a_key_wins() {
         "old messages that come again"
     );
     assert_eq!(rows().await, ["orders.0\t6", "orders.1\t4", "orders.2\t5"]);
-    sink.note_stream(2_000_000, None).await;
+    sink.memory().note_stream(2_000_000, None, None).await;
     assert_eq!(
         write_now(&*sink, messages([1])).await,
         [],
@@ -215,7 +215,7 @@ async fn the_newest_message_of_a_key_wins() {
         server.sql(statement).await;
     }
     let sink = open(&server.url(), plain).await.unwrap();
-    sink.note_stream(1_000_000, None).await;
+    sink.memory().note_stream(1_000_000, None, None).await;
     assert_eq!(write_now(&*sink, messages(1..7)).await, []);
     assert_eq!(server.sql("SELECT count() FROM plain FINAL").await, ["3"]);
 }
@@ -239,8 +239,14 @@ async fn a_message_that_comes_again_has_one_row_also_after_a_restart() {
         stored(&server, "orders").await,
         (1..=200).collect::<Vec<_>>()
     );
-    assert_eq!(sink.remembers(message(200).identity()).await, Some(true));
-    assert_eq!(sink.remembers(message(201).identity()).await, Some(false));
+    assert_eq!(
+        sink.memory().remembers(message(200).identity()).await,
+        Some(true)
+    );
+    assert_eq!(
+        sink.memory().remembers(message(201).identity()).await,
+        Some(false)
+    );
     server.sql("SYSTEM START MERGES orders").await;
     server.sql("DELETE FROM orders WHERE 1").await;
     assert_eq!(write_now(&*sink, messages(1..=100)).await, []);

@@ -13,10 +13,10 @@ const COUNT: &str = "SELECT count(*) FROM orders";
 /// The timeout is three seconds.
 async fn assert_inserts_are_split(database: &Database) {
     let sink = database.open(ORDERS, "ORDERS").await;
-    assert!(sink.takes_large_batches());
+    assert!(sink.profile().takes_large_batches);
     assert_eq!(write_all(&*sink, (1..=12).map(message).collect()).await, []);
     assert_eq!(database.sql(COUNT).await, ["12"]);
-    assert!(!sink.takes_large_batches());
+    assert!(!sink.profile().takes_large_batches);
 
     let failed = write_all(&*sink, (19..=21).map(message).collect()).await;
     assert!(
@@ -88,6 +88,6 @@ mod timing {
 
         application.batch_execute("COMMIT").await.unwrap();
         assert_eq!(write_now(&*sink, batch).await, []);
-        assert!(sink.takes_large_batches());
+        assert!(sink.profile().takes_large_batches);
     }
 }

@@ -38,7 +38,7 @@ pub(super) fn run(
 ) -> Done {
     let mut pipelines = PipelineDirectory::open(flags, path)?;
     let sink = &pipelines.settings.sink;
-    let outline = sink.chosen().table_outline().unwrap_or_default();
+    let outline = sink.table_outline().unwrap_or_default();
     let Some(catalog) = sink.catalog().filter(|_| outline.supports_ledger) else {
         return Err(fail(
             EXIT_USAGE,

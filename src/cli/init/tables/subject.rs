@@ -94,7 +94,7 @@ impl SubjectPipeline {
         if let Some(misfit) = &proposal.misfit {
             return leave_out(misfit.to_string());
         }
-        let has_key = !proposal.key.is_empty() || settings.sink.chosen().record_key().is_some();
+        let has_key = !proposal.key.is_empty() || settings.sink_facts().key.is_some();
         if table.debezium.is_some() && !has_key {
             let name = table.name.clone();
             return leave_out(if proposal.missing_key() == ChoiceObstacle::TooManyFields {
@@ -142,12 +142,12 @@ impl SubjectPipeline {
 /// Whether the table stores the field that marks a flattened delete, or the user has defined
 /// which messages are deletes.
 fn recognizes_flattened_deletes(settings: &Settings) -> bool {
-    let sink = settings.sink.chosen();
-    let columns = sink.table_outline().unwrap_or_default().values;
+    let columns = settings.sink.table_outline().unwrap_or_default().values;
     let mut values = columns.iter().map(|(_, value)| value.to_string());
     values.any(|value| value.contains(DebeziumOrigin::DELETED_FIELD))
-        || sink
-            .keys_reading_body()
+        || settings
+            .sink_facts()
+            .keys_reading_body
             .iter()
             .any(|key| key == "delete_when")
         || settings.gate.transform.makes_deletes()
@@ -158,7 +158,7 @@ fn check_replica(
     settings: &Settings,
     proposal: &Proposal,
 ) -> Result<(), ReplicaObstacle> {
-    let outline = settings.sink.chosen().table_outline().unwrap_or_default();
+    let outline = settings.sink.table_outline().unwrap_or_default();
     let columns: Vec<_> = outline
         .values
         .iter()

@@ -27,7 +27,7 @@ pub(super) fn begin(
     settings: &Settings,
     survey: &Survey,
 ) -> Result<(), ExitCode> {
-    let outline = settings.sink.chosen().table_outline().unwrap_or_default();
+    let outline = settings.sink.table_outline().unwrap_or_default();
     let has_choices = !outline.values.is_empty()
         || !outline.key.is_empty()
         || request.existing_row.choice.is_some();

@@ -107,7 +107,7 @@ fn refuse_further_columns(
     let Some(record) = survey.durable.as_ref().and_then(PipelineRecord::read) else {
         return Ok(());
     };
-    let outline = settings.sink.chosen().table_outline().unwrap_or_default();
+    let outline = settings.sink.table_outline().unwrap_or_default();
     let further = proposal.columns.columns().filter(|column| {
         proposal.supplied_columns.contains(&column.name)
             && record.leaves_out(&[&column.name, &parameter_name(&column.name)])

@@ -87,7 +87,7 @@ fn check_and_show(
 
 /// Tries the columns of an edited file on the sample. A failure has been reported.
 fn try_and_show(settings: &Settings, original: &Proposal) -> Result<(), ExitCode> {
-    let outline = settings.sink.chosen().table_outline().unwrap_or_default();
+    let outline = settings.sink.table_outline().unwrap_or_default();
     let table = if outline.has_statements {
         original.table.clone()
     } else {
@@ -116,8 +116,7 @@ fn try_and_show(settings: &Settings, original: &Proposal) -> Result<(), ExitCode
 }
 
 fn show(proposal: &Proposal, settings: &Settings) -> Result<(), ExitCode> {
-    let sink = settings.sink.chosen();
-    let outline = sink.table_outline().unwrap_or_default();
+    let outline = settings.sink.table_outline().unwrap_or_default();
     let columns = proposal.all_columns(&outline);
     let mut lines = overview::lines(
         &columns,
@@ -142,7 +141,7 @@ fn show(proposal: &Proposal, settings: &Settings) -> Result<(), ExitCode> {
     };
     output::to_stderr(&format!(
         "Columns to write {}{state}:\n{lines}",
-        sink.destination()
+        settings.sink_facts().destination
     ));
     // Statements have their key in their SQL.
     if !outline.has_statements {

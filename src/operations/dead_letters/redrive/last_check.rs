@@ -53,7 +53,7 @@ impl WriteCheck for LastCheck<'_, '_> {
 /// Returns the most letters in a batch. Single requests are limited to those that begin at once,
 /// since a kill repeats the whole batch.
 pub(super) fn max_batched(settings: &Settings) -> usize {
-    if settings.sink.chosen().has_request_per_message() {
+    if settings.sink_facts().delivery.has_request_per_message {
         sent_within(settings, MAX_PACED_TIME)
     } else {
         usize::MAX
@@ -68,7 +68,7 @@ pub(super) fn max_overwriting(settings: &Settings) -> usize {
 fn sent_within(settings: &Settings, time: Duration) -> usize {
     let delivery = &settings.delivery;
     sent_at_once(
-        settings.sink.chosen().max_requests_in_flight(),
+        settings.sink_facts().delivery.max_requests_in_flight,
         delivery.allows_concurrent_requests(),
         delivery.rate_limit.map(|rate| rate * time.as_secs_f64()),
     )

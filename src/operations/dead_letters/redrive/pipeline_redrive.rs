@@ -31,6 +31,7 @@ use crate::operations::preview::{
 use crate::operations::replay::{OpenReplay, ReplayError, ReplayPurpose};
 use crate::pipeline::changes::check_writer;
 use crate::runner::{Added, Flushed};
+use crate::sinks::DestinationKind;
 use crate::stages::Gate;
 
 /// How many dead letters are deleted together if the sink has their messages already.
@@ -83,7 +84,9 @@ impl PipelineRedrive {
                 settings.consumer.durable_of(0)
             )));
         }
-        if let Some(path) = settings.sink.missing_database() {
+        if let DestinationKind::DatabaseFile(path) = &settings.sink_facts().kind
+            && !path.exists()
+        {
             return Err(DlqError::refused(format!(
                 "there is no database {}, and a redrive creates none; run it in the directory of the daemon, \
                  or write an absolute path",
@@ -116,7 +119,7 @@ impl PipelineRedrive {
     }
 
     pub(super) fn writes_to_stdout(&self) -> bool {
-        self.pipeline.settings().sink.chosen().writes_to_stdout()
+        self.pipeline.settings().sink_facts().writes_to_stdout()
     }
 
     /// Checks the message of a dead letter, and adds it to the batch. A dry run only predicts the
@@ -304,9 +307,9 @@ impl PipelineRedrive {
                 last = Some(&pending.letter);
             }
         }
-        let sink = self.pipeline.settings().sink.chosen();
+        let settings = self.pipeline.settings();
         pass.failures.may_need_new_key |=
-            flushed.has_unclear_response && sink.has_request_per_message();
+            flushed.has_unclear_response && settings.sink_facts().delivery.has_request_per_message;
         let Some(error) = &flushed.error else {
             return;
         };

@@ -10,7 +10,7 @@ use crate::nats::{FactsReader, NatsError};
 use crate::operations::dead_letters::session::DlqSession;
 use crate::operations::replay::{describe_late_messages, order_warning};
 use crate::pipeline::changes::{PipelineRecord, check_writer};
-use crate::sinks::LateMessageRisk;
+use crate::sinks::{LateMessageRisk, LateWrite};
 
 /// Anybody who may publish a dead letter can make up durables, and each costs a request.
 const MAX_READ_RECORDS: usize = 1000;
@@ -55,7 +55,7 @@ impl PipelineWarnings {
             None => "a redrive".to_owned(),
         };
         // Other statements that can set rows back get a check for newer messages.
-        if !pipeline.settings().sink.can_set_rows_back()
+        if pipeline.settings().sink_facts().late_write != LateWrite::SetsRowsBack
             && let Some(warning) = order_warning(pipeline.settings(), &command)
         {
             session.reporter.warn(&warning);

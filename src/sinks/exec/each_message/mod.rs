@@ -14,7 +14,9 @@ use tokio::time::timeout;
 use self::launcher::Launcher;
 use super::launch;
 use super::settings::ExecSettings;
-use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
+use crate::delivery::{
+    BoxFuture, Guarantee, Sink, SinkLimits, SinkProfile, Turn, WriteBatch, WriteReport,
+};
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::record::payload::require_json;
 use crate::message::record::{PayloadMode, Record};
@@ -100,20 +102,15 @@ impl Writer for CommandSink {
 }
 
 impl Sink for CommandSink {
-    fn name(&self) -> &'static str {
-        "exec"
-    }
-
     /// With a batch of its own, a message is acknowledged as soon as its command has ended.
-    fn limits(&self) -> SinkLimits {
-        SinkLimits {
-            max_records: 1,
-            ..driver::LIMITS
+    fn profile(&self) -> SinkProfile {
+        SinkProfile {
+            limits: SinkLimits {
+                max_records: 1,
+                ..SinkLimits::USUAL
+            },
+            ..SinkProfile::new("exec", Guarantee::AtLeastOnce)
         }
-    }
-
-    fn guarantee(&self) -> Guarantee {
-        Guarantee::AtLeastOnce
     }
 
     fn order_key(&self, record: &Record) -> Option<u64> {

@@ -157,16 +157,16 @@ async fn a_segment_whose_final_name_is_taken_stays_where_it_is() {
         let other = open.with_extension("");
         fs::write(&other, "notes\n").unwrap();
         tokio::time::advance(settings.rotate_age.0).await;
-        sink.note_ack_floor(10).await;
+        sink.memory().note_ack_floor(10).await;
         tokio::time::advance(settings.dedup_horizon.0 * 2).await;
-        sink.note_ack_floor(10).await;
+        sink.memory().note_ack_floor(10).await;
         drop(sink);
         let sink = reopen(&settings);
         assert_eq!(fs::read(&other).unwrap(), b"notes\n");
         assert_eq!(fs::read(&open).unwrap(), text);
         fs::remove_file(&other).unwrap();
         if record == RecordContent::Full {
-            sink.note_ack_floor(10).await;
+            sink.memory().note_ack_floor(10).await;
         } else {
             assert_eq!(sink.close(DEADLINE).await, Ok(()));
         }
@@ -405,15 +405,18 @@ async fn data_that_awaits_truncation_is_not_remembered() {
         store.abandon_damaged_segment(&"".into());
     }
     assert_eq!(
-        sink.remembers(identity).await,
+        sink.memory().remembers(identity).await,
         None,
         "the directory is away, so the sink cannot look"
     );
     let always = Timestamp(i64::MIN)..=Timestamp(i64::MAX);
-    assert_eq!(sink.count_remembered(1..=3, always).await, None);
+    assert_eq!(sink.memory().count_remembered(1..=3, always).await, None);
     fs::rename(&moved, &directory).unwrap();
-    assert_eq!(sink.remembers(identity).await, Some(false));
-    assert_eq!(sink.remembers(message(2).identity()).await, Some(true));
+    assert_eq!(sink.memory().remembers(identity).await, Some(false));
+    assert_eq!(
+        sink.memory().remembers(message(2).identity()).await,
+        Some(true)
+    );
 }
 
 /// jetsink asks this way when it knows the sequences and not when the stream stored them.
@@ -428,13 +431,22 @@ async fn messages_of_an_earlier_stream_are_not_counted_as_remembered() {
     write_ok(&sink, vec![recreated]).await;
     let (always, end) = (Timestamp(i64::MIN), Timestamp(i64::MAX));
     assert_eq!(
-        sink.count_remembered(2..=9, always..=end).await,
+        sink.memory().count_remembered(2..=9, always..=end).await,
         Some(4),
         "each sequence counts once"
     );
-    assert_eq!(sink.count_remembered(1..=9, again..=end).await, Some(1));
-    assert_eq!(sink.count_remembered(3..=3, again..=end).await, Some(0));
-    assert_eq!(sink.count_remembered(6..=9, always..=end).await, Some(0));
+    assert_eq!(
+        sink.memory().count_remembered(1..=9, again..=end).await,
+        Some(1)
+    );
+    assert_eq!(
+        sink.memory().count_remembered(3..=3, again..=end).await,
+        Some(0)
+    );
+    assert_eq!(
+        sink.memory().count_remembered(6..=9, always..=end).await,
+        Some(0)
+    );
 }
 
 /// A file of somebody else has a name like a segment.

@@ -90,7 +90,7 @@ async fn an_old_segment_is_closed_without_traffic() {
     let sink = open(&settings);
     write_ok(&sink, messages(1..=3)).await;
     tokio::time::advance(settings.rotate_age.0).await;
-    sink.note_ack_floor(0).await;
+    sink.memory().note_ack_floor(0).await;
     assert!(
         contents(directory.path())
             .into_keys()

@@ -358,12 +358,12 @@ async fn identities_age_out_after_the_ack_floor_passed_them() {
     again.stored_at = again.stored_at.plus(Duration::from_secs(3600));
     write_ok(&sink, vec![message(30), again.clone()]).await;
     assert_eq!(indexes(directory.path()).len(), 3);
-    sink.note_ack_floor(15).await;
+    sink.memory().note_ack_floor(15).await;
     tokio::time::advance(settings.dedup_horizon.0 - Duration::from_secs(1)).await;
-    sink.note_ack_floor(15).await;
+    sink.memory().note_ack_floor(15).await;
     assert_eq!(indexes(directory.path()).len(), 3);
     tokio::time::advance(Duration::from_secs(1)).await;
-    sink.note_ack_floor(15).await;
+    sink.memory().note_ack_floor(15).await;
     assert_eq!(indexes(directory.path()).len(), 2);
     // jetsink has forgotten message 1 and writes it again. It still knows the two others.
     write_ok(&sink, vec![message(1), again, message(11)]).await;

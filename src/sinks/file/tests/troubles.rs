@@ -68,7 +68,7 @@ async fn an_open_segment_that_is_removed_is_written_again() {
         let first = open_segment(directory.path());
         let text = fs::read(&first).unwrap();
         fs::remove_file(&first).unwrap();
-        sink.note_ack_floor(0).await;
+        sink.memory().note_ack_floor(0).await;
         assert_eq!(fs::read(first.with_extension("")).unwrap(), text);
         write_ok(&sink, messages(3..=6)).await;
         fs::remove_file(open_segment(directory.path())).unwrap();
@@ -102,7 +102,7 @@ async fn a_segment_that_is_renamed_and_then_removed_is_not_written_again() {
         fs::rename(open_segment(directory.path()), &rotated).unwrap();
         fs::remove_file(rotated).unwrap();
         if start == 1 {
-            sink.note_ack_floor(0).await;
+            sink.memory().note_ack_floor(0).await;
         }
     }
     write_ok(&sink, messages(7..=9)).await;

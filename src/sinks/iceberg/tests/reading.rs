@@ -67,9 +67,21 @@ async fn stored_messages_are_remembered_and_counted() {
     writer.write(1..=2).await;
     writer.write(4..=6).await;
     let sink = lake.start("").await.sink;
-    assert_eq!(sink.remembers(message(5).identity()).await, Some(true));
-    assert_eq!(sink.remembers(message(3).identity()).await, Some(false));
+    assert_eq!(
+        sink.memory().remembers(message(5).identity()).await,
+        Some(true)
+    );
+    assert_eq!(
+        sink.memory().remembers(message(3).identity()).await,
+        Some(false)
+    );
     let since = |sequence| message(sequence).stored_at..=Timestamp(i64::MAX);
-    assert_eq!(sink.count_remembered(2..=5, since(0)).await, Some(3));
-    assert_eq!(sink.count_remembered(1..=9, since(6)).await, Some(1));
+    assert_eq!(
+        sink.memory().count_remembered(2..=5, since(0)).await,
+        Some(3)
+    );
+    assert_eq!(
+        sink.memory().count_remembered(1..=9, since(6)).await,
+        Some(1)
+    );
 }

@@ -21,8 +21,8 @@ use super::origin::{note_stream, stream_created_at};
 use super::outcome::CommitResults;
 use crate::base::clock::Timestamp;
 use crate::delivery::{
-    BoxFuture, Guarantee, OlderStream, Sink, SinkLimits, SinkNotice, SinkNotices, Turn, WriteBatch,
-    WriteReport,
+    BoxFuture, Guarantee, Memory, OlderStream, Sink, SinkNotice, SinkNotices, SinkProfile,
+    StreamHistory, Turn, WriteBatch, WriteReport,
 };
 use crate::diagnostics::{Code, Finding};
 use crate::disposition::{Destination, Fault, Refusal};
@@ -238,16 +238,8 @@ impl<'sink, S: Store> Writer for &'sink DiskSink<S> {
 }
 
 impl<S: Store> Sink for DiskSink<S> {
-    fn name(&self) -> &'static str {
-        S::NAME
-    }
-
-    fn limits(&self) -> SinkLimits {
-        driver::LIMITS
-    }
-
-    fn guarantee(&self) -> Guarantee {
-        Guarantee::EffectivelyOnce
+    fn profile(&self) -> SinkProfile {
+        SinkProfile::new(S::NAME, Guarantee::EffectivelyOnce)
     }
 
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {
@@ -273,6 +265,23 @@ impl<S: Store> Sink for DiskSink<S> {
         })
     }
 
+    fn take_notices(&self) -> Vec<SinkNotice> {
+        self.notices.take()
+    }
+
+    fn close(&self, deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {
+        Box::pin(async move {
+            self.with_store(move |store| store.close(deadline), |_| ())
+                .await?
+        })
+    }
+
+    fn memory(&self) -> &dyn Memory {
+        self
+    }
+}
+
+impl<S: Store> Memory for DiskSink<S> {
     fn remembers(&self, identity: Identity) -> BoxFuture<'_, Option<bool>> {
         Box::pin(async move {
             self.with_store(move |store| store.remembers(identity), |_| ())
@@ -293,7 +302,12 @@ impl<S: Store> Sink for DiskSink<S> {
         })
     }
 
-    fn note_stream(&self, created: i64, _older: Option<OlderStream>) -> BoxFuture<'_, ()> {
+    fn note_stream(
+        &self,
+        created: i64,
+        _older: Option<OlderStream>,
+        _history: Option<Arc<dyn StreamHistory>>,
+    ) -> BoxFuture<'_, ()> {
         // This does not wait for the store. Otherwise a write that hangs would keep jetsink from
         // binding the durable.
         Box::pin(save_stream(self.directory.path.clone(), created))
@@ -304,17 +318,6 @@ impl<S: Store> Sink for DiskSink<S> {
             let _done = self
                 .with_store(move |store| store.note_ack_floor(sequence), |_| ())
                 .await;
-        })
-    }
-
-    fn take_notices(&self) -> Vec<SinkNotice> {
-        self.notices.take()
-    }
-
-    fn close(&self, deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(async move {
-            self.with_store(move |store| store.close(deadline), |_| ())
-                .await?
         })
     }
 }

@@ -19,15 +19,9 @@ pub(in crate::sinks) use call::Call;
 
 use self::request::encode;
 use self::sending::RequestSender;
-use crate::delivery::{BoxFuture, SinkLimits, Turn, WriteBatch, WriteReport};
+use crate::delivery::{BoxFuture, Turn, WriteBatch, WriteReport};
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::record::Record;
-
-/// The limits of one write that suit most sinks.
-pub(in crate::sinks) const LIMITS: SinkLimits = SinkLimits {
-    max_records: 10_000,
-    max_bytes: 256 << 20,
-};
 
 /// Which messages of a batch share a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,7 +7,9 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 
 use super::{Call, Grouping, LIMITS, Writer, write};
-use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
+use crate::delivery::{
+    BoxFuture, Guarantee, Sink, SinkLimits, SinkProfile, Turn, WriteBatch, WriteReport,
+};
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::envelope::Envelope;
 use crate::message::record::Record;
@@ -126,16 +128,8 @@ impl Writer for SimulatedHttp {
 }
 
 impl Sink for SimulatedHttp {
-    fn name(&self) -> &'static str {
-        "simulated"
-    }
-
-    fn limits(&self) -> SinkLimits {
-        LIMITS
-    }
-
-    fn guarantee(&self) -> Guarantee {
-        Guarantee::AtLeastOnce
+    fn profile(&self) -> SinkProfile {
+        SinkProfile::new("simulated", Guarantee::AtLeastOnce)
     }
 
     fn order_key(&self, record: &Record) -> Option<u64> {
@@ -144,14 +138,6 @@ impl Sink for SimulatedHttp {
 
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {
         Box::pin(write(self, batch, turn))
-    }
-
-    fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(std::future::ready(Ok(())))
-    }
-
-    fn close(&self, _deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(std::future::ready(Ok(())))
     }
 }
 

@@ -6,7 +6,7 @@ use tokio::time::{Instant, sleep};
 
 use super::*;
 use crate::base::reason::ReasonCode;
-use crate::delivery::{self, BatchOrder, Guarantee, Sink, WriteOutcome};
+use crate::delivery::{self, BatchOrder, Guarantee, Sink, SinkProfile, WriteOutcome};
 use crate::disposition::backpressure::{Isolation, Pacer, Pacing};
 use crate::testing::conformance::{admit, messages};
 
@@ -106,28 +106,12 @@ impl Writer for Model {
 }
 
 impl Sink for Model {
-    fn name(&self) -> &'static str {
-        "model"
-    }
-
-    fn limits(&self) -> SinkLimits {
-        LIMITS
-    }
-
-    fn guarantee(&self) -> Guarantee {
-        Guarantee::AtLeastOnce
+    fn profile(&self) -> SinkProfile {
+        SinkProfile::new("model", Guarantee::AtLeastOnce)
     }
 
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {
         Box::pin(write(self, batch, turn))
-    }
-
-    fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(std::future::ready(Ok(())))
-    }
-
-    fn close(&self, _deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {
-        self.probe()
     }
 }
 

@@ -13,7 +13,7 @@ use super::mapping::RowMapping;
 use super::options::{ColumnOptions, ColumnSetting};
 use super::routing::TableRouter;
 use super::rows::BatchRows;
-use crate::base::value::Checks;
+use crate::base::value::{Checks, PipelineValues};
 use crate::disposition::Refusal;
 use crate::message::expression::RowExpression;
 use crate::message::record::{FieldPath, PayloadMode, Record, Template};
@@ -344,8 +344,13 @@ impl TableSettings {
         })
     }
 
-    pub(in crate::sinks) const fn expect_deletes(&mut self) {
-        self.mapping.expects_deletes = true;
+    /// Learns what the table's settings need of their pipeline.
+    pub(super) fn join(&mut self, pipeline: &PipelineValues) {
+        self.mapping.expects_deletes |= pipeline.makes_deletes;
+        if self.ledger().is_some() {
+            self.mapping.ledger.max_retry_delay = pipeline.max_retry_delay;
+            self.mapping.ledger.durable = Some(pipeline.durable.clone());
+        }
     }
 
     /// Returns the name of the table for one message.

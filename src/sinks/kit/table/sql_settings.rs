@@ -7,7 +7,6 @@
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
@@ -23,20 +22,25 @@ use crate::base::value::{Checks, Url};
 use crate::delivery::{BacklogStrategy, BoxFuture, Sink};
 use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::message::envelope::SourceNames;
-use crate::message::record::Record;
+use crate::message::record::{Record, has_path_in_braces};
+use crate::sinks::abilities::{Auditable, Tabular};
 use crate::sinks::catalog::TableCatalog;
 use crate::sinks::connection_limits::{ServerLimits, SinkConnections};
+use crate::sinks::deletes::{BucketDeletes, DeleteHandling};
+use crate::sinks::facts::names_in_use;
+use crate::sinks::hazard::Hazard;
+use crate::sinks::misreading::{Corrected, Misreading};
 use crate::sinks::sql_failure::SqlFailure;
 use crate::sinks::sql_sink::{PayloadUpdate, SqlSink};
 use crate::sinks::{
-    BatchDefaults, ColumnFill, ColumnLimits, DestinationCheck, OpenError, ReadBack, ReadBackError,
-    ReadScope, RecordKey, Shorthand, SinkSettings, TableOutline, TableRows,
+    Abilities, BatchDefaults, ColumnFill, ColumnLimits, DeliveryNeeds, DestinationCheck,
+    DestinationKind, FactsContext, LateWrite, OpenError, ReadBack, ReadBackError, ReadScope,
+    Sharing, Shorthand, SinkAddress, SinkFacts, SinkSettings, TableOutline, TableRows,
 };
 
 /// The facts about an SQL sink that depend neither on its settings nor on its SQL.
 pub(in crate::sinks) struct SqlSinkProfile {
     pub(in crate::sinks) name: &'static str,
-    pub(in crate::sinks) shorthand: Shorthand,
     pub(in crate::sinks) column_limits: ColumnLimits,
     /// The batch size and linger time that apply unless they are configured.
     pub(in crate::sinks) batches: BatchDefaults,
@@ -51,7 +55,7 @@ pub(in crate::sinks) struct SqlSinkProfile {
 /// The settings of an SQL sink, which name its dialect and open its connections.
 #[async_trait]
 pub(in crate::sinks) trait SqlSettings:
-    Send + Sync + fmt::Debug + 'static
+    Shorthand + Send + Sync + fmt::Debug + 'static
 {
     fn profile(&self) -> SqlSinkProfile;
 
@@ -67,6 +71,28 @@ pub(in crate::sinks) trait SqlSettings:
 
     /// Returns the URL or the path of the database, without secrets.
     fn location(&self) -> String;
+
+    /// Returns the database and the table, for comparisons.
+    fn address(&self) -> SinkAddress;
+
+    fn destination_kind(&self) -> DestinationKind {
+        DestinationKind::Plain
+    }
+
+    /// Returns whether the sink's session has another time zone than UTC.
+    fn has_local_zone(&self) -> bool {
+        false
+    }
+
+    /// See [`Tabular::hazards`].
+    async fn find_hazards(&self, _stream: &str, _is_new: bool) -> Option<Vec<Hazard>> {
+        Some(Vec::new())
+    }
+
+    /// See [`SqlSink::repair_risks`].
+    async fn find_repair_risks(&self) -> Vec<String> {
+        Vec::new()
+    }
 
     /// Returns the table and its database: `orders of postgres://db/shop`.
     fn shown_table(&self) -> String {
@@ -146,37 +172,168 @@ fn can_set_rows_back(settings: &impl SqlSettings) -> bool {
     ledger.is_some_and(|ledger| settings.table().can_set_rows_back(ledger.grammar))
 }
 
+fn misread_table(settings: &impl SqlSettings, outline: &TableOutline) -> Option<Misreading> {
+    let sink = settings.profile().name;
+    let is_plain_name = outline.names_sql_table && !outline.has_several_tables;
+    (is_plain_name && has_path_in_braces(&settings.table().shown_name())).then(|| Misreading {
+        seen: format!(
+            "sink.{sink}.table has braces around a field, which would be part of the name of one table"
+        ),
+        remedy: format!(
+            "write the name itself, or list the possible names in sink.{sink}.tables. For a pipeline for each \
+             subject, use jetsink init --table '*'"
+        ),
+        corrects: Corrected::Address,
+    })
+}
+
 #[diagnostic::do_not_recommend]
 impl<S: SqlSettings + Clone> SinkSettings for S {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
+        if let Some(pipeline) = checks.pipeline() {
+            self.table_mut().join(pipeline);
+        }
         self.check_database_values(checks);
         self.table_mut().check(checks);
         let grammar = self.dialect().ledger.map(|ledger| ledger.grammar);
         self.table().check_ledger(grammar, checks);
     }
 
-    fn batch_defaults(&self) -> BatchDefaults {
-        BatchDefaults {
-            // Unique indexes still apply, and only the source's order is sure to satisfy them.
-            strict: self.table().is_replica().then_some(true),
-            ..self.profile().batches
-        }
-    }
-
-    fn backlog_strategy(&self) -> BacklogStrategy {
-        // A transaction that changes existing rows holds their locks, so it must stay short.
-        if self.table().key.is_empty() && !self.has_ledger() {
-            self.profile().backlog_strategy
+    fn facts(&self, pipeline: &FactsContext<'_>) -> SinkFacts {
+        let (table, profile) = (self.table(), self.profile());
+        let outline = self.outline().unwrap_or_default();
+        let destination = if table.has_sql() {
+            format!("through sql, with ledger {}", self.shown_table())
         } else {
-            BacklogStrategy::Ordinary
+            format!("into table {}", self.shown_table())
+        };
+        let key = table.record_key();
+        let takes_markers = table.takes_markers(pipeline.stream);
+        let of_bucket = if takes_markers {
+            BucketDeletes::Applied
+        } else if outline.has_shared_keys() {
+            BucketDeletes::Lost("key")
+        } else {
+            BucketDeletes::Stored
+        };
+        SinkFacts {
+            destination,
+            address: self.address(),
+            kind: self.destination_kind(),
+            sharing: Sharing::Shared,
+            has_lasting_effects: false,
+            key,
+            ledger: outline.ledger.clone(),
+            // With `key`, the ledger recognizes a late message.
+            keeps_key_order: table.key.is_empty() && outline.can_set_rows_back,
+            late_write: if outline.can_set_rows_back {
+                LateWrite::SetsRowsBack
+            } else {
+                LateWrite::Harmless
+            },
+            deletes: DeleteHandling {
+                of_bucket,
+                takes_markers,
+                addressed_by: (key.is_none() && outline.late_message_risk().is_none())
+                    .then(Vec::new),
+                may_only_append: false,
+            },
+            decisive_settings: names_in_use([
+                ("delete_when", outline.has_delete_condition),
+                ("time_zone", self.has_local_zone()),
+            ]),
+            keys_reading_body: self.table().keys_reading_body(),
+            key_values: outline.key_values(profile.name),
+            misreadings: Vec::from_iter(misread_table(self, &outline)),
+            partial_outages: PartialOutages {
+                has_subjects_as_keys: true,
+                requires_matches: self.table().requires_matches(),
+                ..PartialOutages::of_template(self.table().table_names().len() > 1)
+            },
+            delivery: DeliveryNeeds {
+                batches: BatchDefaults {
+                    // Unique indexes still apply, and only the source's order is sure to satisfy them.
+                    strict: table.is_replica().then_some(true),
+                    ..profile.batches
+                },
+                // A transaction that changes existing rows holds their locks, so it must stay short.
+                backlog_strategy: if table.key.is_empty() && outline.ledger.is_none() {
+                    profile.backlog_strategy
+                } else {
+                    BacklogStrategy::Ordinary
+                },
+                ..DeliveryNeeds::default()
+            },
         }
     }
 
-    fn shorthand(&self) -> Option<Shorthand> {
-        Some(self.profile().shorthand)
+    fn abilities(&self) -> Abilities<'_> {
+        Abilities {
+            shorthand: Some(self),
+            audit: Some(self),
+            table: Some(self),
+            sql: Some(self),
+            ..Abilities::default()
+        }
     }
 
-    fn table_outline(&self) -> Option<TableOutline> {
+    fn refuses(&self, record: &Record) -> Option<Refusal> {
+        self.table().refuses(record)
+    }
+
+    fn check_destination<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, DestinationCheck> {
+        Box::pin(async move {
+            let results = match ledger(self) {
+                Some(ledger) => vec![ledger.check(source).await],
+                None => check_each_table(self, source).await,
+            };
+            let mut failures = results.iter().filter_map(|result| result.as_ref().err());
+            let first = failures.clone().next();
+            let failure = failures.find(|failure| failure.is_connection_limit());
+            let cause = failure.or(first).map(|failure| failure.cause.clone());
+            let mut check = join_checks(results.into_iter().map(|result| {
+                result.unwrap_or_else(|failure| DestinationCheck::down(failure.detail()))
+            }));
+            if let Some(outage) = &mut check.outage {
+                outage.cause = cause;
+            }
+            check
+        })
+    }
+
+    fn open<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
+        if let Some(ledger) = ledger(self) {
+            return Box::pin(ledger.open(source));
+        }
+        Box::pin(async move {
+            let mut databases = Vec::new();
+            let tables = each_table(self, source).into_iter();
+            for settings in tables.chain(each_parent_table(self, source)) {
+                databases.push(settings.open_table().await?);
+            }
+            Ok(Arc::new(TableSink::new(databases, self, source)) as _)
+        })
+    }
+}
+
+impl<S: SqlSettings + Clone> Auditable for S {
+    fn read_back(&self, source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError> {
+        // The row of a parent shows which of its messages is stored, also one without items.
+        let parents = self.table().of_parents();
+        let table = parents.as_ref().unwrap_or_else(|| self.table());
+        let reader = TableReader::new(Arc::new(self.clone()), table, &source.stream)?;
+        Ok(Box::new(reader))
+    }
+}
+
+impl<S: SqlSettings + Clone> Tabular for S {
+    fn outline(&self) -> Option<TableOutline> {
         Some(TableOutline {
             names_sql_table: !self.table().has_sql(),
             supports_ledger: self.dialect().ledger.is_some()
@@ -203,91 +360,45 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
         })
     }
 
-    fn destination(&self) -> String {
-        if self.table().has_sql() {
-            return format!("through sql, with ledger {}", self.shown_table());
-        }
-        format!("into table {}", self.shown_table())
-    }
-
-    /// With `key`, the ledger recognizes a late message.
-    fn overwrites_destinations(&self) -> bool {
-        self.table().key.is_empty() && can_set_rows_back(self)
-    }
-
-    fn partial_outages(&self) -> PartialOutages {
-        PartialOutages {
-            has_subjects_as_keys: true,
-            requires_matches: self.table().requires_matches(),
-            ..PartialOutages::of_template(self.table().table_names().len() > 1)
-        }
-    }
-
-    fn keys_reading_body(&self) -> Vec<String> {
-        self.table().keys_reading_body()
-    }
-
-    fn refuses(&self, record: &Record) -> Option<Refusal> {
-        self.table().refuses(record)
-    }
-
-    fn record_key(&self) -> Option<RecordKey> {
-        self.table().record_key()
-    }
-
-    fn has_ledger(&self) -> bool {
-        self.table().ledger().is_some()
-    }
-
-    fn expect_deletes(&mut self) {
-        self.table_mut().expect_deletes();
-    }
-
-    fn note_durable(&mut self, durable: &str) {
-        self.table_mut().note_durable(durable);
-    }
-
-    fn note_max_retry_delay(&mut self, delay: Duration) {
-        self.table_mut().note_max_retry_delay(delay);
-    }
-
     fn rows(&self, record: &Record) -> Result<Option<TableRows>, Refusal> {
         self.dialect().preview(self.table(), record).map(Some)
     }
 
-    fn takes_markers(&self, stream: &str) -> bool {
-        self.table().takes_markers(stream)
+    fn hazards<'a>(&'a self, stream: &'a str, is_new: bool) -> BoxFuture<'a, Option<Vec<Hazard>>> {
+        self.find_hazards(stream, is_new)
+    }
+}
+
+impl<S: SqlSettings + Clone> SqlSink for S {
+    fn catalog(&self) -> Option<Arc<dyn TableCatalog>> {
+        (!self.table().has_sql()).then(|| Arc::new(SqlCatalog(Arc::new(self.clone()))) as _)
     }
 
-    fn check_destination<'a>(
-        &'a self,
-        source: &'a Arc<SourceNames>,
-    ) -> BoxFuture<'a, DestinationCheck> {
+    /// A sink has a connection for each table, or a single one if it has a ledger.
+    fn connections(&self) -> SinkConnections {
+        let table = self.table();
+        let count = match (table.ledger(), table.of_parents()) {
+            (Some(_), _) => 1,
+            (None, Some(_)) => 2 * table.table_names().len(),
+            (None, None) => table.table_names().len(),
+        };
+        let server = Arc::new(SqlCatalog(Arc::new(self.clone())));
+        SinkConnections { server, count }
+    }
+
+    fn add_columns<'a>(&'a self, source: &'a SourceNames) -> BoxFuture<'a, Result<(), SqlFailure>> {
         Box::pin(async move {
-            let results = match ledger(self) {
-                Some(ledger) => vec![ledger.check(source).await],
-                None => check_each_table(self, source).await,
-            };
-            let mut failures = results.iter().filter_map(|result| result.as_ref().err());
-            let first = failures.clone().next();
-            let failure = failures.find(|failure| failure.is_connection_limit());
-            let cause = failure.or(first).map(|failure| failure.cause.clone());
-            let mut check = join_checks(results.into_iter().map(|result| {
-                result.unwrap_or_else(|failure| DestinationCheck::down(failure.detail()))
-            }));
-            if let Some(outage) = &mut check.outage {
-                outage.cause = cause;
+            for mut settings in each_table(self, source) {
+                settings.table_mut().add_columns = true;
+                settings.open_table().await?.close().await;
             }
-            check
+            Ok(())
         })
     }
 
-    fn read_back(&self, source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError> {
-        // The row of a parent shows which of its messages is stored, also one without items.
-        let parents = self.table().of_parents();
-        let table = parents.as_ref().unwrap_or_else(|| self.table());
-        let reader = TableReader::new(Arc::new(self.clone()), table, &source.stream)?;
-        Ok(Box::new(reader))
+    fn update_from_payload(&self, column: &str, type_name: Option<&str>) -> Option<PayloadUpdate> {
+        self.dialect()
+            .update_from_payload(self.table(), column, type_name)
     }
 
     fn open_fill<'a>(
@@ -316,58 +427,8 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
         })
     }
 
-    fn open<'a>(
-        &'a self,
-        source: &'a Arc<SourceNames>,
-    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
-        if let Some(ledger) = ledger(self) {
-            return Box::pin(ledger.open(source));
-        }
-        Box::pin(async move {
-            let mut databases = Vec::new();
-            let tables = each_table(self, source).into_iter();
-            for settings in tables.chain(each_parent_table(self, source)) {
-                databases.push(settings.open_table().await?);
-            }
-            Ok(Arc::new(TableSink::new(databases, self, source)) as _)
-        })
-    }
-}
-
-impl<S: SqlSettings + Clone> SqlSink for S {
-    fn catalog(&self) -> Option<Arc<dyn TableCatalog>> {
-        (!self.table().has_sql()).then(|| Arc::new(SqlCatalog(Arc::new(self.clone()))) as _)
-    }
-
-    fn table_name(&self) -> String {
-        self.table().shown_name().clone()
-    }
-
-    /// A sink has a connection for each table, or a single one if it has a ledger.
-    fn connections(&self) -> SinkConnections {
-        let table = self.table();
-        let count = match (table.ledger(), table.of_parents()) {
-            (Some(_), _) => 1,
-            (None, Some(_)) => 2 * table.table_names().len(),
-            (None, None) => table.table_names().len(),
-        };
-        let server = Arc::new(SqlCatalog(Arc::new(self.clone())));
-        SinkConnections { server, count }
-    }
-
-    fn add_columns<'a>(&'a self, source: &'a SourceNames) -> BoxFuture<'a, Result<(), SqlFailure>> {
-        Box::pin(async move {
-            for mut settings in each_table(self, source) {
-                settings.table_mut().add_columns = true;
-                settings.open_table().await?.close().await;
-            }
-            Ok(())
-        })
-    }
-
-    fn update_from_payload(&self, column: &str, type_name: Option<&str>) -> Option<PayloadUpdate> {
-        self.dialect()
-            .update_from_payload(self.table(), column, type_name)
+    fn repair_risks(&self) -> BoxFuture<'_, Vec<String>> {
+        self.find_repair_risks()
     }
 }
 

@@ -76,7 +76,7 @@ impl Database {
     pub(crate) async fn open(&self, recipe: &str, stream: &str) -> Arc<dyn Sink> {
         let source = SourceNames::shared(stream, "sink");
         let sink = self.sink(recipe).chosen().open(&source).await.unwrap();
-        sink.note_stream(1, None).await;
+        sink.memory().note_stream(1, None, None).await;
         sink
     }
 

@@ -18,7 +18,7 @@ pub(super) async fn an_old_change_does_not_undo_a_delete(database: &Database) {
     let recipe = BY_EXPRESSION;
     let sink = database.open(recipe, "ORDERS").await;
     assert!(
-        !sink.takes_markers(),
+        !sink.profile().takes_markers,
         "a marker has no payload to take the key from"
     );
     let changes = messages(
@@ -75,9 +75,15 @@ pub(super) async fn an_earlier_table_of_a_bucket_gets_nulls(database: &Database)
         operation = 'headers["KV-Operation"]'
     "#;
     // For another stream jetsink creates the table as it did before it knew deletes.
-    assert!(!database.open(recipe, "ORDERS").await.takes_markers());
+    assert!(
+        !database
+            .open(recipe, "ORDERS")
+            .await
+            .profile()
+            .takes_markers
+    );
     let sink = database.open(recipe, "KV_b").await;
-    assert!(sink.takes_markers());
+    assert!(sink.profile().takes_markers);
     let mut batch = messages(1, &["text", "", ""]);
     batch[1].headers.append("KV-Operation", "DEL");
     for (message, subject) in batch

@@ -63,7 +63,7 @@ pub(super) async fn a_message_gets_all_its_rows_or_none(database: &Database) {
     let expected = ["1|0|a|10", "1|1|b|10", "1|2|a|10", "8|0|h|10"];
     assert_eq!(database.sql(all).await, expected);
     let always = Timestamp(0)..=Timestamp(i64::MAX);
-    assert_eq!(sink.count_remembered(1..=9, always).await, Some(2));
+    assert_eq!(sink.memory().count_remembered(1..=9, always).await, Some(2));
 
     // ClickHouse can have a part of a message.
     database.sql("DELETE FROM lines WHERE item_index = 1").await;

@@ -30,5 +30,5 @@ pub(super) async fn the_subject_picks_the_table(database: &Database) {
         assert_eq!(database.sql(&sequences).await, expected);
     }
     let always = Timestamp(0)..=Timestamp(i64::MAX);
-    assert_eq!(sink.count_remembered(1..=5, always).await, Some(3));
+    assert_eq!(sink.memory().count_remembered(1..=5, always).await, Some(3));
 }

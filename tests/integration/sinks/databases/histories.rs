@@ -149,8 +149,10 @@ impl<'a> Pipeline<'a> {
             self.created.get_or_init(create_without_time).await;
         }
         let sink = open(&settings).await;
-        sink.note_stream(created, None).await;
-        sink.note_history(Arc::<Stream>::clone(stream)).await;
+        let history = Arc::<Stream>::clone(stream);
+        sink.memory()
+            .note_stream(created, None, Some(history))
+            .await;
         sink
     }
 
@@ -422,7 +424,10 @@ async fn lost_messages_that_come_late_replace_no_new_row() {
     for _ in 0..2 {
         assert_refused(&daemon, stream.redrive(letter, "letter", 1)).await;
         assert_refused(&daemon, through_pipeline(letter)).await;
-        assert_eq!(daemon.remembers(letter.identity()).await, Some(false));
+        assert_eq!(
+            daemon.memory().remembers(letter.identity()).await,
+            Some(false)
+        );
         stream.0.lock().times.remove(&8);
     }
     assert_eq!(pipeline.states().await, ["new", "lost", "lost", "new"]);
@@ -439,7 +444,10 @@ async fn the_row_of_a_lost_message_does_not_pass_for_a_dead_letter_with_its_sequ
     pipeline.lose_writes(&pipeline.daemon().await).await;
     let letters = pipeline.stream.publish("letter", &[4, 4, 4, 1]);
     let command = pipeline.daemon().await;
-    assert_eq!(command.remembers(letters[3].identity()).await, Some(false));
+    assert_eq!(
+        command.memory().remembers(letters[3].identity()).await,
+        Some(false)
+    );
     store(&command, &through_pipeline(&letters[3])).await;
     assert_eq!(pipeline.states().await, ["letter", "lost", "lost"]);
 }

@@ -14,9 +14,9 @@ async fn only_a_healthy_table_passes(database: &Database, text: &str, time: &str
     };
     database.sql(&create("orders", "integer")).await;
     let sink = open(&database.sink("columns.n = 'payload.n'")).await;
-    assert_eq!(sink.still_accepts().await, None);
+    assert_eq!(sink.rehearsal().unwrap().still_accepts().await, None);
     assert_eq!(write_now(&*sink, messages([1])).await, []);
-    assert_eq!(sink.still_accepts().await, Some(true));
+    assert_eq!(sink.rehearsal().unwrap().still_accepts().await, Some(true));
 
     for (more, is_healthy) in [
         ("integer DEFAULT 0 CHECK (more > 0)", false),
@@ -30,7 +30,7 @@ async fn only_a_healthy_table_passes(database: &Database, text: &str, time: &str
             create("migrated", more)
         );
         database.sql(&migration).await;
-        let passes = sink.still_accepts().await == Some(true);
+        let passes = sink.rehearsal().unwrap().still_accepts().await == Some(true);
         assert_eq!(passes, is_healthy, "{more}");
         assert_eq!(database.counts().await, (1, 1));
     }

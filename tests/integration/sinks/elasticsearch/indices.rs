@@ -39,7 +39,10 @@ pub(super) async fn names_come_from_messages(api: &Api) {
         assert_eq!(mappings[name]["mappings"]["dynamic"], "false", "{name}");
     }
     assert_eq!(api.sequences("by-eu-2026.11").await, [1, 3]);
-    assert_eq!(sink.remembers(message(2).identity()).await, Some(true));
+    assert_eq!(
+        sink.memory().remembers(message(2).identity()).await,
+        Some(true)
+    );
 
     // One index that is closed holds only its own messages.
     api.send(&format!("POST /{}/_close", names[0]), Value::Null)
@@ -97,7 +100,10 @@ async fn stores_once_across_rollovers(api: &Api, name: &str, keys: &str) {
     assert_eq!(write_now(&*sink, messages(5..=15)).await, []);
     assert_eq!(write_now(&*sink, messages(1..=30)).await, []);
     assert_eq!(api.sequences(name).await, Vec::from_iter(1..=30));
-    assert_eq!(sink.remembers(message(3).identity()).await, Some(true));
+    assert_eq!(
+        sink.memory().remembers(message(3).identity()).await,
+        Some(true)
+    );
 }
 
 pub(super) async fn a_data_stream_rolls_over(api: &Api) {

@@ -30,10 +30,13 @@ pub(super) async fn no_document_extends_the_mapping_of_jetsink(api: &Api) {
     assert_eq!(findings(&api.url, keys).await, "");
 
     let [stored, absent] = [1, 9].map(|sequence| with_body(sequence, "").identity());
-    assert_eq!(sink.remembers(stored).await, Some(true));
-    assert_eq!(sink.remembers(absent).await, Some(false));
+    assert_eq!(sink.memory().remembers(stored).await, Some(true));
+    assert_eq!(sink.memory().remembers(absent).await, Some(false));
     let times = stored.stored_at..=absent.stored_at;
-    assert_eq!(sink.count_remembered(6..=u64::MAX, times).await, Some(2));
+    assert_eq!(
+        sink.memory().count_remembered(6..=u64::MAX, times).await,
+        Some(2)
+    );
 
     // A field that is configured later is added to the mapping.
     let keys = "index = 'shapes'\nfields.region = { from = 'tokens[1]' }";

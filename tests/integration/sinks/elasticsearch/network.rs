@@ -64,7 +64,10 @@ pub(super) async fn limits_of_a_proxy(api: &Api) {
     assert!(warning.contains("view_index_metadata"), "{warning}");
     let sink = open(&gateway.url(), keys).await;
     assert_eq!(sink.probe().await, Ok(()));
-    assert_eq!(sink.remembers(message(1).identity()).await, Some(false));
+    assert_eq!(
+        sink.memory().remembers(message(1).identity()).await,
+        Some(false)
+    );
 
     // jetsink halves a request that is too large, and refuses only a message that is so alone.
     gateway.rules().max_request_bytes = Some(5000);

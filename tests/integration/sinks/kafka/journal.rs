@@ -50,7 +50,10 @@ async fn only_a_batch_fences(client: KafkaClient) {
     );
     let sink = open(&lines, "fencing").await;
     assert_eq!(sink.probe().await, Ok(()));
-    assert_eq!(sink.remembers(message(1).identity()).await, Some(false));
+    assert_eq!(
+        sink.memory().remembers(message(1).identity()).await,
+        Some(false)
+    );
     assert!(!client.has_topic("jetsink.ORDERS.fencing.journal"));
     other.commit_transaction(DEADLINE).unwrap();
 
@@ -83,8 +86,8 @@ async fn two_daemons_store_each_message_once(client: KafkaClient) {
     );
 
     let [stored, skipped] = [9, 5].map(|sequence| message(sequence).identity());
-    assert_eq!(second.remembers(stored).await, Some(true));
-    assert_eq!(second.remembers(skipped).await, Some(false));
+    assert_eq!(second.memory().remembers(stored).await, Some(true));
+    assert_eq!(second.memory().remembers(skipped).await, Some(false));
     assert_eq!(write_now(&*second, messages([2, 5, 300, 301])).await, []);
     // The first one does not know yet that it is fenced, or that 5 is stored.
     assert_eq!(write_now(&*first, messages([1, 5])).await, []);
@@ -112,8 +115,14 @@ async fn the_journal_is_bounded(client: KafkaClient) {
     let entries = client.records("jetsink.ORDERS.bounded.journal", Isolation::Settled);
     assert_eq!(entries.len(), 3);
     for sink in [sink, open(&lines, "bounded").await] {
-        assert_eq!(sink.remembers(message(5999).identity()).await, Some(false));
-        assert_eq!(sink.remembers(message(6000).identity()).await, Some(true));
+        assert_eq!(
+            sink.memory().remembers(message(5999).identity()).await,
+            Some(false)
+        );
+        assert_eq!(
+            sink.memory().remembers(message(6000).identity()).await,
+            Some(true)
+        );
     }
     // The check warns unless the topic has a limit, and one that is large enough.
     let findings = format!("{:?}", check(&lines, "bounded").await.findings);

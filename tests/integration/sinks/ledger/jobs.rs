@@ -41,9 +41,15 @@ pub(super) async fn rows_are_appended_once(database: &Database) {
             &[(2, "the INSERT for table"), (5, "CHECK")],
         )
         .await;
-        assert_eq!(sink.still_accepts().await, Some(true));
-        assert_eq!(sink.remembers(message(1).identity()).await, Some(true));
-        assert_eq!(sink.remembers(message(2).identity()).await, Some(false));
+        assert_eq!(sink.rehearsal().unwrap().still_accepts().await, Some(true));
+        assert_eq!(
+            sink.memory().remembers(message(1).identity()).await,
+            Some(true)
+        );
+        assert_eq!(
+            sink.memory().remembers(message(2).identity()).await,
+            Some(false)
+        );
         assert_eq!(
             database
                 .sql("SELECT amount FROM shop_payment ORDER BY id")

@@ -67,10 +67,10 @@ pub(super) async fn a_sold_out_article_is_no_broken_table(database: &Database) {
         &[(2, "CHECK"), (3, ambiguous)],
     )
     .await;
-    assert_eq!(sink.still_accepts().await, Some(true));
-    assert_eq!(sink.certainly_accepts().await, None);
+    assert_eq!(sink.rehearsal().unwrap().still_accepts().await, Some(true));
+    assert_eq!(sink.rehearsal().unwrap().rehearse().await, None);
     database.sql("DELETE FROM packs").await;
-    assert_eq!(sink.still_accepts().await, Some(false));
+    assert_eq!(sink.rehearsal().unwrap().still_accepts().await, Some(false));
 }
 
 async fn create_owners(database: &Database) {

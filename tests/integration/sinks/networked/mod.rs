@@ -93,7 +93,7 @@ pub(crate) async fn run(destination: &mut impl Destination) {
             began.elapsed()
         );
         let may_repeat = !matches!(trouble, Trouble::CutBefore | Trouble::Slow)
-            && destination.sink().guarantee() == Guarantee::AtLeastOnce;
+            && destination.sink().profile().guarantee == Guarantee::AtLeastOnce;
         assert!(
             doubles == 0 || may_repeat,
             "{trouble:?}: {doubles} are stored twice"

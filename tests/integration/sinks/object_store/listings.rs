@@ -39,9 +39,9 @@ async fn a_search_finds_the_objects_of_its_own_prefix_and_no_others() {
             .open(&source)
             .await
             .unwrap();
-        sink.note_stream(EPOCH - 1, None).await;
+        sink.memory().note_stream(EPOCH - 1, None, None).await;
         assert_eq!(write_now(&*sink, messages(1..=count)).await, []);
-        let found = sink.count_remembered(1..=9, times.clone()).await;
+        let found = sink.memory().count_remembered(1..=9, times.clone()).await;
         assert_eq!(found, Some(count), "{prefix}");
     }
 }

@@ -80,7 +80,7 @@ async fn conforms(bucket: &str) {
             .open(&SourceNames::shared("ORDERS", "sink"))
             .await
             .unwrap();
-        sink.note_stream(EPOCH - 1, None).await;
+        sink.memory().note_stream(EPOCH - 1, None, None).await;
         let runtime = Handle::current();
         Rig {
             sink,

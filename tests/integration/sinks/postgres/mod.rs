@@ -173,7 +173,7 @@ async fn the_newest_message_of_a_key_wins() {
             .sql("SELECT place, n, stream_sequence FROM state ORDER BY place")
             .await
     };
-    sink.note_stream(1_000_000, None).await;
+    sink.memory().note_stream(1_000_000, None, None).await;
     assert_eq!(write_now(&*sink, messages(1..7)).await, []);
     assert_eq!(
         write_now(&*sink, messages([2, 4])).await,
@@ -184,7 +184,7 @@ async fn the_newest_message_of_a_key_wins() {
         rows().await,
         ["orders.0|6|6", "orders.1|4|4", "orders.2|5|5"]
     );
-    sink.note_stream(2_000_000, None).await;
+    sink.memory().note_stream(2_000_000, None, None).await;
     assert_eq!(
         write_now(&*sink, messages([1])).await,
         [],
@@ -327,8 +327,14 @@ async fn a_lost_privilege_or_table_stops_the_sink_and_names_the_remedy() {
         "COPY cannot write into such a table"
     );
     assert_eq!(stored(&server, "orders").await.len(), 2);
-    assert_eq!(sink.remembers(message(2).identity()).await, Some(true));
-    assert_eq!(sink.remembers(message(3).identity()).await, Some(false));
+    assert_eq!(
+        sink.memory().remembers(message(2).identity()).await,
+        Some(true)
+    );
+    assert_eq!(
+        sink.memory().remembers(message(3).identity()).await,
+        Some(false)
+    );
     // jetsink would take the messages of one day for the same one.
     server
         .sql("ALTER TABLE orders DISABLE ROW LEVEL SECURITY; ALTER TABLE orders ALTER timestamp TYPE date")

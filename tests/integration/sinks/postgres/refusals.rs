@@ -166,7 +166,7 @@ async fn a_key_gets_its_newest_good_message() {
         let sink = open(&server.url(), &format!("{COLUMNS}\nkey = ['found']"))
             .await
             .unwrap();
-        sink.note_stream(1_000_000_000, None).await;
+        sink.memory().note_stream(1_000_000_000, None, None).await;
         write(&sink, 1..=300, |sequence| {
             let is_bad = sequence > 200;
             let body = json!({ "n": if is_bad { 0 } else { sequence }, "name": sequence % 100 });

@@ -20,7 +20,7 @@ async fn keyed(server: &Postgres, url: &str, table: &str, kind: &str) -> Arc<dyn
     server.sql(&create).await;
     let settings = format!("table = '{table}'\ncolumns.k = 'payload.k'\nkey = ['k']");
     let sink = open(url, &settings).await.unwrap();
-    sink.note_stream(1_000_000_000, None).await;
+    sink.memory().note_stream(1_000_000_000, None, None).await;
     sink
 }
 

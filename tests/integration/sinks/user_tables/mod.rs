@@ -50,7 +50,7 @@ async fn open(settings: &impl SinkSettings) -> Arc<dyn Sink> {
         .open(&SourceNames::shared("ORDERS", "sink"))
         .await
         .unwrap();
-    sink.note_stream(1, None).await;
+    sink.memory().note_stream(1, None, None).await;
     sink
 }
 

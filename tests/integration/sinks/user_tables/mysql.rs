@@ -210,7 +210,7 @@ async fn the_newest_message_wins_in_every_order(server: &Mysql) {
         let mut left = versions.to_vec();
         for choice in [id / 6, id % 6 / 2, id % 2, 0] {
             let (created, sequence) = left.remove(choice);
-            sink.note_stream(created, None).await;
+            sink.memory().note_stream(created, None, None).await;
             let body = json!({ "id": id, "n": format!("{created}/{sequence}") }).to_string();
             assert_refused(&write(&*sink, sequence, &[&body]).await, &[]);
         }
@@ -313,11 +313,11 @@ async fn constraints_refuse_single_messages(server: &Mysql) {
         "{failed:?}"
     );
 
-    assert_eq!(sink.still_accepts().await, Some(true));
+    assert_eq!(sink.rehearsal().unwrap().still_accepts().await, Some(true));
     server
         .sql("DELETE FROM sales WHERE total = 1; ALTER TABLE sales ADD CHECK (total > 1)")
         .await;
-    assert_eq!(sink.still_accepts().await, Some(false));
+    assert_eq!(sink.rehearsal().unwrap().still_accepts().await, Some(false));
     assert_eq!(stored(server, "sales").await, [5]);
 }
 

@@ -29,7 +29,7 @@ async fn mend(server: &Postgres, url: &str, (table, more): (&str, &str), expecte
         .open(&SourceNames::shared("ORDERS", "sink"))
         .await
         .unwrap();
-    sink.note_stream(1, None).await;
+    sink.memory().note_stream(1, None, None).await;
     for delivery_count in [1, 2] {
         let message = Envelope {
             delivery_count,

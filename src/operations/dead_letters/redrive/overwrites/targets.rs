@@ -11,7 +11,7 @@ use crate::operations::preview::{
     PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
 };
 use crate::pipeline::sink_of;
-use crate::sinks::LastWriteWins;
+use crate::sinks::{LastWriteWins, LateWrite};
 
 /// How the target of a message is computed.
 pub(super) struct Targets {
@@ -26,14 +26,20 @@ impl Targets {
     /// `None` if the last write does not win in the pipeline's sink.
     pub(super) fn of(settings: &Settings) -> Result<Option<Self>, DlqError> {
         let table = sink_of(settings);
-        let mut targets = match table.chosen().last_write_wins() {
+        let overwriting = table.abilities().overwriting;
+        let late_write = settings.sink_facts().late_write;
+        let mut targets = match overwriting.and_then(|sink| sink.last_write_wins()) {
             Some(sink) => Self {
                 previewer: None,
                 unknown: (!sink.is_exact()).then_some(UnknownTargets::Secret),
                 sink,
             },
-            None if table.can_set_rows_back() => Self::all_equal(UnknownTargets::Statements),
-            None if table.updates_fixed_url() => Self::all_equal(UnknownTargets::FixedUrl),
+            None if late_write == LateWrite::SetsRowsBack => {
+                Self::all_equal(UnknownTargets::Statements)
+            }
+            None if late_write == LateWrite::ReplacesFixedUrl => {
+                Self::all_equal(UnknownTargets::FixedUrl)
+            }
             None => return Ok(None),
         };
         let open = |keys| Previewer::open(settings, PreviewStages::TransformOnly, keys);

@@ -108,16 +108,6 @@ impl TableSettings {
         self.requires_matches() || (self.ledger().is_some() && !self.key.is_empty())
     }
 
-    pub(in crate::sinks::kit::table) const fn note_max_retry_delay(&mut self, delay: Duration) {
-        if self.ledger().is_some() {
-            self.mapping.ledger.max_retry_delay = delay;
-        }
-    }
-
-    pub(in crate::sinks::kit::table) fn note_durable(&mut self, durable: &str) {
-        self.mapping.ledger.durable = self.ledger().map(|_| durable.to_owned());
-    }
-
     /// Checks the ledger's settings against each other and against the other table settings.
     /// `grammar` is `None` for a database that cannot have a ledger.
     pub(in crate::sinks::kit::table) fn check_ledger(

@@ -15,9 +15,10 @@ use parking_lot::Mutex;
 
 use super::Database;
 use crate::base::clock::Timestamp;
+use crate::delivery::SinkLimits;
 use crate::disposition::{Fault, Refusal};
 use crate::message::envelope::Identity;
-use crate::sinks::kit::driver::{self, Call};
+use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::lookup::StoredMessage;
 use crate::sinks::kit::table::rows::BatchRows;
 use crate::sinks::kit::table::version::RowVersion;
@@ -282,7 +283,7 @@ impl Drop for StoreAttempt<'_> {
             }
         }
         // The refusals of messages that have gone to other daemons are never asked for.
-        while earlier.refusals.len() > driver::LIMITS.max_records {
+        while earlier.refusals.len() > SinkLimits::USUAL.max_records {
             earlier.refusals.pop_first();
         }
     }

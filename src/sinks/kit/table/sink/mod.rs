@@ -41,8 +41,8 @@ use super::sql_settings::{SqlSettings, SqlSinkProfile};
 use super::version::RowVersion;
 use crate::base::clock::Timestamp;
 use crate::delivery::{
-    BoxFuture, Guarantee, OlderStream, Sink, SinkLimits, SinkNotice, SinkNotices, StreamHistory,
-    Turn, WriteBatch, WriteReport,
+    BoxFuture, Guarantee, Memory, OlderStream, Rehearsal, Sink, SinkNotice, SinkNotices,
+    SinkProfile, StreamHistory, Turn, WriteBatch, WriteReport,
 };
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::envelope::{Identity, SourceNames};
@@ -302,26 +302,15 @@ impl TableSink {
 }
 
 impl Sink for TableSink {
-    fn name(&self) -> &'static str {
-        self.profile.name
-    }
-
-    fn limits(&self) -> SinkLimits {
-        driver::LIMITS
-    }
-
-    fn guarantee(&self) -> Guarantee {
-        Guarantee::EffectivelyOnce
-    }
-
-    fn takes_markers(&self) -> bool {
-        self.layout.takes_markers()
-    }
-
-    fn takes_large_batches(&self) -> bool {
-        self.tables
-            .iter()
-            .all(|table| table.database.takes_large_batches())
+    fn profile(&self) -> SinkProfile {
+        SinkProfile {
+            takes_markers: self.layout.takes_markers(),
+            takes_large_batches: self
+                .tables
+                .iter()
+                .all(|table| table.database.takes_large_batches()),
+            ..SinkProfile::new(self.profile.name, Guarantee::EffectivelyOnce)
+        }
     }
 
     fn order_key(&self, record: &Record) -> Option<u64> {
@@ -364,29 +353,39 @@ impl Sink for TableSink {
         })
     }
 
-    fn still_accepts(&self) -> BoxFuture<'_, Option<bool>> {
-        Box::pin(async move { Some(self.test_tables().await? != TestRow::Refused) })
+    fn take_notices(&self) -> Vec<SinkNotice> {
+        let mut notices = self.notices.take();
+        notices.extend(
+            self.tables
+                .iter()
+                .flat_map(|table| table.database.take_notices()),
+        );
+        notices
     }
 
-    fn certainly_accepts(&self) -> BoxFuture<'_, Option<bool>> {
-        self.rehearse()
-    }
-
-    fn rehearse(&self) -> BoxFuture<'_, Option<bool>> {
+    fn close(&self, deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {
         Box::pin(async move {
-            // With a key the row would update the stored one, which says nothing about new rows.
-            if !self.layout.key.is_empty() {
-                return None;
-            }
-            match self.test_tables().await? {
-                TestRow::Accepted => Some(true),
-                // The failure in question can come from a step that the row has not reached.
-                TestRow::Duplicate => None,
-                TestRow::Refused => Some(false),
-            }
+            let closing: Vec<_> = self
+                .tables
+                .iter()
+                .flat_map(|table| std::iter::once(&table.database).chain(&table.parents))
+                .map(|database| database.close())
+                .collect();
+            let closed = timeout(deadline, join_all(closing)).await.map(drop);
+            closed.map_err(|_| Fault::transient("the database did not respond in time"))
         })
     }
 
+    fn memory(&self) -> &dyn Memory {
+        self
+    }
+
+    fn rehearsal(&self) -> Option<&dyn Rehearsal> {
+        Some(self)
+    }
+}
+
+impl Memory for TableSink {
     fn remembers(&self, message: Identity) -> BoxFuture<'_, Option<bool>> {
         let (sequences, times) = (
             message.sequence..=message.sequence,
@@ -431,7 +430,12 @@ impl Sink for TableSink {
         })
     }
 
-    fn note_stream(&self, created: i64, older: Option<OlderStream>) -> BoxFuture<'_, ()> {
+    fn note_stream(
+        &self,
+        created: i64,
+        older: Option<OlderStream>,
+        history: Option<Arc<dyn StreamHistory>>,
+    ) -> BoxFuture<'_, ()> {
         let created = Timestamp(created);
         self.note_bind(older.as_ref().map_or(created, |older| older.age.existed_at));
         let mut stream = self.stream.lock();
@@ -444,10 +448,10 @@ impl Sink for TableSink {
                 ..BoundStream::default()
             });
         }
-        Box::pin(std::future::ready(()))
-    }
-
-    fn note_history(&self, history: Arc<dyn StreamHistory>) -> BoxFuture<'_, ()> {
+        drop(stream);
+        let Some(history) = history else {
+            return Box::pin(std::future::ready(()));
+        };
         *self.stream_history.lock() = Some(history);
         Box::pin(self.compare_with_stream())
     }
@@ -462,27 +466,25 @@ impl Sink for TableSink {
             }
         })
     }
+}
 
-    fn take_notices(&self) -> Vec<SinkNotice> {
-        let mut notices = self.notices.take();
-        notices.extend(
-            self.tables
-                .iter()
-                .flat_map(|table| table.database.take_notices()),
-        );
-        notices
+impl Rehearsal for TableSink {
+    fn still_accepts(&self) -> BoxFuture<'_, Option<bool>> {
+        Box::pin(async move { Some(self.test_tables().await? != TestRow::Refused) })
     }
 
-    fn close(&self, deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {
+    fn rehearse(&self) -> BoxFuture<'_, Option<bool>> {
         Box::pin(async move {
-            let closing: Vec<_> = self
-                .tables
-                .iter()
-                .flat_map(|table| std::iter::once(&table.database).chain(&table.parents))
-                .map(|database| database.close())
-                .collect();
-            let closed = timeout(deadline, join_all(closing)).await.map(drop);
-            closed.map_err(|_| Fault::transient("the database did not respond in time"))
+            // With a key the row would update the stored one, which says nothing about new rows.
+            if !self.layout.key.is_empty() {
+                return None;
+            }
+            match self.test_tables().await? {
+                TestRow::Accepted => Some(true),
+                // The failure in question can come from a step that the row has not reached.
+                TestRow::Duplicate => None,
+                TestRow::Refused => Some(false),
+            }
         })
     }
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod buckets;
 mod commands;
+mod custom_sink;
 mod destinations;
 mod gaps;
 mod harmless;

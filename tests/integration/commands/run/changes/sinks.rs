@@ -292,6 +292,8 @@ async fn create_durable_again(shell: &Shell) -> String {
 fn each_sink_has_its_row() {
     let mut rows = TABLE.map(|(sink, _)| sink);
     let mut sinks = SinkTable::NAMES.to_vec();
+    // Flags cannot name it, so `custom_sink` has its changes.
+    sinks.retain(|sink| *sink != "custom");
     rows.sort_unstable();
     sinks.sort_unstable();
     assert_eq!(rows[..], sinks);

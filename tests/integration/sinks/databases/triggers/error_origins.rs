@@ -91,7 +91,7 @@ async fn a_missing_postgres_partition_by_value_holds_up_only_its_rows() {
             );
             database.sql(&script).await;
             let sink = open(&database.sink(&format!("url = '{url}'\n{COLUMNS}\n{key}"))).await;
-            sink.note_stream(1, None).await;
+            sink.memory().note_stream(1, None, None).await;
             let faults = write(&*sink, 1, "new").await;
             let waits_alone = |fault| matches!(fault, &Fault::PlaceDown { .. });
             assert!(

@@ -40,7 +40,7 @@ async fn stored_messages_are_recognized(database: &Database, count_before_insert
         };
         table.create(database).await;
         let sink = open(&database.sink(&table.settings())).await;
-        sink.note_stream(1, None).await;
+        sink.memory().note_stream(1, None, None).await;
         write(&*sink, 120, 1).await;
         // Nothing says that these messages have come before.
         write(&*sink, 130, 1).await;
@@ -55,7 +55,7 @@ async fn stored_messages_are_recognized(database: &Database, count_before_insert
         write(&*sink, 2, 1).await;
         write(&*sink, 9, 2).await;
         // A reset durable delivers everything as new, after a bind.
-        sink.note_stream(1, None).await;
+        sink.memory().note_stream(1, None, None).await;
         write(&*sink, 9, 1).await;
         assert_eq!(ids(database, "booked").await.len(), 2 * 9, "{table:?}");
     }
@@ -86,7 +86,7 @@ async fn sqlite_recognizes_stored_messages() {
 /// Writes redelivered messages with these sequences and keys. Returns the sequences that fail.
 async fn write_keys(database: &Database, keys: &[(u64, &str)]) -> Vec<u64> {
     let sink = open(&database.sink("columns.id = 'payload.id'\nkey = ['id']")).await;
-    sink.note_stream(1, None).await;
+    sink.memory().note_stream(1, None, None).await;
     let batch = keys.iter().map(|(sequence, key)| {
         let envelope = builders::envelope(*sequence).delivery_count(2);
         envelope.payload(format!(r#"{{"id":"{key}"}}"#)).build()

@@ -1,0 +1,124 @@
+//! What only some sinks can do. Each ability is a small trait, which the sink's settings implement.
+
+use std::sync::Arc;
+
+use super::archive::ArchiveReader;
+use super::file_destination::{ColumnDifferences, UnrecognizedContents};
+use super::hazard::Hazard;
+use super::sql_sink::SqlSink;
+use super::{
+    LastWriteWins, OpenError, ReadBack, ReadBackError, Shorthand, TableOutline, TableRows,
+};
+use crate::base::clock::Timestamp;
+use crate::base::subject::SubjectPattern;
+use crate::delivery::{BoxFuture, Sink};
+use crate::disposition::Refusal;
+use crate::message::envelope::SourceNames;
+use crate::message::record::Record;
+use crate::nats::Connection;
+
+/// The result of [`SinkSettings::abilities`](super::SinkSettings::abilities).
+#[derive(Default)]
+pub struct Abilities<'a> {
+    pub(crate) shorthand: Option<&'a dyn Shorthand>,
+    pub(crate) audit: Option<&'a dyn Auditable>,
+    pub(crate) table: Option<&'a dyn Tabular>,
+    pub(crate) sql: Option<&'a dyn SqlSink>,
+    pub(crate) files: Option<&'a dyn FileOutput>,
+    pub(crate) overwriting: Option<&'a dyn Overwriting>,
+    pub(crate) gateway: Option<&'a dyn GatewayClient>,
+    /// Keys that users expect and the sink lacks, each with what to do instead.
+    pub(crate) unsupported_keys: &'static [(&'static [&'static str], &'static str)],
+    /// What a new pipeline with these settings could do better.
+    pub(crate) advice: Option<&'static str>,
+}
+
+impl std::fmt::Debug for Abilities<'_> {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Abilities").finish_non_exhaustive()
+    }
+}
+
+/// A sink whose destination can say which messages it has.
+pub(crate) trait Auditable: Sync {
+    /// The reader of this durable's records, for `jetsink audit`.
+    fn read_back(&self, source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError>;
+
+    /// Opens the sink for messages that the reader has found missing. Only a sink that keeps an index
+    /// apart from its data needs this, since it must write them even if the index lists them.
+    fn open_for_repair<'a>(
+        &'a self,
+        _source: &'a Arc<SourceNames>,
+    ) -> Option<BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>>> {
+        None
+    }
+}
+
+/// A sink that makes rows or documents of messages.
+pub(crate) trait Tabular: Sync {
+    /// What `jetsink columns` needs. `None`: the sink has no columns.
+    fn outline(&self) -> Option<TableOutline> {
+        None
+    }
+
+    /// The rows of this message, if the table has the types that the configuration declares. It opens
+    /// and writes nothing. `jetsink explain` and `jetsink test` call this method.
+    fn rows(&self, record: &Record) -> Result<Option<TableRows>, Refusal>;
+
+    /// Looks at the destination only if these settings can have a hazard. `is_new`: the pipeline has
+    /// stored nothing yet. `None` if the destination has told nothing, as when it is down.
+    fn hazards<'a>(
+        &'a self,
+        _stream: &'a str,
+        _is_new: bool,
+    ) -> BoxFuture<'a, Option<Vec<Hazard>>> {
+        Box::pin(std::future::ready(Some(Vec::new())))
+    }
+
+    /// The JSON that `jetsink component-template` prints: the whole mapping of an index, or only the
+    /// types that the configuration declares. `None`: the sink makes no mapping.
+    fn component_template(&self, _only_fields: bool) -> Option<String> {
+        None
+    }
+}
+
+/// A sink that writes files or objects.
+pub(crate) trait FileOutput: Sync {
+    /// The reader of what the pipeline has written, for `jetsink restore`.
+    fn archive(&self, source: &SourceNames) -> Result<Box<dyn ArchiveReader>, ReadBackError>;
+
+    /// Looks at the destination of a new durable, which wants the messages `since` that time. `None`
+    /// also if the destination does not tell.
+    fn unrecognized_contents(
+        &self,
+        _source: Arc<SourceNames>,
+        _stream_created: Timestamp,
+        _since: Timestamp,
+    ) -> BoxFuture<'_, Option<UnrecognizedContents>> {
+        Box::pin(std::future::ready(None))
+    }
+
+    /// Compares the pipeline with the Parquet files of its destination, as far as those can be read.
+    fn column_differences(&self) -> BoxFuture<'_, ColumnDifferences> {
+        Box::pin(std::future::ready(ColumnDifferences::default()))
+    }
+}
+
+/// A sink with [`LateWrite::ReplacesTarget`](super::LateWrite::ReplacesTarget), for some settings.
+pub(crate) trait Overwriting: Sync {
+    /// `None` unless a redriven message can overwrite the effect of a newer one. It needs no runtime.
+    fn last_write_wins(&self) -> Option<Box<dyn LastWriteWins>>;
+}
+
+/// A sink whose broker can be the MQTT gateway of a NATS server.
+pub(crate) trait GatewayClient: Sync {
+    /// Whether the broker is the gateway of this server, and turns the topic of some `reachable`
+    /// subject into a `captured` one. It connects only if the topics would.
+    fn leads_back<'a>(
+        &'a self,
+        server: &'a Connection,
+        source: &'a SourceNames,
+        reachable: &'a [SubjectPattern],
+        captured: &'a [SubjectPattern],
+    ) -> BoxFuture<'a, bool>;
+}

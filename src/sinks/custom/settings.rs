@@ -1,0 +1,114 @@
+//! `[sink.custom]`.
+
+use std::fmt;
+use std::sync::Arc;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use tokio::sync::Mutex;
+
+use super::Driver;
+use super::opener::{UnfitSettings, registered};
+use crate::base::value::Checks;
+use crate::delivery::{BoxFuture, Sink};
+use crate::diagnostics::{Code, Finding};
+use crate::disposition::PartialOutages;
+use crate::message::envelope::SourceNames;
+use crate::sinks::deletes::DeleteHandling;
+use crate::sinks::{
+    DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext, LateWrite, OpenError, Sharing,
+    SinkAddress, SinkFacts, SinkSettings,
+};
+
+const NO_OPENER: &str = "this program has no custom sink; run the file with the program that has it \
+    (docs/guides/writing-a-sink.md)";
+
+/// The settings of a sink of your own, which your program reads. jetsink never shows or records their
+/// values. In a text, `{instance}` and `{partition}` are replaced. See docs/guides/writing-a-sink.md.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(transparent)]
+pub struct CustomSettings(BTreeMap<String, Value>);
+
+impl CustomSettings {
+    fn to_value(&self) -> Value {
+        Value::from_iter(self.0.clone())
+    }
+}
+
+impl SinkSettings for CustomSettings {
+    fn check_values(&mut self, checks: &mut Checks<'_>) {
+        for (key, value) in &mut self.0 {
+            if let Value::String(text) = value
+                && (text.contains("{instance}") || text.contains("{partition}"))
+            {
+                checks.replace_instance(key, text);
+            }
+        }
+        let checked = registered().map(|opener| opener.check(&self.to_value()));
+        if let Some(Err(UnfitSettings { key, cause })) = checked {
+            let remedy = "write the settings that the sink of this program takes";
+            checks.refuse(key.as_deref().unwrap_or_default(), cause, remedy);
+        }
+    }
+
+    /// Only the program knows what its sink does, so these are the cautious answers.
+    fn facts(&self, _pipeline: &FactsContext<'_>) -> SinkFacts {
+        SinkFacts {
+            destination: "to the custom sink".to_owned(),
+            address: SinkAddress::unknown("custom"),
+            kind: DestinationKind::Plain,
+            sharing: Sharing::OneWriter,
+            has_lasting_effects: true,
+            key: None,
+            ledger: None,
+            keeps_key_order: true,
+            late_write: LateWrite::Harmless,
+            deletes: DeleteHandling::STORED,
+            decisive_settings: Vec::new(),
+            keys_reading_body: Vec::new(),
+            key_values: Vec::new(),
+            misreadings: Vec::new(),
+            partial_outages: PartialOutages {
+                looks_like_bad_messages: true,
+                has_subjects_as_keys: true,
+                ..PartialOutages::default()
+            },
+            delivery: DeliveryNeeds::default(),
+        }
+    }
+
+    fn check_destination<'a>(
+        &'a self,
+        _source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, DestinationCheck> {
+        let seen = "the custom sink is not checked, since opening it can change its destination";
+        Box::pin(std::future::ready(DestinationCheck {
+            findings: vec![Finding::info(Code::NotSeen, seen)],
+            ..DestinationCheck::default()
+        }))
+    }
+
+    fn open<'a>(
+        &'a self,
+        _source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
+        Box::pin(async move {
+            let driver = Driver {
+                opener: registered().ok_or_else(|| OpenError::Refused(NO_OPENER.into()))?,
+                settings: self.to_value(),
+                sink: Mutex::default(),
+            };
+            let opened = driver.probe().await;
+            opened.map_err(|fault| OpenError::Down(fault.detail().to_owned().into()))?;
+            Ok(Arc::new(driver) as _)
+        })
+    }
+}
+
+impl fmt::Debug for CustomSettings {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_set().entries(self.0.keys()).finish()
+    }
+}

@@ -1,0 +1,36 @@
+//! A sink of another program, whose destination jetsink does not know.
+
+use std::fs;
+
+use crate::support::shell::assert_ended;
+use crate::support::{Jetsink, RigPlan};
+
+#[tokio::test]
+async fn a_copied_file_and_a_second_durable_are_refused_but_a_moved_file_runs() {
+    let rig = RigPlan::unlimited_deliveries().start().await;
+    let run = async |name: &str, durable: &str| {
+        let text = format!(
+            "nats.servers = ['{}']
+            consumer = {{ stream = 'SRC', durable = '{durable}', mode = 'create_if_missing' }}
+            sink = {{ type = 'custom', custom.path = 'lines' }}",
+            rig.server.url()
+        );
+        fs::write(rig.folder().join(name), text).unwrap();
+        let program = Jetsink::example("custom_sink").dir(rig.folder());
+        program
+            .args(["run", "--until-end"])
+            .config(name)
+            .run()
+            .await
+    };
+    rig.client.publish("src.a", "[1]").await;
+    run("a.toml", "one").await.assert_success();
+    rig.client.publish("src.a", "[2]").await;
+
+    assert_ended(&run("b.toml", "one").await, 78, "destination_changed");
+    assert_ended(&run("a.toml", "two").await, 78, "would send messages again");
+    fs::remove_file(rig.folder().join("a.toml")).unwrap();
+    run("b.toml", "one").await.assert_success();
+    let lines = fs::read_to_string(rig.folder().join("lines")).unwrap();
+    assert_eq!(Vec::from_iter(lines.split_whitespace()), ["[1]", "[2]"]);
+}
