@@ -63,7 +63,7 @@ async fn each_message_survives_kills_and_each_refused_one_becomes_a_dead_letter(
         };
         let payloads = (round * 300 + 1..=round * 300 + 300).map(payload).collect();
         rig.client.publish_many("src.a", payloads).await;
-        let mut daemon = Daemon::start_program(program(), &settings);
+        let mut daemon = Daemon::start_program(program(), &settings, &[]);
         eventually_promptly("a message of this round is stored", async || {
             let last = numbers_in(&file).into_iter().max();
             ensure(last > Some(round * 300), format!("{last:?}"))
@@ -71,7 +71,7 @@ async fn each_message_survives_kills_and_each_refused_one_becomes_a_dead_letter(
         .await;
         daemon.kill();
     }
-    let daemon = Daemon::start_program(program(), &settings);
+    let daemon = Daemon::start_program(program(), &settings, &[]);
     rig.drained().await;
     daemon.stop().await;
 
@@ -94,7 +94,7 @@ async fn a_sink_that_cannot_open_waits_and_a_reload_opens_it_with_new_settings()
     let rig = RigPlan::unlimited_deliveries().start().await;
     let (first, second) = (rig.folder().join("later/a"), rig.folder().join("b"));
     rig.client.publish("src.a", "[1]").await;
-    let mut daemon = Daemon::start_program(program(), &writing_to(&rig, &first));
+    let mut daemon = Daemon::start_program(program(), &writing_to(&rig, &first), &[]);
     daemon.logs("cannot open the custom sink").await;
     fs::create_dir(first.parent().unwrap()).unwrap();
     has(&first, &[1]).await;

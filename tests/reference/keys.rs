@@ -206,6 +206,8 @@ impl Kind {
             },
             Some("array") if items["type"] == "object" => Self::Tables(keys_of(items)),
             Some("array") => Self::List(Box::new(Self::from_schema(items))),
+            // Only the program with the custom sink knows its keys.
+            Some("object") if values["writeOnly"] == true => Self::Table(Vec::new()),
             Some("object") if values.is_object() => Self::Map(Box::new(Self::from_schema(values))),
             Some("object") => Self::Table(keys_of(schema)),
             _ => panic!("the generator does not know this kind of schema: {schema}"),

@@ -5,9 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use jetsink::delivery::{
-    BoxFuture, Guarantee, Sink, SinkLimits, SinkProfile, Turn, WriteBatch, WriteReport,
-};
+use jetsink::delivery::{BoxFuture, Sink, SinkProfile, Turn, WriteBatch, WriteReport};
 use jetsink::disposition::Fault;
 use jetsink::testing::ScriptedSink;
 use jetsink::testing::model_stream::ModelConnection;

@@ -36,24 +36,19 @@ impl Daemon {
         settings: &Settings,
         environment: &[(&str, &str)],
     ) -> Self {
-        let directory = tempfile::tempdir().unwrap();
-        let admin_port = free_port();
-        let config = configure(&directory, admin_port, settings);
-        Self::spawn(
-            Jetsink::under(launcher),
-            &config,
-            environment,
-            directory,
-            admin_port,
-        )
+        Self::start_program(Jetsink::under(launcher), settings, environment)
     }
 
     /// As [`start`](Self::start), with a program that embeds jetsink.
-    pub(crate) fn start_program(program: Jetsink, settings: &Settings) -> Self {
+    pub(crate) fn start_program(
+        program: Jetsink,
+        settings: &Settings,
+        environment: &[(&str, &str)],
+    ) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let admin_port = free_port();
         let config = configure(&directory, admin_port, settings);
-        Self::spawn(program, &config, &[], directory, admin_port)
+        Self::spawn(program, &config, environment, directory, admin_port)
     }
 
     /// Starts `jetsink run` with a folder of pipelines, an admin listener and these variables.

@@ -29,6 +29,7 @@ const NO_OPENER: &str = "this program has no custom sink; run the file with the 
 /// values. In a text, `{instance}` and `{partition}` are replaced. See docs/guides/writing-a-sink.md.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
+#[schemars(extend("additionalProperties" = { "writeOnly": true }))]
 pub struct CustomSettings(BTreeMap<String, Value>);
 
 impl CustomSettings {

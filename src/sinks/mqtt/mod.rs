@@ -42,7 +42,6 @@ use crate::delivery::{
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::envelope::{Envelope, Headers, SourceNames};
 use crate::message::record::{BrokerRecord, Record};
-use crate::sinks::SinkSettings as _;
 use crate::sinks::kit::discarded::DiscardedMessages;
 use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
 

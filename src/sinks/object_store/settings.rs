@@ -511,7 +511,7 @@ impl ObjectStoreSettings {
         }
     }
 
-    fn keys_reading_body(&self) -> Vec<String> {
+    pub(super) fn keys_reading_body(&self) -> Vec<String> {
         let columns = self.value_columns().into_iter();
         let columns = columns.filter(|(_, column)| column.value.is_within_payload());
         let columns = columns.map(|(name, _)| format!("columns.{name}"));

@@ -4,6 +4,7 @@ use futures_util::StreamExt as _;
 use object_store::memory::InMemory;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt as _};
+use std::time::Duration;
 
 use super::parquet::ObjectEncoder;
 use super::stored_types::changed_types_in;
@@ -14,6 +15,7 @@ use crate::base::value::Checks;
 use crate::message::envelope::Envelope;
 use crate::message::record::Record;
 use crate::sinks::SinkSettings as _;
+use crate::sinks::abilities::Tabular as _;
 use crate::sinks::hazard::Hazard;
 use crate::sinks::kit::format::FileFormat;
 use crate::testing::conformance::{self, EPOCH, Rig, large_message, message, messages, write_now};

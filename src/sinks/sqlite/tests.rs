@@ -6,6 +6,7 @@ use crate::base::json;
 use crate::delivery::{BoxFuture, Sink};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
+use crate::sinks::abilities::Tabular as _;
 use crate::sinks::{OpenError, SinkSettings as _};
 use crate::testing::conformance::blame::{self, Behaviour, Misbehave};
 use crate::testing::conformance::{self, Rig, large_message, message, messages, write_now};

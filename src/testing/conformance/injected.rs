@@ -7,11 +7,8 @@ use parking_lot::Mutex;
 
 use super::blame::{Behaviour, Misbehave};
 use crate::base::backoff::Rng;
-use crate::delivery::{
-    BoxFuture, Guarantee, Memory, Sink, SinkLimits, SinkProfile, Turn, WriteBatch, WriteReport,
-};
+use crate::delivery::{BoxFuture, Memory, Sink, SinkProfile, Turn, WriteBatch, WriteReport};
 use crate::disposition::Fault;
-use crate::message::envelope::Identity;
 
 pub(super) struct Injected {
     sink: Arc<dyn Sink>,

@@ -7,7 +7,8 @@ use super::lake::{Lake, path};
 use crate::base::clock::Timestamp;
 use crate::delivery::Sink as _;
 use crate::message::envelope::SourceNames;
-use crate::sinks::{ReadBackError, ReadScope, RecordVisitor, SinkSettings as _, StoredRecord};
+use crate::sinks::abilities::Auditable as _;
+use crate::sinks::{ReadBackError, ReadScope, RecordVisitor, StoredRecord};
 use crate::testing::conformance::message;
 
 #[derive(Default)]

@@ -6,10 +6,8 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 
-use super::{Call, Grouping, LIMITS, Writer, write};
-use crate::delivery::{
-    BoxFuture, Guarantee, Sink, SinkLimits, SinkProfile, Turn, WriteBatch, WriteReport,
-};
+use super::{Call, Grouping, Writer, write};
+use crate::delivery::{BoxFuture, Guarantee, Sink, SinkProfile, Turn, WriteBatch, WriteReport};
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::envelope::Envelope;
 use crate::message::record::Record;
