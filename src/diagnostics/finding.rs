@@ -42,7 +42,6 @@ impl Finding {
     }
 
     /// SQL that only some users of a table want.
-    #[cfg(feature = "_table")]
     pub(crate) fn optional_sql(seen: String, remedy: String) -> Self {
         Self {
             remedy,

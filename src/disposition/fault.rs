@@ -105,7 +105,6 @@ impl Fault {
     }
 
     /// Returns the fault with the name of the failed step in front of its text.
-    #[cfg(feature = "_table")]
     pub(crate) fn with_prefix(mut self, step: &str) -> Self {
         match &mut self {
             Self::Refused(Refusal { detail, .. })

@@ -8,7 +8,8 @@ use serde::Serialize;
 use super::address::SinkAddress;
 use super::deletes::DeleteHandling;
 use super::kit::disk::is_unused;
-use super::misreading::{KeyValue, Misreading, WrittenIn};
+use super::misreading::{KeyValue, Misreading};
+use crate::base::secret::Secret;
 use crate::base::value::{ByteSize, ConfigDuration};
 use crate::delivery::{BacklogStrategy, Order};
 use crate::disposition::PartialOutages;
@@ -19,6 +20,14 @@ pub struct FactsContext<'a> {
     pub(crate) stream: &'a str,
     pub(crate) durable: &'a str,
     pub(crate) written_in: WrittenIn,
+}
+
+/// Where the user has written the settings.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum WrittenIn {
+    Flags,
+    #[default]
+    File,
 }
 
 /// The result of [`SinkSettings::facts`](super::SinkSettings::facts). It has no default, because most
@@ -176,8 +185,8 @@ pub(crate) enum Sharing {
     StandardOutput,
     /// Two pipelines of one stream would take each other's objects for their own.
     Bucket {
-        url: String,
-        endpoint: Option<String>,
+        url: Secret,
+        endpoint: Option<Secret>,
     },
     Exclusive(ExclusiveUse),
 }

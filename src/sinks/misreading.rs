@@ -27,14 +27,6 @@ impl Misreading {
     }
 }
 
-/// Where the user has written the settings.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum WrittenIn {
-    Flags,
-    #[default]
-    File,
-}
-
 /// What a correction changes of the things that a durable records.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Corrected {

@@ -73,7 +73,7 @@ pub use custom::{CustomSink, Message, SinkError};
 pub(crate) use exec::tester as plugin_tester;
 pub(crate) use facts::{
     BatchDefaults, CommandFacts, DeliveryNeeds, DestinationKind, ExclusiveUse, LateWrite,
-    RecordKey, Sharing,
+    RecordKey, Sharing, WrittenIn,
 };
 pub use facts::{FactsContext, SinkFacts};
 pub(crate) use file_destination::{ColumnDifferences, UnrecognizedContents};
@@ -85,11 +85,8 @@ pub(crate) use kit::parquet::file::{ParquetFile, ParquetFileError};
 #[cfg(feature = "otlp")]
 pub(crate) use kit::web::plain_client;
 pub use last_write::LastWriteWins;
-pub(crate) use misreading::WrittenIn;
-#[cfg(feature = "_table")]
-pub(crate) use outline::ColumnLimits;
-pub(crate) use outline::LateMessageRisk;
 pub use outline::TableOutline;
+pub(crate) use outline::{ColumnLimits, LateMessageRisk};
 pub use read_back::{
     ReadBack, ReadBackError, ReadScope, RecordShape, RecordTime, RecordVisitor, RowKey,
     StoredRecord,

@@ -101,12 +101,10 @@ pub struct RowCheck {
 }
 
 impl RowCheck {
-    #[cfg(feature = "_table")]
     pub(in crate::sinks) fn add(&mut self, table: &str, try_record: Arc<TryRecord>) {
         self.tables.push((table.to_owned(), try_record));
     }
 
-    #[cfg(feature = "_table")]
     pub(in crate::sinks) fn extend(&mut self, other: Self) {
         self.tables.extend(other.tables);
     }

@@ -170,6 +170,8 @@ fn has_path(schema: &Value, path: &[&str]) -> bool {
     let properties = schema["properties"].as_object().into_iter().flatten();
     let mut children = properties
         .filter(|(name, _)| name == key || key.contains(PLACEHOLDER))
+        // The custom sink takes any key.
+        .filter(|(name, _)| *name != "custom" || !key.contains(PLACEHOLDER))
         .map(|(_, child)| child)
         .chain(schema.get("additionalProperties"));
     let mut forms = schema["anyOf"]

@@ -51,10 +51,7 @@ impl Jetsink {
     pub(crate) fn example(name: &str) -> Self {
         let built = PathBuf::from(env!("CARGO_BIN_EXE_jetsink"));
         let path = built.with_file_name("examples").join(name);
-        assert!(
-            path.exists(),
-            "build the example: add --examples to `cargo test`"
-        );
+        assert!(path.exists(), "run `cargo build --examples` first");
         Self::program(path)
     }
 

@@ -256,12 +256,13 @@ fn the_kit_knows_no_sink() {
     fail_with(&broken, "shared code that imports a sink");
 }
 
-/// The public types of every `settings.rs` of a module, and the types of their fields.
+/// The public types of every `settings.rs` of a module, the types of their fields, and what a sink's
+/// settings state.
 fn settings_of(layer: &str) -> BTreeSet<String> {
     let files = rust_files(&format!("src/{}", layer.replace("::", "/")));
     let files = files
         .into_iter()
-        .filter(|path| path.ends_with("settings.rs"));
+        .filter(|path| path.ends_with("settings.rs") || path.ends_with("sinks/facts.rs"));
     let mut types = BTreeSet::from(
         [
             "SinkTable",
@@ -282,6 +283,7 @@ fn settings_of(layer: &str) -> BTreeSet<String> {
             let name = line
                 .strip_prefix("pub struct ")
                 .or_else(|| line.strip_prefix("pub(crate) struct "))
+                .or_else(|| line.strip_prefix("pub(crate) enum "))
                 .or_else(|| line.strip_prefix("pub enum "));
             types.extend(
                 name.and_then(|name| name.split([' ', '(', '{', ';']).next())

@@ -88,7 +88,6 @@ impl<'a> Origin<'a> {
     }
 
     /// The first original of a message that was redriven, restored, or both.
-    #[cfg(feature = "_table")]
     pub(crate) fn of_repeated(headers: &'a Headers, stream: &str) -> Option<Self> {
         let Some(restored) = Self::of_restored(headers, stream) else {
             return Self::of_redriven(headers, stream);

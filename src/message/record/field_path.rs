@@ -203,7 +203,6 @@ impl FieldPath {
     }
 
     /// Whether this is a field of the payload, which must then be an object.
-    #[cfg(feature = "_table")]
     pub(crate) fn needs_object(&self) -> bool {
         matches!(&self.target, Target::Within(Document::Payload, steps) if matches!(steps.first(), Some(Step::Field(_))))
     }

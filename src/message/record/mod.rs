@@ -118,7 +118,6 @@ impl Record {
     }
 
     /// Whether the message says that the source has emptied its table.
-    #[cfg(feature = "_table")]
     pub(crate) fn is_truncate(&self) -> bool {
         self.change()
             .is_some_and(|change| change.kind == ChangeKind::Truncate)

@@ -36,7 +36,6 @@ pub(super) mod forwarding;
 pub(super) mod oauth;
 #[cfg(feature = "object_store")]
 pub(super) mod parquet;
-#[cfg(feature = "_table")]
 pub mod table;
 #[cfg(feature = "_tls")]
 pub mod tls;

@@ -19,6 +19,7 @@ use super::whole_records::BucketArchive;
 use super::{Bucket, stored_types};
 use crate::base::clock::Timestamp;
 use crate::base::reason::ReasonCode;
+use crate::base::secret::Secret;
 use crate::base::value::{ByteSize, Checks, ConfigDuration, Url};
 use crate::base::variable;
 use crate::delivery::{BoxFuture, Order, Sink};
@@ -539,7 +540,7 @@ impl ObjectStoreSettings {
         let others = FORMAT_NAMES
             .into_iter()
             .filter(|format| *format != self.format_name());
-        let without_slash = |url: &str| url.trim_end_matches('/').to_owned();
+        let without_slash = |url: &str| Secret::new(url.trim_end_matches('/').to_owned());
         let sharing = Sharing::Bucket {
             url: without_slash(&url),
             endpoint: self
