@@ -30,6 +30,7 @@ use super::description::PipelineDescription;
 use super::history::History;
 use super::status::Status;
 use super::{hosts, page, trends};
+use crate::diagnostics::Finding;
 use crate::telemetry::{Health, Metrics, MetricsError};
 
 /// How many connections can be open at once. A further connection replaces the oldest.
@@ -207,8 +208,9 @@ impl PipelineView {
     /// adds the warnings to it.
     pub(super) fn readiness(&self, query: Option<&str>) -> (StatusCode, String) {
         self.refresh_warnings();
-        let reasons = self.health.reasons();
-        let (status, mut text) = if reasons.is_empty() {
+        let findings = self.health.findings();
+        let is_warning = |finding: &Finding| finding.code.reason().is_none();
+        let (status, mut text) = if findings.iter().all(|(finding, _)| is_warning(finding)) {
             (StatusCode::OK, "ready\n".to_owned())
         } else {
             (StatusCode::SERVICE_UNAVAILABLE, String::new())
@@ -218,16 +220,14 @@ impl PipelineView {
         {
             return (status, text);
         }
-        let reasons = reasons
-            .into_iter()
-            .map(|(reason, detail)| (reason.as_str().to_owned(), detail));
-        let warnings = self.health.warnings().into_iter();
-        let warnings = warnings.map(|(warning, why)| (format!("warning {warning}"), why.detail));
-        for (name, detail) in reasons.chain(warnings) {
-            text.push_str(&name);
-            if !detail.is_empty() {
+        for (finding, _) in &findings {
+            if is_warning(finding) {
+                text.push_str("warning ");
+            }
+            text.push_str(finding.code.as_str());
+            if !finding.seen.is_empty() {
                 text.push_str(": ");
-                text.push_str(&detail.replace(char::is_control, " "));
+                text.push_str(&finding.seen.replace(char::is_control, " "));
             }
             text.push('\n');
         }

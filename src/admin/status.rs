@@ -12,9 +12,8 @@ use super::history::{
 use super::human;
 use super::partition_status::PartitionRole;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::diagnostics::watcher_remedy::for_watcher;
-use crate::diagnostics::{NotReady, Warning, row_of};
-use crate::telemetry::{ActiveCondition, Health, Metrics, Role, VERSION};
+use crate::diagnostics::{Finding, NotReady};
+use crate::telemetry::{Health, Metrics, Role, VERSION};
 
 /// What never changes while the daemon runs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -188,32 +187,12 @@ impl Status {
     ) -> Self {
         let samples = history.samples();
         let now = Sample::now(metrics);
-        let reasons = health.active_reasons().into_iter();
-        let mut reasons: Vec<_> = reasons
-            .map(|(reason, why)| {
-                let remedy = reason.remedy_for(&why.detail);
-                Reason::new(reason.as_str(), why, &remedy)
-            })
-            .collect();
-        let warnings = health.warnings().into_iter();
-        let mut warnings: Vec<_> = warnings
-            .map(|(warning, why)| Reason::new(warning.as_str(), why, warning.remedy()))
-            .collect();
-        for problem in reasons.iter_mut().chain(&mut warnings) {
-            // The remedy for a known cause outranks the remedy for the set-up.
-            let is_usual = row_of(&problem.reason).is_some_and(|row| row.remedy == problem.remedy);
-            if let Some(remedy) = health
-                .remedy_context()
-                .remedy_for(&problem.reason)
-                .filter(|_| is_usual)
-            {
-                problem.remedy = remedy.into();
+        let (mut reasons, mut warnings) = (Vec::new(), Vec::new());
+        for (finding, since) in health.findings() {
+            match finding.code.reason() {
+                Some(_) => reasons.push(Reason::new(finding, since)),
+                None => warnings.push(Reason::new(finding, since)),
             }
-            problem.add_redrive_advice(health);
-            if let Some(remedy) = for_watcher(&problem.reason).filter(|_| health.is_watcher()) {
-                problem.remedy = remedy.into();
-            }
-            problem.add_resize_command(health);
         }
         // The oldest reason often causes the others. `starting` only waits for them, so it is last.
         reasons.sort_by_key(|one| (one.is_start(), one.since.clone()));
@@ -307,36 +286,12 @@ impl Reason {
         blind.iter().any(|reason| self.reason == reason.as_str())
     }
 
-    fn new(code: &str, why: ActiveCondition, remedy: &str) -> Self {
+    fn new(finding: Finding, since: Timestamp) -> Self {
         Self {
-            reason: code.into(),
-            since: rfc3339(why.since),
-            detail: why.detail,
-            remedy: remedy.into(),
-        }
-    }
-
-    fn add_resize_command(&mut self, health: &Health) {
-        let codes = [
-            Warning::DeadLettersFill.as_str(),
-            NotReady::DeadLetterUnavailable.as_str(),
-        ];
-        if codes.iter().any(|code| *code == self.reason)
-            && let Some(command) = health.resize_command()
-        {
-            self.remedy = format!("{} To raise the limit, run: {command}", self.remedy);
-        }
-    }
-
-    /// The command ends the remedy, so that it can be copied up to the end of the line.
-    fn add_redrive_advice(&mut self, health: &Health) {
-        if self.reason == NotReady::SinkDown.as_str() && health.is_past_limit() {
-            self.remedy = health.with_redrive_advice("Run jetsink dlq stats to see the causes.");
-        } else if [Warning::ManyRejected, Warning::ApplicationFails]
-            .iter()
-            .any(|warning| warning.as_str() == self.reason)
-        {
-            self.remedy = health.with_redrive_advice(&self.remedy);
+            reason: finding.code.to_string(),
+            since: rfc3339(since),
+            detail: finding.seen,
+            remedy: finding.remedy,
         }
     }
 }

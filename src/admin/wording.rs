@@ -7,8 +7,8 @@ use super::human;
 use super::status::{Pipeline, Reason, Status, non_negative};
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::derived_durable;
+use crate::diagnostics::Code;
 use crate::diagnostics::NotReady;
-use crate::diagnostics::row_of;
 use crate::telemetry::Role;
 
 /// A pipeline that is fewer seconds behind is up to date.
@@ -180,7 +180,7 @@ impl Status {
 impl Reason {
     /// What the code means, in a few words.
     pub(crate) fn title(&self) -> &str {
-        row_of(&self.reason).map_or(&self.reason, |row| row.title)
+        Code::named(&self.reason).map_or(&self.reason, |code| code.title())
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::backend::Backend;
-use super::pages::text::{PreviewText, Row, advice};
+use super::pages::text::{PreviewText, Row, long};
 use super::params::{Filter, InputError, Params};
 use crate::config::Partitioned;
 use crate::operations::arguments::parse_publish_subject;
@@ -205,7 +205,7 @@ impl Preview {
     fn add_kept(&mut self, letter: &Letter, why: &str) {
         self.kept += 1;
         if self.kept_listed.len() < MAX_LISTED {
-            self.kept_listed.push((letter.sequence, advice(why)));
+            self.kept_listed.push((letter.sequence, long(why)));
         }
     }
 }

@@ -175,7 +175,7 @@ impl<L: Launch> Supervisor<L> {
         for Telemetry { health, .. } in self.launcher.telemetry() {
             health.end_liveness();
             health.reset(None);
-            health.not_ready_as_warned(NotReady::Stopped, &cause);
+            health.not_ready_as_warned(NotReady::Stopped, cause.as_str());
         }
         self.phase = Phase::Due(Instant::now() + RETRY_INTERVAL);
         ControlFlow::Continue(())

@@ -89,9 +89,21 @@ impl Advice {
     }
 }
 
+/// A remedy in the form in which it follows a semicolon.
+pub(super) fn as_clause(remedy: &str) -> String {
+    let mut characters = remedy.trim_end_matches('.').chars();
+    let first = characters.next().map(|first| first.to_ascii_lowercase());
+    first.into_iter().chain(characters).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_clause_keeps_the_capitals_of_names() {
+        assert_eq!(as_clause("Check the DNS."), "check the DNS");
+    }
 
     #[test]
     fn each_advice_has_words_for_flags_and_for_a_file() {

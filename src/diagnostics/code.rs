@@ -1,20 +1,405 @@
-//! The codes of findings. A finding has its own remedy, which names figures and settings.
+//! The table of all codes. They are in logs, in `/readyz` and in the labels of metrics, so they
+//! never change once released.
 //!
-//! tests/reference generates docs/reference/findings.md from the text of this file.
+//! A code that a check can find has its levels after its name, and the check words the remedy.
+//! tests/reference generates docs/reference/findings.md from these levels and the doc comments.
 
-/// Declares the codes, each with the levels that it can have. Its doc comment is its meaning.
-macro_rules! codes {
-    ($($(#[doc = $meaning:literal])* $Member:ident = $code:literal, $levels:literal;)*) => {
-        crate::base::closed_set::closed_set! {
-            /// What was found: a closed set with stable texts.
-            pub enum Code {
-                $(#[doc = concat!("`", $code, "`: ", $levels)] $Member = $code,)*
-            }
-        }
-    };
-}
+use super::condition::codes;
 
 codes! {
+    [not_ready]
+    /// Startup has not finished.
+    Starting = "starting" {
+        title: "Starting",
+        part: Pipeline,
+        remedy: "Wait. If this takes long, the log says what jetsink waits for.",
+    }
+    /// jetsink could not verify the durable, or it no longer matches the configuration.
+    ConsumerUnbound = "consumer_unbound" {
+        title: "The durable cannot be used",
+        part: Consumer,
+        remedy: "Run jetsink consumer plan to compare the durable with the configuration. If \
+            the server does not respond, check its log.",
+    }
+    /// The stream or the durable was deleted or replaced.
+    ConsumerGone = "consumer_gone" {
+        title: "The stream or the durable is gone",
+        part: Consumer,
+        remedy: "Find out who deleted or replaced the stream or the durable. Then create what \
+            is missing. If the pipeline is no longer needed, stop jetsink.",
+    }
+    /// Too few replicas of the durable are running. An election causes this briefly.
+    NoQuorum = "no_quorum" {
+        title: "The durable has no quorum",
+        part: Consumer,
+        remedy: "Start the NATS servers that are down, so that a majority of the replicas is \
+            running.",
+    }
+    /// There is no connection to a server.
+    Disconnected = "disconnected" {
+        title: "No connection to NATS",
+        part: Stream,
+        remedy: "Check that the NATS servers are running and reachable, and that the \
+            addresses and credentials in [nats] are right.",
+    }
+    /// The server denies a subject that jetsink needs.
+    PermissionDenied = "permission_denied" {
+        title: "NATS denies a permission",
+        part: Consumer,
+        remedy: "Grant the denied subject to the NATS user. jetsink permissions -c FILE \
+            prints all subjects that the user needs.",
+    }
+    /// The destination is unavailable, and the daemon would retry. The level is info if an HTTP
+    /// endpoint's response to HEAD is inconclusive.
+    SinkDown = "sink_down", "warning or info" {
+        title: "The sink is down",
+        part: Sink,
+        remedy: "Correct the error that the sink reports. jetsink keeps retrying.",
+    }
+    /// One destination, such as a directory, subject or topic, cannot be written. Only its
+    /// messages wait.
+    SinkPlaceDown = "sink_place_down" {
+        title: "A part of the sink is down",
+        part: Sink,
+        remedy: "Correct the error that the sink reports. jetsink keeps retrying.",
+    }
+    /// Messages have failed for 5 seconds or more, and it is unclear whether they or the
+    /// destination are at fault. Others continue, except with `delivery.strict`.
+    MessagesWaiting = "messages_waiting" {
+        title: "Some messages keep failing",
+        part: Sink,
+        remedy: "Fix the destination. If the messages are wrong, list them in \
+            delivery.dead_letter_sequences and send SIGHUP, or limit the attempts with \
+            delivery.retry.limit.",
+    }
+    /// Another daemon writes to the same directory.
+    SinkLocked = "sink_locked" {
+        title: "Another daemon has locked the sink",
+        part: Sink,
+        remedy: "Stop one daemon, or give each daemon its own directory.",
+    }
+    /// The dead-letter stream does not confirm writes, so rejected messages wait.
+    DeadLetterUnavailable = "dead_letter_unavailable" {
+        title: "Dead letters cannot be stored",
+        part: DeadLetters,
+        remedy: "Create a missing stream with jetsink dlq init. Raise the limit of a full \
+            stream, or redrive or discard its letters. Otherwise rejected messages \
+            fill the memory, and the flow stops.",
+    }
+    /// Rejected messages stay on the stream. To change that, set up [dead
+    /// letters](docs/guides/dead-letters.md).
+    DeadLetterNotConfigured = "dead_letter_not_configured", "info" {
+        title: "There is no dead-letter stream",
+        part: DeadLetters,
+        remedy: "Restart jetsink with --dlq-init; a configuration file also needs \
+            dead_letter.subject. Otherwise rejected messages fill the memory, and the flow stops.",
+    }
+    /// [The breaker](docs/internals/guarantees.md#the-breaker) is open. jetsink pulls only an
+    /// occasional sample.
+    TooManyRejections = "too_many_rejections" {
+        title: "Too many messages are rejected",
+        part: Checks,
+        remedy: "Fix the producer, or fix the policy and restart.",
+    }
+    /// The server does not confirm acknowledgements.
+    AcksUnconfirmed = "acks_unconfirmed" {
+        title: "Acks are not confirmed",
+        part: Consumer,
+        remedy: "Check the leader of the durable, and the permission for $JS.ACK.",
+    }
+    /// The server refuses pull requests.
+    PullRefused = "pull_refused" {
+        title: "NATS refuses the pulls",
+        part: Consumer,
+        remedy: "Check the durable's limits for pulls with nats consumer info, and raise the \
+            limit that is exceeded. NATS cannot change max_waiting, so for that limit stop \
+            other clients or create a new durable.",
+    }
+    /// jetsink is searching for a [malformed
+    /// message](docs/reference/delivery.md#messages-that-break-the-connection).
+    UndeliverableMessage = "undeliverable_message" {
+        title: "A message is malformed",
+        part: Consumer,
+        remedy: "Wait. If this takes long, grant publishing to \
+            $JS.API.STREAM.MSG.GET.<stream>.",
+    }
+    /// Messages are pending but none is delivered, no write has completed for 8 seconds, or the
+    /// main loop has stalled.
+    NoProgress = "no_progress" {
+        title: "No progress",
+        part: Pipeline,
+        remedy: "If no write completes, look for locks or overload at the destination. If \
+            nothing is delivered, look for another client of the durable.",
+    }
+    /// A graceful shutdown is in progress.
+    Draining = "draining" {
+        title: "Stopping",
+        part: Pipeline,
+        remedy: "Wait until jetsink has stopped.",
+    }
+    /// A pipeline of a [directory](docs/guides/pipelines.md#when-a-pipeline-is-down-or-wrong)
+    /// has a wrong file, or has ended, while the others go on. Or a reload has stopped a
+    /// pipeline, and neither its new nor its old settings can start.
+    Stopped = "stopped" {
+        title: "The pipeline has stopped",
+        part: Pipeline,
+        remedy: "Correct the error that stopped the pipeline, or remove its file if it is no \
+            longer needed. Then send SIGHUP.",
+    }
+    /// Older messages went to another process or were lost on the way. Newer ones [wait for
+    /// them](docs/internals/guarantees.md#catching-up), to keep the order.
+    CatchingUp = "catching_up" {
+        title: "Waiting for older messages",
+        part: Consumer,
+        remedy: "Wait. The server redelivers the older messages after the ack wait.",
+    }
+    /// The durable is [ahead of its
+    /// stream](docs/guides/troubleshooting.md#the-durable-is-ahead-of-its-stream), so the server
+    /// skips new messages. The daemon holds.
+    DurableAhead = "durable_ahead", "refusal" {
+        title: "The durable is ahead of its stream",
+        part: Consumer,
+        remedy: "Create the durable again, with a start time before the stream lost its \
+            messages.",
+    }
+    /// The advisory stream or its durable is missing, so messages that exceed `max_deliver` get no
+    /// dead letter.
+    AdvisoriesUnread = "advisories_unread", "warning; refusal for a watcher" {
+        title: "The advisories cannot be read",
+        part: DeadLetters,
+        remedy: "Run jetsink dlq init, and grant what jetsink permissions prints.",
+    }
+    /// The pipeline [holds](docs/guides/changes.md#holds), because going on would lose or expose
+    /// data. The text names the repair.
+    Held = "held" {
+        title: "The pipeline holds its messages",
+        part: Pipeline,
+        remedy: "Make the repair that the text names. To go on without it, add its token to \
+            consumer.accept, and send SIGHUP.",
+    }
+
+    [warnings]
+    /// An [interest stream](docs/internals/architecture.md#retention) discards messages that no
+    /// consumer wants. Publishers still get a confirmation.
+    PublishesVanish = "publishes_vanish" {
+        title: "The stream discards publishes",
+        part: Stream,
+        lifetime: Event,
+        remedy: "Create the missing consumer, or change the filter of the durable.",
+    }
+    /// Messages exceeded `max_deliver` or were terminated, and the stream has removed them.
+    MessagesLost = "messages_lost" {
+        title: "Messages were lost",
+        part: Consumer,
+        lifetime: Polled,
+        remedy: "List the lost messages with jetsink dlq ls --reason message_lost, and set \
+            max_deliver = -1 on the durable.",
+    }
+    /// The stream removed messages before delivering them, perhaps while no daemon was running.
+    /// With a filter, the text says that messages [may be
+    /// lost](docs/internals/guarantees.md#alarms-of-loss).
+    RemovedUnread = "removed_unread" {
+        title: "The stream removed unread messages",
+        part: Stream,
+        lifetime: Event,
+        remedy: "Look for the removed messages in the sink. If they are missing, raise the \
+            limits of the stream.",
+    }
+    /// The stream removed messages that were in flight. The log has their sequences.
+    DeletedInFlight = "deleted_in_flight" {
+        title: "The stream removed messages in flight",
+        part: Stream,
+        lifetime: Event,
+        remedy: "Look for the removed messages in the sink. If they are missing, raise the \
+            limits of the stream.",
+    }
+    /// The stream's transform no longer makes `consumer.partitions.count` partitions, or the
+    /// durable of a higher partition has messages left. No daemon stores the messages outside
+    /// its partitions.
+    PartitionsDiffer = "partitions_differ" {
+        title: "The stream has other partitions",
+        part: Stream,
+        lifetime: Event,
+        remedy: "Restore the earlier transform and count until no message is pending, then \
+            change both together.",
+    }
+    /// The table, index, topic or stream is new, but the durable has already settled messages and
+    /// will not deliver them again. The daemon [holds](docs/guides/changes.md#holds) if a keyed
+    /// destination or a ledger has vanished. Names from a template are not checked.
+    DestinationNew = "destination_new", "refusal or warning" {
+        title: "The destination lacks earlier messages",
+        part: Sink,
+        lifetime: Event,
+        remedy: "If the destination needs the earlier messages, use a new durable.",
+    }
+    /// The [Kafka journal](docs/guides/kafka-sink.md#each-message-once) lists messages that the
+    /// durable delivers for the first time, so jetsink acknowledges them without writing. This
+    /// is harmless if the topic still has them.
+    SinkSkipsMessages = "sink_skips_messages" {
+        title: "The sink skips remembered messages",
+        part: Sink,
+        lifetime: Event,
+        remedy: "If the destination no longer has these messages, use a durable of another \
+            name.",
+    }
+    /// The sink stores messages, but its contents may be wrong. For example, the file sink gets
+    /// messages again that it [has forgotten](docs/guides/file-sink.md#what-it-promises).
+    SinkNeedsAttention = "sink_needs_attention" {
+        title: "The destination needs attention",
+        part: Sink,
+        lifetime: Event,
+        remedy: "Follow the remedy in the warning's text.",
+    }
+    /// The last SIGHUP has applied settings of which `jetsink check` warns.
+    ReloadWarned = "reload_warned" {
+        title: "The reloaded file has warnings",
+        part: Pipeline,
+        lifetime: Event,
+        remedy: "Follow the remedy in the warning's text, and send SIGHUP again.",
+    }
+    /// A `keep` has been [false for a long run of
+    /// messages](docs/guides/transform.md#while-jetsink-runs). They are acknowledged, and
+    /// not stored.
+    EverythingSkipped = "everything_skipped" {
+        title: "A rule skips every message",
+        part: Checks,
+        lifetime: Renewed,
+        remedy: "Run jetsink check --connect. If the condition is wrong, correct it and read \
+            the stream with a new durable.",
+    }
+    /// The subject of a rule or a field path [has never matched, or has stopped
+    /// matching](docs/guides/transform.md#while-jetsink-runs). Values can be stored
+    /// unmasked, unencrypted or as NULL.
+    RuleUnmatched = "rule_unmatched" {
+        title: "A rule or path matches nothing",
+        part: Checks,
+        lifetime: Renewed,
+        remedy: "Run jetsink check --connect, which names similar fields. Then correct the \
+            subject or the path.",
+    }
+    /// The account's storage, or a stream with discard `new`, is 80 % full. Publishes fail at
+    /// 100 %.
+    LimitFill = "limit_fill" {
+        title: "The stream is near a limit",
+        part: Stream,
+        lifetime: Polled,
+        remedy: "Raise the limit, or find out why the messages stay.",
+    }
+    /// The dead-letter stream is 80 % full.
+    DeadLettersFill = "dead_letters_fill" {
+        title: "The dead-letter stream is nearly full",
+        part: DeadLetters,
+        lifetime: Polled,
+        remedy: "Raise the limit, or discard the dead letters that nobody needs.",
+    }
+    /// A work queue holds messages that [exceeded
+    /// `max_deliver`](docs/guides/dead-letters.md#messages-that-exceeded-max_deliver).
+    MessagesExhausted = "messages_exhausted" {
+        title: "Messages exceeded max_deliver",
+        part: Consumer,
+        lifetime: Polled,
+        remedy: "Set dead_letter.remove_exhausted, or delete these messages from the stream.",
+    }
+    /// A work queue or interest stream still has its first message a minute after this durable
+    /// settled it.
+    FirstSequenceStands = "first_sequence_stands" {
+        title: "The stream keeps acknowledged messages",
+        part: Stream,
+        lifetime: Polled,
+        remedy: "Find the consumer that has not settled the first message: nats consumer \
+            report STREAM.",
+    }
+    /// In the last ten minutes at least ten messages, and more than 1 %, were rejected. The
+    /// warning can therefore last ten minutes after the fix.
+    ManyRejected = "many_rejected" {
+        title: "Many messages are rejected",
+        part: DeadLetters,
+        lifetime: Polled,
+        remedy: "Run jetsink dlq stats, then correct the producer or the checks.",
+    }
+    /// The backlog is growing and exceeds ten seconds of work.
+    FallsBehind = "falls_behind" {
+        title: "The backlog grows",
+        part: Sink,
+        lifetime: Polled,
+        remedy: "Find out what is slow: the sink, the checks or max_ack_pending.",
+    }
+    /// The durable is paused.
+    DurablePaused = "durable_paused", "warning" {
+        title: "The durable is paused",
+        part: Consumer,
+        lifetime: Polled,
+        remedy: "Run nats consumer resume STREAM DURABLE when the pause has served its \
+            purpose.",
+    }
+    /// The durable was moved (`nats consumer reset`), or its store was rolled back.
+    DurableReset = "durable_reset" {
+        title: "The durable was reset",
+        part: Consumer,
+        lifetime: Event,
+        remedy: "Do nothing if the reset was intended. A sink that deduplicates recognizes \
+            repeated messages.",
+    }
+    /// jetsink cannot read the state of stream and durable. Their metrics are stale, and other
+    /// warnings may be missing.
+    StreamUnseen = "stream_unseen" {
+        title: "The stream's state cannot be read",
+        part: Stream,
+        lifetime: Event,
+        remedy: "Check that the server responds, and that the NATS user has the permissions \
+            that jetsink permissions -c FILE prints.",
+    }
+    /// The last [SIGHUP](docs/guides/production-host.md#a-changed-configuration) has found a file
+    /// that is wrong, or that would lose something. The pipeline runs as before.
+    ReloadFailed = "reload_failed" {
+        title: "The changed file is not valid",
+        part: Pipeline,
+        lifetime: UntilEnded,
+        remedy: "Correct the file and send SIGHUP. Until then the pipeline runs as before, \
+            but would not start again.",
+    }
+    /// At the last SIGHUP the file had changes of `[admin]` or `[logging]`, which [a reload
+    /// cannot apply](docs/guides/production-host.md#a-changed-configuration). The warning names
+    /// their keys.
+    RestartNeeded = "restart_needed" {
+        title: "The changed file needs a restart",
+        part: Pipeline,
+        lifetime: UntilEnded,
+        remedy: "Restart jetsink, or undo the change and send SIGHUP.",
+    }
+    /// The advisory stream of a watcher was full or its advisories expired, before they were read.
+    AdvisoriesEvicted = "advisories_evicted" {
+        title: "Failures may have no dead letter",
+        part: DeadLetters,
+        lifetime: Event,
+        remedy: "Look for the failed messages in the application's log, and raise the limits \
+            of the advisory stream.",
+    }
+    /// A watched application has failed at least ten messages in the last ten minutes.
+    ApplicationFails = "application_fails" {
+        title: "The application fails messages",
+        part: Consumer,
+        lifetime: Polled,
+        remedy: "Run jetsink dlq stats, and correct the application.",
+    }
+    /// A watched durable retries a failed message for ever.
+    NoMaxDeliver = "no_max_deliver" {
+        title: "The durable has no max_deliver",
+        part: Consumer,
+        lifetime: Renewed,
+        remedy: "Run the command in the warning's text.",
+    }
+    /// A watched durable, or its stream, does not exist. The watcher still makes the dead letters
+    /// of earlier failures.
+    DurableAbsent = "durable_absent" {
+        title: "The watched durable does not exist",
+        part: Consumer,
+        lifetime: UntilEnded,
+        remedy: "Start the application, or correct the name. If the application is retired, \
+            redrive or discard its dead letters, and remove the watcher's file.",
+    }
+
+    [findings]
     /// The stream's retention, limits, usage, sequences and number of consumers.
     StreamState = "stream_state", "info";
     /// The durable's backlog and position.
@@ -25,9 +410,6 @@ codes! {
     /// the server, and grant what `jetsink permissions` prints. The level is info for an optional
     /// check, such as that of a Kafka topic's settings.
     NotSeen = "not_seen", "warning or info";
-    /// The destination is unavailable, and the daemon would retry. The level is info if an HTTP
-    /// endpoint's response to HEAD is inconclusive.
-    SinkDown = "sink_down", "warning or info";
     /// The user may not use a subject that jetsink [needs](docs/guides/connecting.md#permissions).
     PermissionMissing = "permission_missing", "refusal; warning if optional; info for account limits";
     /// A key is unusable on this machine, or the sink cannot start, for example because its
@@ -157,9 +539,6 @@ codes! {
     /// The durable has a `max_deliver`, and no stream captures its advisories, so jetsink does not
     /// learn when the server gives up on a message.
     MaxDeliverUnwatched = "max_deliver_unwatched", "warning";
-    /// The advisory stream or its durable is missing, so messages that exceed `max_deliver` get no
-    /// dead letter.
-    AdvisoriesUnread = "advisories_unread", "warning; refusal for a watcher";
     /// The durable's `max_bytes`, `max_batch`, `max_waiting` or `max_expires` is below what pulls
     /// need. Messages above `max_bytes` become dead letters with the reason `message_too_large`.
     PullLimit = "pull_limit", "refusal or warning; info if only defaults are affected";
@@ -226,16 +605,6 @@ codes! {
     /// The MQTT sink publishes to the gateway of its own server, with topics that [return to the
     /// source stream](docs/guides/mqtt.md#topics).
     GatewayLoop = "gateway_loop", "refusal";
-    /// The durable is paused.
-    DurablePaused = "durable_paused", "warning";
-    /// The durable is [ahead of its
-    /// stream](docs/guides/troubleshooting.md#the-durable-is-ahead-of-its-stream), so the server
-    /// skips new messages. The daemon holds.
-    DurableAhead = "durable_ahead", "refusal";
-    /// The table, index, topic or stream is new, but the durable has already settled messages and
-    /// will not deliver them again. The daemon [holds](docs/guides/changes.md#holds) if a keyed
-    /// destination or a ledger has vanished. Names from a template are not checked.
-    DestinationNew = "destination_new", "refusal or warning";
     /// The directory or the database file is unused, and [its
     /// disk](docs/guides/file-sink.md#a-disk-of-its-own) is no longer mounted. The daemon holds.
     DirectoryUnused = "directory_unused", "refusal";
@@ -293,9 +662,6 @@ codes! {
     /// A watched stream has durables without a [watcher](docs/guides/watcher.md). To add them, run
     /// `jetsink init --watch '*'` and `jetsink dlq init`.
     DurableUnwatched = "durable_unwatched", "info";
-    /// Rejected messages stay on the stream. To change that, set up [dead
-    /// letters](docs/guides/dead-letters.md).
-    DeadLetterNotConfigured = "dead_letter_not_configured", "info";
     /// No stream captures the dead-letter subject, or `dead_letter.stream` does not exist.
     DeadLetterStreamMissing = "dead_letter_stream_missing", "refusal";
     /// The dead-letter stream would not confirm or keep dead letters, is not the expected one, or

@@ -1,9 +1,14 @@
-//! The row that describes a warning, or a reason for not being ready.
+//! The row that describes a warning or a reason for not being ready, and the form of the table of
+//! codes.
 
 use std::time::Duration;
 
+use super::{Code, Warning};
+
 /// How long a warning about an event lasts.
 pub(crate) const EVENT_LIFETIME: Duration = Duration::from_secs(3600);
+/// A polled warning ends when this many polls in a row have not found it.
+const POLLS_UNTIL_EXPIRY: u32 = 3;
 
 /// Where on the way of a message the status page shows a condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +44,7 @@ impl Lifetime {
     }
 }
 
-/// All that jetsink says about one code.
+/// What jetsink says about a code that a running pipeline can have.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Row {
     /// The meaning in a few words.
@@ -49,50 +54,105 @@ pub(crate) struct Row {
     pub(crate) remedy: &'static str,
 }
 
-/// Declares codes, each with its [`Row`]. The doc comment of a code is its cause.
-macro_rules! conditions {
-    (
-        $(#[$about:meta])*
-        pub enum $Set:ident {
-            $(
-                $(#[doc = $cause:literal])*
-                $Member:ident = $code:literal {
-                    title: $title:literal,
-                    part: $part:ident,
-                    $(lifetime: $lifetime:ident,)?
-                    remedy: $remedy:literal,
-                },
-            )*
+impl Code {
+    /// `None` for a code of a newer daemon.
+    pub(crate) fn named(text: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|code| code.as_str() == text)
+    }
+
+    /// The meaning in a few words.
+    pub(crate) fn title(self) -> &'static str {
+        self.row().map_or(self.as_str(), |row| row.title)
+    }
+
+    pub(crate) fn lifetime(self) -> Lifetime {
+        self.row().map_or(Lifetime::UntilEnded, |row| row.lifetime)
+    }
+}
+
+impl Warning {
+    /// How long the warning lasts after the last poll that found it: a few polls if its lifetime is
+    /// `Polled`, and otherwise an hour, like an event.
+    pub(crate) fn lasts(self, poll_interval: Duration) -> Duration {
+        match self.code().lifetime() {
+            Lifetime::Polled => poll_interval.saturating_mul(POLLS_UNTIL_EXPIRY),
+            Lifetime::Event | Lifetime::Renewed | Lifetime::UntilEnded => EVENT_LIFETIME,
         }
+    }
+}
+
+/// Declares [`Code`], and its two subsets for a running pipeline.
+macro_rules! codes {
+    (
+        [not_ready]
+        $(
+            $(#[doc = $reason_doc:literal])*
+            $Reason:ident = $reason:literal $(, $reason_levels:literal)? { $($reason_row:tt)* }
+        )*
+        [warnings]
+        $(
+            $(#[doc = $warning_doc:literal])*
+            $Warning:ident = $warning:literal $(, $warning_levels:literal)? { $($warning_row:tt)* }
+        )*
+        [findings]
+        $($(#[doc = $finding_doc:literal])* $Finding:ident = $finding:literal, $levels:literal;)*
     ) => {
         crate::base::closed_set::closed_set! {
-            $(#[$about])*
+            /// The kind of a problem: a closed set with stable texts.
+            pub enum Code {
+                $(#[doc = $reason] $Reason = $reason,)*
+                $(#[doc = $warning] $Warning = $warning,)*
+                $(#[doc = $finding] $Finding = $finding,)*
+            }
+        }
+        codes!(@subset NotReady, "The codes that say why a pipeline is not ready.", $($Reason = $reason)*);
+        codes!(@subset Warning, "The codes of warnings. `/status` leads with the first.", $($Warning = $warning)*);
+
+        impl Code {
+            /// `None` for a code that only checks report.
+            pub(crate) const fn row(self) -> Option<super::Row> {
+                match self {
+                    $(Self::$Reason => Some(codes!(@row $($reason_row)*)),)*
+                    $(Self::$Warning => Some(codes!(@row $($warning_row)*)),)*
+                    $(Self::$Finding)|* => None,
+                }
+            }
+
+            /// The reason for not being ready that has this code.
+            pub(crate) const fn reason(self) -> Option<NotReady> {
+                match self {
+                    $(Self::$Reason => Some(NotReady::$Reason),)*
+                    $(Self::$Warning)|* | $(Self::$Finding)|* => None,
+                }
+            }
+        }
+    };
+    (@subset $Set:ident, $about:literal, $($Member:ident = $code:literal)*) => {
+        crate::base::closed_set::closed_set! {
+            #[doc = $about]
             pub enum $Set {
-                $(#[doc = $title] $Member = $code,)*
+                $(#[doc = $code] $Member = $code,)*
             }
         }
 
         impl $Set {
-            /// What an operator can do.
-            #[must_use]
-            pub const fn remedy(self) -> &'static str {
-                self.row().remedy
-            }
-
-            pub(crate) const fn row(self) -> super::Row {
+            pub(crate) const fn code(self) -> Code {
                 match self {
-                    $(Self::$Member => super::Row {
-                        title: $title,
-                        part: super::Part::$part,
-                        lifetime: conditions!(@lifetime $($lifetime)?),
-                        remedy: $remedy,
-                    },)*
+                    $(Self::$Member => Code::$Member,)*
                 }
             }
+        }
+    };
+    (@row title: $title:literal, part: $part:ident, $(lifetime: $lifetime:ident,)? remedy: $remedy:literal,) => {
+        super::Row {
+            title: $title,
+            part: super::Part::$part,
+            lifetime: codes!(@lifetime $($lifetime)?),
+            remedy: $remedy,
         }
     };
     (@lifetime) => { super::Lifetime::UntilEnded };
     (@lifetime $lifetime:ident) => { super::Lifetime::$lifetime };
 }
 
-pub(super) use conditions;
+pub(super) use codes;

@@ -1,8 +1,8 @@
-//! A finding: what was seen, and the remedy.
+//! The one value for a problem: its code, its level, what was seen, and the remedy.
 
 use std::fmt;
 
-use super::Code;
+use super::{Code, Detail, KnownCause};
 use crate::base::closed_set::closed_set;
 
 closed_set! {
@@ -17,7 +17,7 @@ closed_set! {
     }
 }
 
-/// One finding.
+/// A problem that a check has found, or that a running pipeline has.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     /// What it is.
@@ -28,17 +28,23 @@ pub struct Finding {
     pub seen: String,
     /// What to do; empty where nothing is to be done.
     pub remedy: String,
+    pub(crate) cause: Option<KnownCause>,
 }
 
 impl Finding {
-    /// For information: nothing has to be done.
-    pub fn info(code: Code, seen: impl Into<String>) -> Self {
+    fn new(code: Code, level: Level, seen: &Detail, remedy: String) -> Self {
         Self {
             code,
-            level: Level::Info,
-            seen: seen.into(),
-            remedy: String::new(),
+            level,
+            seen: seen.to_string(),
+            remedy,
+            cause: seen.cause(),
         }
+    }
+
+    /// For information: nothing has to be done.
+    pub fn info(code: Code, seen: impl Into<Detail>) -> Self {
+        Self::new(code, Level::Info, &seen.into(), String::new())
     }
 
     /// SQL that only some users of a table want.
@@ -50,23 +56,13 @@ impl Finding {
     }
 
     /// The daemon works, but it can lose or repeat messages, or stop.
-    pub fn warning(code: Code, seen: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self {
-            code,
-            level: Level::Warning,
-            seen: seen.into(),
-            remedy: remedy.into(),
-        }
+    pub fn warning(code: Code, seen: impl Into<Detail>, remedy: impl Into<String>) -> Self {
+        Self::new(code, Level::Warning, &seen.into(), remedy.into())
     }
 
     /// The daemon must not run.
-    pub fn refusal(code: Code, seen: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self {
-            code,
-            level: Level::Refusal,
-            seen: seen.into(),
-            remedy: remedy.into(),
-        }
+    pub fn refusal(code: Code, seen: impl Into<Detail>, remedy: impl Into<String>) -> Self {
+        Self::new(code, Level::Refusal, &seen.into(), remedy.into())
     }
 
     /// Whether the daemon refuses to start. It does so where a person must change something. Where servers may return or a

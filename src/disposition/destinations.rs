@@ -21,6 +21,7 @@ use tokio::time::Instant;
 use super::evidence::{Evidence, FirstTries, FirstTryStats};
 use super::fault::Destination;
 use super::next_step::{EVIDENCE_STEP, RetryRules};
+use crate::diagnostics::Detail;
 
 /// After this many counted failures in a row, the messages of a destination wait for its trials.
 const FAILURES_TO_SUSPEND: u32 = 3;
@@ -70,7 +71,7 @@ struct DestinationFailures {
     unclear_since: Option<Instant>,
     last_failure: Instant,
     /// The last error of a request, for the messages that are not sent at all.
-    last_error: Option<Arc<str>>,
+    last_error: Option<Detail>,
     evidence: Evidence,
     /// How many requests without a response have been counted.
     counted_without_response: usize,
@@ -177,14 +178,14 @@ impl DestinationTracker {
     }
 
     /// Keeps the error of a failure that [`note_failure`](Self::note_failure) has noted.
-    pub(crate) fn note_error(&mut self, destination: Destination, error: &Arc<str>) {
+    pub(crate) fn note_error(&mut self, destination: Destination, error: &Detail) {
         if let Some(entry) = self.entries.get_mut(&destination) {
-            entry.last_error = Some(Arc::clone(error));
+            entry.last_error = Some(error.clone());
         }
     }
 
-    pub(crate) fn last_error(&self, destination: Destination) -> Option<&str> {
-        self.entries.get(&destination)?.last_error.as_deref()
+    pub(crate) fn last_error(&self, destination: Destination) -> Option<&Detail> {
+        self.entries.get(&destination)?.last_error.as_ref()
     }
 
     /// Forgets the destination if its failures are long past, and others if the table is full.
@@ -290,7 +291,7 @@ impl DestinationTracker {
                 .filter(|entry| entry.is_confirmed)?;
             Some((
                 destination.as_order_key()?,
-                entry.last_error.clone().unwrap_or_default(),
+                entry.last_error.as_deref().unwrap_or_default().into(),
             ))
         });
         confirmed.collect()

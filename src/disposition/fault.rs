@@ -6,6 +6,7 @@ use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::time::Duration;
 
 use crate::base::reason::ReasonCode;
+use crate::diagnostics::{Detail, KnownCause};
 
 /// Why one record was not committed. A sink reports only what it knows: an error that it cannot
 /// classify is [`Transient`](Self::Transient), and jetsink finds out whether the record or the
@@ -20,7 +21,7 @@ pub enum Fault {
     /// The cause is unclear: a timeout, a lost connection, or an error code that is on no list.
     Transient {
         /// What happened, for the log; no payload, no header value, no secret.
-        detail: String,
+        detail: Detail,
         /// The delay that the destination asked for. With one, the fault means the same as
         /// [`Throttled`](Self::Throttled).
         retry_after: Option<Duration>,
@@ -29,7 +30,7 @@ pub enum Fault {
     /// the record.
     Throttled {
         /// What happened, for the log.
-        detail: String,
+        detail: Detail,
         /// The pause that the destination asked for, if any.
         retry_after: Option<Duration>,
     },
@@ -39,7 +40,7 @@ pub enum Fault {
     /// If `delivery.give_up_after` is set, it limits that wait.
     MissingReference {
         /// What is missing, for the log; no payload value.
-        detail: String,
+        detail: Detail,
     },
     /// The write ended early, without a result for the record. This is no failure.
     Deferred,
@@ -49,12 +50,12 @@ pub enum Fault {
         /// The name of the place.
         place: String,
         /// What happened and what to do, for the log and readiness.
-        detail: String,
+        detail: Detail,
     },
     /// The sink fails for all records: bad credentials, a missing table, or a full disk.
     SinkDown {
         /// What happened and what to do, for the log and readiness.
-        detail: String,
+        detail: Detail,
     },
 }
 
@@ -66,7 +67,7 @@ impl Fault {
 
     /// A transient fault for which the destination asked for no delay.
     #[must_use]
-    pub fn transient(detail: impl Into<String>) -> Self {
+    pub fn transient(detail: impl Into<Detail>) -> Self {
         Self::Transient {
             detail: detail.into(),
             retry_after: None,
@@ -75,7 +76,7 @@ impl Fault {
 
     /// A busy destination that asked for no particular pause.
     #[must_use]
-    pub fn throttled(detail: impl Into<String>) -> Self {
+    pub fn throttled(detail: impl Into<Detail>) -> Self {
         Self::Throttled {
             detail: detail.into(),
             retry_after: None,
@@ -84,7 +85,7 @@ impl Fault {
 
     /// A sink that fails for all records.
     #[must_use]
-    pub fn sink_down(detail: impl Into<String>) -> Self {
+    pub fn sink_down(detail: impl Into<Detail>) -> Self {
         Self::SinkDown {
             detail: detail.into(),
         }
@@ -104,16 +105,28 @@ impl Fault {
         }
     }
 
-    /// Returns the fault with the name of the failed step in front of its text.
-    pub(crate) fn with_prefix(mut self, step: &str) -> Self {
-        match &mut self {
-            Self::Refused(Refusal { detail, .. })
-            | Self::RefusedSomewhere(Refusal { detail, .. })
-            | Self::Transient { detail, .. }
+    pub(crate) const fn cause(&self) -> Option<KnownCause> {
+        match self {
+            Self::Transient { detail, .. }
             | Self::Throttled { detail, .. }
             | Self::MissingReference { detail }
             | Self::PlaceDown { detail, .. }
-            | Self::SinkDown { detail } => *detail = format!("{step}: {detail}"),
+            | Self::SinkDown { detail } => detail.cause(),
+            Self::Refused(_) | Self::RefusedSomewhere(_) | Self::Deferred => None,
+        }
+    }
+
+    /// Returns the fault with the name of the failed step in front of its text.
+    pub(crate) fn with_prefix(mut self, step: &str) -> Self {
+        match &mut self {
+            Self::Refused(refusal) | Self::RefusedSomewhere(refusal) => {
+                refusal.detail = format!("{step}: {}", refusal.detail);
+            }
+            Self::Transient { detail, .. }
+            | Self::Throttled { detail, .. }
+            | Self::MissingReference { detail }
+            | Self::PlaceDown { detail, .. }
+            | Self::SinkDown { detail } => *detail = detail.reworded(format!("{step}: {detail}")),
             Self::Deferred => {}
         }
         self
@@ -158,6 +171,13 @@ impl Fault {
                 ..
             } | Self::MissingReference { .. }
         )
+    }
+}
+
+/// Keeps the cause, for a fault that becomes another kind of failure.
+impl From<&Fault> for Detail {
+    fn from(fault: &Fault) -> Self {
+        Self::new(fault.detail(), fault.cause())
     }
 }
 

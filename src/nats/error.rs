@@ -1,6 +1,7 @@
 //! Errors of connections and requests.
 
 use crate::base::secret::SecretError;
+use crate::diagnostics::{Detail, KnownCause};
 use crate::jetstream::api::Failure;
 use crate::jetstream::preflight::NO_JETSTREAM_REMEDY;
 
@@ -15,7 +16,7 @@ pub enum NatsError {
     Settings(String),
     /// No server can be reached, or none accepts the user.
     #[error("cannot connect: {0}")]
-    Connect(String),
+    Connect(Detail),
     /// A request failed.
     #[error(transparent)]
     Api(#[from] ApiError),
@@ -61,6 +62,15 @@ pub enum NatsError {
 }
 
 impl NatsError {
+    /// Why no server accepts the connection, if that is known.
+    pub(crate) const fn cause(&self) -> Option<KnownCause> {
+        if let Self::Connect(detail) = self {
+            detail.cause()
+        } else {
+            None
+        }
+    }
+
     /// The error for a stream that does not exist.
     #[must_use]
     pub fn no_stream(name: &str) -> Self {

@@ -225,7 +225,9 @@ async fn open_for_repair(settings: &Settings) -> Result<Arc<dyn Sink>, ReplayErr
     match timeout(REPAIR_OPEN_TIMEOUT, opening).await {
         Ok(Ok(sink)) => Ok(sink),
         Ok(Err(OpenError::Locked(cause))) => Err(ReplayError::Locked(cause)),
-        Ok(Err(OpenError::Down(outage))) => Err(ReplayError::Unavailable(outage.detail)),
+        Ok(Err(OpenError::Down(outage))) => {
+            Err(ReplayError::Unavailable(outage.detail.to_string()))
+        }
         Ok(Err(OpenError::Refused(error))) => Err(ReplayError::refused(&*error)),
         Err(_elapsed) => Err(ReplayError::Unavailable(format!(
             "the sink did not open within {REPAIR_OPEN_TIMEOUT:?}"

@@ -5,7 +5,7 @@ use tracing::{error, info};
 use super::state::PipelineError;
 use crate::base::error::chain;
 use crate::config::Settings;
-use crate::diagnostics::{NotReady, Warning};
+use crate::diagnostics::{Detail, NotReady, Warning};
 use crate::nats::{NatsError, OnGone};
 use crate::telemetry::{Health, Metrics};
 
@@ -60,12 +60,14 @@ impl<'a> BindFailures<'a> {
                 error = text,
                 "jetsink cannot pull messages, and tries again"
             );
-        } else {
-            error!(
-                error = text,
-                "jetsink cannot pull messages, and {next_action}"
-            );
+            let detail = Detail::new(text, error.cause());
+            self.health.not_ready(NotReady::Disconnected, detail);
+            return None;
         }
+        error!(
+            error = text,
+            "jetsink cannot pull messages, and {next_action}"
+        );
         // Readiness would log the same text again, right before the exit.
         if fatal.is_some() && self.settings.logging.is_for_terminal() {
             return fatal;
@@ -73,11 +75,10 @@ impl<'a> BindFailures<'a> {
         if is_missing {
             let detail = format!("{text}{}", self.last_position());
             self.report_durable(NotReady::ConsumerGone, &detail);
-        } else if matches!(error, NatsError::Connect(_)) {
-            self.health.not_ready(NotReady::Disconnected, text);
         } else if matches!(error, NatsError::Api(_) | NatsError::Secret(_)) {
             // This says nothing about the durable, so the earlier reasons may still be true.
-            self.health.not_ready(NotReady::ConsumerUnbound, text);
+            self.health
+                .not_ready_as_warned(NotReady::ConsumerUnbound, text);
         } else {
             self.report_durable(NotReady::ConsumerUnbound, &text);
         }
@@ -108,9 +109,10 @@ impl<'a> BindFailures<'a> {
         }
     }
 
-    /// Shows what the server says about the durable now, in place of the earlier causes.
+    /// Shows what the server says about the durable now, in place of the earlier causes. The
+    /// caller has logged it.
     pub(super) fn report_durable(&self, reason: NotReady, detail: &str) {
-        self.health.not_ready(reason, detail);
+        self.health.not_ready_as_warned(reason, detail);
         for earlier in ABOUT_THE_DURABLE {
             if earlier != reason {
                 self.health.clear(earlier);

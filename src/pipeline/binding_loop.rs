@@ -94,7 +94,7 @@ impl BindingLoop<'_> {
                 backfill.note_end(end, given_back);
             }
             if self.runner.has_given_up() {
-                backfill.note_given_up(&self.health.with_redrive_advice(
+                backfill.note_given_up(&self.health.remedies().with_redrive_advice(
                     "the sink refuses every message, and the backfill has given up on it.",
                 ));
             }
@@ -291,8 +291,7 @@ impl BindingLoop<'_> {
                 "jetsink watches the durable"
             }
         );
-        self.health
-            .note_remedy_context(remedy_context(self.settings, &consumer));
+        note_set_up(&mut self.health.remedies(), self.settings, &consumer);
         self.lost_interest.end();
         for reason in ENDED_BY_BINDING {
             self.health.clear(reason);
@@ -389,11 +388,11 @@ impl BindingLoop<'_> {
                     OnGone::Wait => "waits until stream and durable exist again",
                     OnGone::Exit => "exits",
                 };
+                let detail = format!("{error}{}", self.failures().last_position());
                 error!(
-                    error = format!("{error}{}", self.failures().last_position()),
+                    error = detail,
                     "jetsink stops pulling, writes the messages that it already has to the sink, and then {next_action} (consumer.on_gone)"
                 );
-                let detail = format!("{error}{}", self.failures().last_position());
                 self.failures()
                     .report_durable(NotReady::ConsumerGone, &detail);
                 // The check of the dead-letter stream has ended with the binding. If rejected
@@ -407,35 +406,34 @@ impl BindingLoop<'_> {
             SourceError::Disconnected { .. } => {
                 error!(%error, "jetsink connects again with a new client; nothing is lost");
                 self.health
-                    .not_ready(NotReady::Disconnected, error.to_string());
+                    .not_ready_as_warned(NotReady::Disconnected, error.to_string());
                 // A new connection clears `Disconnected`. This reason stays until the durable is
                 // bound too.
                 self.health
-                    .not_ready(NotReady::ConsumerUnbound, error.to_string());
+                    .not_ready_as_warned(NotReady::ConsumerUnbound, error.to_string());
             }
             SourceError::Changed { .. } | SourceError::Again { .. } => {
                 warn!(%error, "jetsink stops pulling and checks the durable again; `error` says why. If the durable is usable, jetsink pulls again");
                 self.health
-                    .not_ready(NotReady::ConsumerUnbound, error.to_string());
+                    .not_ready_as_warned(NotReady::ConsumerUnbound, error.to_string());
             }
             SourceError::Refused { .. } => {
                 error!(%error, "the server refuses the pulls: jetsink checks the durable and tries again");
                 self.health
-                    .not_ready(NotReady::PullRefused, error.to_string());
+                    .not_ready_as_warned(NotReady::PullRefused, error.to_string());
             }
         }
         None
     }
 }
 
-fn remedy_context(settings: &Settings, consumer: &BoundConsumer) -> RemedyContext {
+fn note_set_up(remedies: &mut RemedyContext, settings: &Settings, consumer: &BoundConsumer) {
     let dead_letter = settings.dead_letter.as_ref();
-    RemedyContext {
-        is_in_directory: settings.location.is_in_directory(),
-        has_unlimited_deliveries: limit(consumer.info.config.max_deliver).is_none(),
-        removes_exhausted: dead_letter.is_some_and(|letters| letters.advisories.remove_exhausted),
-        has_retry_limit: settings.delivery.retry.limit.is_some(),
-    }
+    remedies.is_in_directory = settings.location.is_in_directory();
+    remedies.has_unlimited_deliveries = limit(consumer.info.config.max_deliver).is_none();
+    remedies.removes_exhausted =
+        dead_letter.is_some_and(|letters| letters.advisories.remove_exhausted);
+    remedies.has_retry_limit = settings.delivery.retry.limit.is_some();
 }
 
 fn report_stop(

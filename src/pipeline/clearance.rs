@@ -154,7 +154,7 @@ impl Clearance<'_> {
             self.for_log(refusal)
         );
         self.health
-            .not_ready_as_warned(reason, &refusal.on_one_line());
+            .not_ready_as_warned(reason, refusal.on_one_line());
         let others = OWN_REASONS.into_iter().chain([NotReady::SinkDown]);
         for other in others.filter(|other| *other != reason) {
             self.health.clear(other);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::diagnostics::{NotReady, Warning};
+use crate::diagnostics::{Detail, NotReady, Warning};
 use crate::nats::Observer;
 use crate::telemetry::{Health, Metrics};
 
@@ -67,7 +67,7 @@ impl Observer for ConnectionObserver {
         write(&self.metrics);
     }
 
-    fn readiness(&self, reason: NotReady, detail: Option<&str>) {
+    fn readiness(&self, reason: NotReady, detail: Option<Detail>) {
         match detail {
             Some(detail) => self.health.not_ready(reason, detail),
             None => self.health.clear(reason),
@@ -79,7 +79,7 @@ impl Observer for ConnectionObserver {
     }
 
     fn dead_letter_resize_command(&self, command: Option<String>) {
-        self.health.note_resize_command(command);
+        self.health.remedies().resize_command = command;
     }
 
     fn permission_violation(&self, text: &str) {
@@ -91,7 +91,8 @@ impl Observer for ConnectionObserver {
         if names.any(|name| text.contains(name)) {
             return;
         }
-        self.health.not_ready(NotReady::PermissionDenied, text);
+        self.health
+            .not_ready_as_warned(NotReady::PermissionDenied, text);
         if self.denials.fetch_add(1, Ordering::AcqRel) == 0 {
             self.clear_when_quiet();
         }

@@ -16,8 +16,7 @@ use crate::base::backoff::{Backoff, Rng};
 use crate::base::error::chain;
 use crate::config::Settings;
 use crate::delivery::Sink;
-use crate::diagnostics::NotReady;
-use crate::diagnostics::sink_remedy;
+use crate::diagnostics::{Detail, KnownCause, NotReady};
 use crate::message::envelope::SourceNames;
 use crate::sinks::{DestinationCheck, OpenError, SinkTable};
 use crate::telemetry::Health;
@@ -88,8 +87,8 @@ pub(super) struct SinkFailures<'a> {
     settings: &'a Settings,
     health: &'a Health,
     backfill: Option<&'a Backfill>,
-    last_text: String,
-    detail: String,
+    last_text: Detail,
+    detail: Detail,
 }
 
 impl<'a> SinkFailures<'a> {
@@ -110,8 +109,8 @@ impl<'a> SinkFailures<'a> {
             settings,
             health,
             backfill,
-            last_text: String::new(),
-            detail: String::new(),
+            last_text: Detail::default(),
+            detail: Detail::default(),
         })
     }
 
@@ -134,13 +133,15 @@ impl<'a> SinkFailures<'a> {
             .and_then(|cause| SetupProblem::of(&cause, self.settings));
         let is_attended = self.backfill.is_some_and(Backfill::is_attended);
         if is_attended && let Some(SetupProblem { advice }) = problem {
-            return Err(OpenSinkError::Refused(advice.unwrap_or(text).into()));
+            return Err(OpenSinkError::Refused(
+                advice.unwrap_or_else(|| text.to_string()).into(),
+            ));
         }
         if text != self.last_text {
             self.detail = log_cause(self.settings, &text, problem.as_ref(), self.backfill);
             self.last_text = text;
         }
-        self.health.not_ready_as_warned(reason, &self.detail);
+        self.health.not_ready_as_warned(reason, self.detail.clone());
         Ok(reason)
     }
 }
@@ -156,12 +157,12 @@ pub(super) fn report_refusal(health: &Health, error: &OpenSinkError) -> Pipeline
 /// Logs a new cause, and returns its text for the status.
 fn log_cause(
     settings: &Settings,
-    cause: &str,
+    failure: &Detail,
     problem: Option<&SetupProblem>,
     backfill: Option<&Backfill>,
-) -> String {
+) -> Detail {
     let advice = problem.and_then(|problem| problem.advice.as_deref());
-    let explanation = advice.unwrap_or(cause);
+    let explanation = advice.unwrap_or(failure);
     let mut waiting = "jetsink cannot open the sink yet, and pulls nothing until it can";
     if let Some(backfill) = backfill {
         if problem.is_some() {
@@ -170,17 +171,20 @@ fn log_cause(
         backfill.note_closed_sink(Some(explanation));
     }
     let form = settings.location.form();
-    let usual_remedy = sink_remedy::advice_for(cause).map(|advice| advice.render(form));
+    let usual_remedy = failure
+        .cause()
+        .and_then(KnownCause::advice)
+        .map(|advice| advice.render(form));
     // A log keeps the whole cause, and one line for each event.
     let (detail, remedy) = if settings.logging.is_for_terminal() {
         (explanation, usual_remedy.as_deref())
     } else {
-        (cause, advice.or(usual_remedy.as_deref()))
+        (failure.as_str(), advice.or(usual_remedy.as_deref()))
     };
     // The detail is part of the message: in a log field its quotes would be escaped, and SQL in it
     // could not be pasted.
     warn!(remedy, "{waiting}: {detail}");
-    detail.to_owned()
+    failure.reworded(detail.to_owned())
 }
 
 /// Tries once to open the sink. There is no timeout, since recovering files can take long. The

@@ -95,8 +95,8 @@ impl Task {
 
     async fn run_between_holds(&self) -> Result<(), PipelineError> {
         let (settings, health) = (&self.settings, &self.health);
-        health.note_watcher(settings.consumer.watches());
-        health.note_redrive_advice(settings.redrive_advice());
+        health.remedies().is_watcher = settings.consumer.watches();
+        health.remedies().redrive_advice = Some(settings.redrive_advice());
         // Dropping the set ends its tasks.
         let mut timers = JoinSet::new();
         timers.spawn(expire_data_keys(Arc::clone(&self.gate)));

@@ -19,7 +19,7 @@ use super::retry::{RejectionBreaker, WitnessDemand};
 use super::settlement::Settler;
 use super::unacked::UnackedMessages;
 use crate::delivery::Budget;
-use crate::diagnostics::NotReady;
+use crate::diagnostics::{Detail, NotReady};
 use crate::telemetry::{Health, Metrics, Pause};
 
 const ACKS_UNCONFIRMED: &str = "the server does not confirm acknowledgements; check that jetsink can publish to $JS.ACK.>, \
@@ -33,7 +33,7 @@ pub(super) struct FlowControl {
     /// Why the loop did not pull at the last update.
     pause: Option<Pause>,
     /// Why the loop was not ready at the last update.
-    not_ready: Vec<(NotReady, Arc<str>)>,
+    not_ready: Vec<(NotReady, Detail)>,
     updated_at: Instant,
     /// Why the graceful stop has begun.
     stopping: Option<Arc<str>>,
@@ -108,7 +108,8 @@ impl FlowControl {
 
     /// Updates readiness, and returns how much can be pulled, up to `max_pull` messages.
     pub(super) fn update(&mut self, view: &FlowInputs<'_>, max_pull: usize) -> Budget {
-        self.health.note_past_limit(view.output.is_past_limit());
+        let is_past_limit = view.output.is_past_limit();
+        self.health.remedies().is_past_limit = is_past_limit;
         let not_ready = self.not_ready_reasons(view);
         self.health.replace(&self.not_ready, &not_ready);
         self.not_ready = not_ready;
@@ -201,32 +202,35 @@ impl FlowControl {
     }
 
     /// Returns why the loop is not ready, in words for operators.
-    fn not_ready_reasons(&self, view: &FlowInputs<'_>) -> Vec<(NotReady, Arc<str>)> {
+    fn not_ready_reasons(&self, view: &FlowInputs<'_>) -> Vec<(NotReady, Detail)> {
         let FlowInputs {
             output,
             rejection_breaker,
             dead_letters,
             ..
         } = view;
-        let partitions_down = view.unacked.describe_down_partitions().map(Into::into);
+        let partitions_down = view.unacked.describe_down_partitions();
         let unconfirmed = view
             .settler
             .has_unconfirmed()
             .then(|| ACKS_UNCONFIRMED.into());
         let problems = output.problems();
         let no_progress = problems.slow_writes.or_else(|| view.monitor.standstill());
-        let others = [
+        let of_sink = [
             (NotReady::SinkDown, problems.sink_down),
             (NotReady::MessagesWaiting, problems.waiting_messages),
             (NotReady::SinkPlaceDown, partitions_down),
+        ];
+        let others = [
             (NotReady::TooManyRejections, rejection_breaker.detail()),
             (NotReady::AcksUnconfirmed, unconfirmed),
             (NotReady::CatchingUp, view.intake.catch_up().detail()),
             (NotReady::NoProgress, no_progress),
             (NotReady::Draining, self.stopping.clone()),
         ];
-        let others = others
+        let others = of_sink
             .into_iter()
+            .chain(others.map(|(reason, text)| (reason, text.as_deref().map(Detail::from))))
             .filter_map(|(reason, detail)| Some((reason, detail?)));
         let mut letter_problems = dead_letters.problems();
         if let Some(detail) = letter_problems.get_mut(&NotReady::DeadLetterUnavailable)
@@ -234,7 +238,11 @@ impl FlowControl {
         {
             *detail = format!("{detail}; {HELD_FOR_LETTER}").into();
         }
-        letter_problems.into_iter().chain(others).collect()
+        letter_problems
+            .into_iter()
+            .map(|(reason, text)| (reason, Detail::from(&*text)))
+            .chain(others)
+            .collect()
     }
 }
 

@@ -26,6 +26,7 @@ use tokio::time::Instant;
 use super::waiting::{RetryWait, RetryWaits};
 use crate::base::reason::ReasonCode;
 use crate::delivery::{Budget, Lease, Received};
+use crate::diagnostics::Detail;
 use crate::message::envelope::{Identity, Incarnation};
 use crate::telemetry::{Span, SpanEnd, Spans};
 
@@ -94,7 +95,7 @@ struct UnackedMessage {
 struct DownPartition {
     /// Messages that wait for it.
     waiting: usize,
-    detail: String,
+    detail: Detail,
 }
 
 /// Whether a message has arrived for the first time.
@@ -427,7 +428,7 @@ impl UnackedMessages {
     }
 
     /// Notes that a message waits until its partition in the sink can be written.
-    pub(super) fn wait_for_partition(&self, identity: &Identity, partition: &str, detail: &str) {
+    pub(super) fn wait_for_partition(&self, identity: &Identity, partition: &str, detail: &Detail) {
         let mut contents = self.lock();
         let UnackedState {
             entries,
@@ -446,14 +447,14 @@ impl UnackedMessages {
             .entry(partition)
             .or_insert_with(|| DownPartition {
                 waiting: 0,
-                detail: detail.to_owned(),
+                detail: detail.clone(),
             })
             .waiting += 1;
     }
 
     /// Returns the text for readiness about the partitions for which messages wait; `None` when
     /// there is no such partition.
-    pub(super) fn describe_down_partitions(&self) -> Option<String> {
+    pub(super) fn describe_down_partitions(&self) -> Option<Detail> {
         let contents = self.lock();
         let (first, DownPartition { waiting, detail }) = contents.partitions.first_key_value()?;
         let mut text = format!("messages that wait for {first}: {waiting}; {detail}");
@@ -474,7 +475,7 @@ impl UnackedMessages {
         if contents.usage.batches.messages >= contents.limits().batches.messages {
             text.push_str("; the limit of messages in memory is reached");
         }
-        Some(text)
+        Some(detail.reworded(text))
     }
 
     /// Parks a rejected message, so that it gives its batch permit back. Returns false when the

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::diagnostics::Detail;
 use crate::disposition::{RetryCause, RetryHistory};
 use crate::message::envelope::Identity;
 
@@ -22,7 +23,7 @@ const NOTABLE_THROTTLES: u32 = 3;
 #[derive(Debug)]
 pub(super) struct RetryWait {
     since: Instant,
-    error: Arc<str>,
+    error: Detail,
     cause: Option<RetryCause>,
     failures: u32,
     /// Whether the message has had a failure that no other message of its batch can have caused.
@@ -44,7 +45,7 @@ pub(super) struct WaitingSummary {
     /// When the message that has waited longest failed first.
     pub(super) oldest: Option<Instant>,
     /// The text for readiness.
-    pub(super) text: Option<String>,
+    pub(super) text: Option<Detail>,
     /// Whether messages wait for a partition, which readiness names by itself.
     pub(super) has_partition_down: bool,
     /// The messages that the log has not named yet.
@@ -55,14 +56,14 @@ pub(super) struct WaitingSummary {
 #[derive(Debug)]
 pub(super) struct WaitLogEntry {
     pub(super) sequence: u64,
-    pub(super) error: Arc<str>,
+    pub(super) error: Detail,
     /// The message itself can be the cause, and not only its batch or its destination.
     pub(super) may_be_bad: bool,
     pub(super) counts_attempts: bool,
 }
 
 impl RetryWait {
-    pub(super) fn new(history: &RetryHistory, error: Arc<str>, now: Instant) -> Self {
+    pub(super) fn new(history: &RetryHistory, error: Detail, now: Instant) -> Self {
         let since = history.last.map_or(now, |last| last.waiting_since);
         Self {
             since,
@@ -114,7 +115,7 @@ impl RetryWaits {
     /// As [`insert`](Self::insert), for a message that was not sent. An earlier error stays.
     pub(super) fn insert_unsent(&mut self, identity: Identity, mut wait: RetryWait) {
         if let Some(earlier) = self.0.get(&identity).filter(|wait| wait.failures > 0) {
-            wait.error = Arc::clone(&earlier.error);
+            wait.error = earlier.error.clone();
         }
         self.insert(identity, wait);
     }
@@ -135,7 +136,7 @@ impl RetryWaits {
 
     /// The last error of a message.
     pub(super) fn error_of(&self, identity: &Identity) -> Option<Arc<str>> {
-        self.0.get(identity).map(|wait| Arc::clone(&wait.error))
+        self.0.get(identity).map(|wait| wait.error.as_str().into())
     }
 
     pub(super) fn len(&self) -> usize {
@@ -159,12 +160,12 @@ impl RetryWaits {
                 continue;
             }
             sequences.push(identity.sequence.to_string());
-            first_error.get_or_insert_with(|| Arc::clone(&wait.error));
+            first_error.get_or_insert_with(|| wait.error.clone());
             if !wait.is_logged {
                 wait.is_logged = true;
                 unlogged.push(WaitLogEntry {
                     sequence: identity.sequence,
-                    error: Arc::clone(&wait.error),
+                    error: wait.error.clone(),
                     may_be_bad: wait.has_failed_alone && !wait.is_for_destination,
                     counts_attempts: wait.counts_attempts,
                 });
@@ -175,12 +176,14 @@ impl RetryWaits {
         } else {
             String::new()
         };
-        let text = first_error.map(|error| match sequences.as_slice() {
-            [sequence] => format!("stream sequence {sequence} waits: {error}"),
-            sequences => format!(
-                "stream sequences {}{more} wait; the cause for the first of them: {error}",
-                sequences.join(", ")
-            ),
+        let text = first_error.map(|error| {
+            error.reworded(match sequences.as_slice() {
+                [sequence] => format!("stream sequence {sequence} waits: {error}"),
+                sequences => format!(
+                    "stream sequences {}{more} wait; the cause for the first of them: {error}",
+                    sequences.join(", ")
+                ),
+            })
         });
         WaitingSummary {
             oldest: self.0.values().map(|wait| wait.since).min(),

@@ -9,8 +9,7 @@ use super::facts::{FactsContext, SinkFacts};
 use super::sql_failure::SqlFailureCause;
 use crate::base::value::Checks;
 use crate::delivery::{BoxFuture, Sink};
-use crate::diagnostics::sink_remedy;
-use crate::diagnostics::{Code, Finding};
+use crate::diagnostics::{Code, Detail, Finding, KnownCause};
 use crate::disposition::Refusal;
 use crate::jetstream::preflight::DestinationHistory;
 use crate::message::envelope::SourceNames;
@@ -131,15 +130,6 @@ impl std::fmt::Debug for RowCheck {
 }
 
 impl DestinationCheck {
-    /// Whether an SQL database has refused the check, because it admits no further connection.
-    pub(crate) fn has_met_connection_limit(&self) -> bool {
-        let cause = self
-            .outage
-            .as_ref()
-            .and_then(|outage| outage.cause.as_ref());
-        matches!(cause, Some(SqlFailureCause::ConnectionLimit))
-    }
-
     /// The sink cannot start before a person changes something.
     #[must_use]
     pub fn refused(detail: &str) -> Self {
@@ -151,14 +141,13 @@ impl DestinationCheck {
 
     /// The destination does not work now, for this reason. jetsink tries again.
     #[must_use]
-    pub fn down(detail: &str) -> Self {
-        let remedy = sink_remedy::for_sink(detail).map_or_else(
-            || "jetsink tries again until the sink works".to_owned(),
-            |remedy| sink_remedy::as_clause(&remedy),
-        );
+    pub fn down(detail: impl Into<Detail>) -> Self {
+        let detail = detail.into();
+        let remedy = detail.cause().and_then(KnownCause::clause);
+        let remedy = remedy.unwrap_or_else(|| "jetsink tries again until the sink works".into());
         Self {
-            findings: vec![Finding::warning(Code::SinkDown, detail, remedy)],
-            outage: Some(detail.to_owned().into()),
+            findings: vec![Finding::warning(Code::SinkDown, detail.clone(), remedy)],
+            outage: Some(detail.into()),
             ..Self::default()
         }
     }
@@ -178,19 +167,28 @@ pub enum OpenError {
     Down(Outage),
 }
 
+impl OpenError {
+    pub(crate) const fn cause(&self) -> Option<KnownCause> {
+        match self {
+            Self::Down(outage) => outage.detail.cause(),
+            Self::Refused(_) | Self::Locked(_) => None,
+        }
+    }
+}
+
 /// Why a destination does not work now.
 #[derive(Clone, Debug)]
 pub struct Outage {
     /// The text for logs.
-    pub detail: String,
+    pub detail: Detail,
     /// `None` unless an SQL sink is down.
     pub(crate) cause: Option<SqlFailureCause>,
 }
 
-impl From<String> for Outage {
-    fn from(detail: String) -> Self {
+impl<Text: Into<Detail>> From<Text> for Outage {
+    fn from(detail: Text) -> Self {
         Self {
-            detail,
+            detail: detail.into(),
             cause: None,
         }
     }

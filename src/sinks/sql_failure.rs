@@ -5,6 +5,7 @@
 
 use super::catalog::ExistingTable;
 use super::{OpenError, Outage, ReadBackError};
+use crate::diagnostics::{Detail, KnownCause};
 use crate::disposition::Fault;
 
 /// What keeps an SQL sink from opening.
@@ -36,7 +37,7 @@ pub(crate) struct SqlFailure {
 impl From<SqlFailure> for OpenError {
     fn from(failure: SqlFailure) -> Self {
         Self::Down(Outage {
-            detail: failure.detail().to_owned(),
+            detail: Detail::from(&failure.fault),
             cause: Some(failure.cause),
         })
     }
@@ -44,7 +45,11 @@ impl From<SqlFailure> for OpenError {
 
 impl SqlFailure {
     /// The sink is down for this cause.
-    pub(super) fn new(cause: SqlFailureCause, detail: impl Into<String>) -> Self {
+    pub(super) fn new(cause: SqlFailureCause, detail: impl Into<Detail>) -> Self {
+        let mut detail = detail.into();
+        if matches!(cause, SqlFailureCause::ConnectionLimit) {
+            detail = Detail::new(detail.as_str(), KnownCause::DatabaseConnectionLimit);
+        }
         Self {
             cause,
             fault: Fault::sink_down(detail),

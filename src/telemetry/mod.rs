@@ -16,7 +16,6 @@ mod terminal;
 mod totals;
 
 pub use build::VERSION;
-pub(crate) use health::ActiveCondition;
 pub use health::Health;
 pub use labels::{
     AdvisoryOutcome, BatchEnd, Pause, PublishFailure, PullStatus, Reload, StreamLimit,

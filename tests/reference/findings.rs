@@ -30,20 +30,22 @@ pub(crate) fn render() -> String {
     let source = read_page(SOURCE);
     let mut codes: Vec<_> = Code::ALL.iter().map(|code| code.as_str()).collect();
     codes.sort_unstable();
-    let rows: String = codes.iter().map(|code| row(code, &source)).collect();
+    let rows: String = codes.iter().filter_map(|code| row(code, &source)).collect();
     format!("{INTRODUCTION}{rows}")
 }
 
-fn row(code: &str, source: &str) -> String {
-    let pattern = format!(r#"(?<comment>(?: +/// .*\n)+) +\S+ = "{code}", "(?<levels>.+)";"#);
+/// `None` for a code without levels, which only a running pipeline reports.
+fn row(code: &str, source: &str) -> Option<String> {
+    let pattern = format!(r#"(?<comment>(?: +/// .*\n)+) +\S+ = "{code}"(?:, "(?<levels>.+)")?"#);
     let declaration = Regex::new(&pattern)
         .unwrap()
         .captures(source)
         .unwrap_or_else(|| panic!("{code} has no doc comment in {SOURCE}"));
+    let levels = declaration.name("levels")?.as_str();
     let words: Vec<_> = declaration["comment"]
         .split_whitespace()
         .filter(|word| *word != "///")
         .collect();
     let meaning = with_links(&words.join(" "));
-    format!("| `{code}` | {} | {meaning} |\n", &declaration["levels"])
+    Some(format!("| `{code}` | {levels} | {meaning} |\n"))
 }

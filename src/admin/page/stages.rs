@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::class;
 use crate::admin::human::{self, count};
 use crate::admin::status::Status;
-use crate::diagnostics::{Part, row_of};
+use crate::diagnostics::{Code, Part};
 
 /// One box of the diagram.
 #[derive(Debug)]
@@ -24,7 +24,11 @@ pub(super) fn of(status: &Status) -> Vec<Stage> {
     let (totals, rates) = (&status.totals, &status.rates);
     let problems = status.problems();
     let tone = |part| {
-        let is_here = |code: &str| row_of(code).is_some_and(|row| row.part == part);
+        let is_here = |code: &str| {
+            Code::named(code)
+                .and_then(Code::row)
+                .is_some_and(|row| row.part == part)
+        };
         let here = problems.iter().find(|(_, one)| is_here(&one.reason));
         here.map_or("", |(tone, _)| class(*tone))
     };

@@ -27,7 +27,7 @@ use crate::base::error::chain;
 use crate::base::terminal::{Colours, Tone, columns};
 use crate::base::text::counted;
 use crate::config::Settings;
-use crate::diagnostics::{Code, Finding, Level, connection_limit};
+use crate::diagnostics::{Code, Finding, KnownCause, Level};
 use crate::jetstream::preflight::{FetchResult, For, describe_partitions, inspect, needed};
 use crate::nats::{
     Connection, FactsReader, NatsError, advisory_subjects, find_capturing_stream, likely_streams,
@@ -298,20 +298,19 @@ struct AtServer {
     error: Option<NatsError>,
     /// The stream is a work queue, and the durable does not exist yet.
     joins_work_queue: bool,
-    /// The sink's database has admitted no further connection.
-    met_database_limit: bool,
 }
 
 impl AtServer {
     /// Whether a server has refused the check because it has too many connections.
     fn met_connection_limit(&self) -> bool {
-        let mut errors = self.error.iter();
-        self.met_database_limit
-            || errors.any(|error| connection_limit::is_of_nats(&chain(error)))
-            || self
-                .findings
-                .iter()
-                .any(|finding| connection_limit::is_of_nats(&finding.seen))
+        let of_findings = self.findings.iter().filter_map(|finding| finding.cause);
+        let mut causes = of_findings.chain(self.error.as_ref().and_then(NatsError::cause));
+        causes.any(|cause| {
+            matches!(
+                cause,
+                KnownCause::NatsConnectionLimit | KnownCause::DatabaseConnectionLimit
+            )
+        })
     }
 
     /// The exit code, if the server could not be asked.
@@ -333,7 +332,6 @@ impl AtServer {
 async fn at_server(settings: Settings, keys: Vec<String>) -> AtServer {
     let mut findings: Vec<_> = keys.into_iter().map(cannot_start).collect();
     let mut destination = check_sink(&settings).await;
-    let met_connection_limit = destination.has_met_connection_limit();
     findings.append(&mut destination.findings);
     let is_table_down = settings.sink.table_outline().is_some()
         && findings
@@ -345,7 +343,6 @@ async fn at_server(settings: Settings, keys: Vec<String>) -> AtServer {
         ..AtServer::default()
     });
     result.findings.splice(..0, findings);
-    result.met_database_limit = met_connection_limit;
     result
 }
 
@@ -370,13 +367,8 @@ fn connected(settings: &Settings, keys: Vec<String>, arguments: &Arguments) -> D
     Err(fail(code, &chain(error)))
 }
 
-const fn cannot_start(seen: String) -> Finding {
-    Finding {
-        code: Code::CannotStart,
-        level: Level::Refusal,
-        seen,
-        remedy: String::new(),
-    }
+fn cannot_start(seen: String) -> Finding {
+    Finding::refusal(Code::CannotStart, seen, "")
 }
 
 /// The daemon waits for its table, and then creates the durable if the table is empty.
@@ -500,7 +492,6 @@ async fn inspect_server(
     Ok(AtServer {
         findings,
         error: None,
-        met_database_limit: false,
         joins_work_queue: stream.is_some_and(|stream| stream.config.is_work_queue())
             && facts.durable.found().is_none()
             && !plan.watches,

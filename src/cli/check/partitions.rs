@@ -58,7 +58,6 @@ pub(super) async fn at_server_for_all(settings: &Settings, keys: Vec<String>) ->
     for (partition, result) in (1..).zip(others) {
         merged.add(partition, result.findings);
         whole.error = whole.error.or(result.error);
-        whole.met_database_limit |= result.met_database_limit;
     }
     whole.findings = merged.into_findings();
     whole

@@ -159,7 +159,7 @@ impl Target {
         match Connection::open(&by_flags, observer).await {
             // The advice of the error names keys of the configuration.
             Err(NatsError::Connect(why)) => {
-                let why = format!("{why} (without -c, use the corresponding flags)");
+                let why = why.reworded(format!("{why} (without -c, use the corresponding flags)"));
                 Err(NatsError::Connect(why).into())
             }
             opened => Ok((opened?, by_flags.request_timeout)),

@@ -13,7 +13,7 @@ use tracing::info;
 use crate::base::text::shell_word;
 use crate::cli::progress::Progress;
 use crate::cli::{DEFAULT_CONFIG, output};
-use crate::config::{self, Loaded, Origin, Settings};
+use crate::config::{Loaded, Origin, Settings};
 use crate::pipeline::Backfill;
 use crate::telemetry::TerminalView;
 
@@ -43,7 +43,7 @@ impl RunDisplay {
             .any(|loaded| loaded.settings.location.flag_commands.is_some());
         let new_view = || {
             if has_only_flags {
-                TerminalView::with_hints(flag_hint)
+                TerminalView::with_hint("Without a file, change a setting with --set KEY=VALUE.")
             } else {
                 TerminalView::default()
             }
@@ -195,28 +195,6 @@ pub(super) fn replaces_log(loaded: &Loaded) -> bool {
     loaded.settings.logging.is_for_terminal() && !asks_for_log && std::process::id() != 1
 }
 
-/// The flag for the first setting that this text tells a person to change.
-fn flag_hint(text: &str) -> Option<String> {
-    let words = text.split_whitespace();
-    let (_, key) = words
-        .clone()
-        .zip(words.skip(1))
-        .map(|(verb, key)| {
-            (
-                verb.to_lowercase(),
-                key.trim_end_matches(['.', ',', ';', ':', ')']),
-            )
-        })
-        .filter(|(verb, _)| ["set", "raise", "lower"].contains(&verb.as_str()))
-        .find(|(_, key)| key.contains('.') && config::is_key(key))?;
-    let flag = match key {
-        // The flags always give a subject, so only its stream can be missing.
-        "dead_letter.subject" => "--dlq-init".to_owned(),
-        _ => format!("--set {key}=VALUE"),
-    };
-    Some(format!("Without a file, add {flag}."))
-}
-
 /// Whether standard output is a terminal, or a pipe to a program such as jq that may print there.
 fn may_reach_terminal() -> bool {
     stdout().is_terminal()
@@ -246,17 +224,4 @@ pub(super) fn list_command(config: &Path) -> String {
         "  jetsink dlq ls -c {}\n",
         shell_word(&config.to_string_lossy())
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_advice_to_change_a_setting_gets_a_flag() {
-        let hint = flag_hint("To give up, set delivery.give_up_after.").unwrap();
-        assert!(hint.contains("--set delivery.give_up_after=VALUE"));
-        assert_eq!(flag_hint("it waits for delivery.retry.max"), None);
-        assert_eq!(flag_hint("set payload.total"), None);
-    }
 }

@@ -10,7 +10,7 @@ use axum::response::Redirect;
 use indicatif::HumanCount;
 
 use super::body::Body;
-use super::text::{Meter, advice, letters, long};
+use super::text::{Meter, letters, long};
 use super::titles::counts_by_title;
 use super::{Page, Problem, render};
 use crate::console::Console;
@@ -123,7 +123,7 @@ pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): R
     let step = match &state {
         JobState::Previewing => Step::Previewing(meter),
         JobState::Refused(why) => {
-            Step::Refused(why.lines().map(advice).collect::<Vec<_>>().join("\n"))
+            Step::Refused(why.lines().map(long).collect::<Vec<_>>().join("\n"))
         }
         JobState::Ready(preview) => Step::Ready(Ready::of(preview, &job.work)),
         JobState::Cancelled => Step::Cancelled,
@@ -146,7 +146,7 @@ pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): R
             .lines
             .into_iter()
             .map(|line| Line {
-                text: advice(&line.text),
+                text: long(&line.text),
                 ..line
             })
             .collect(),

@@ -30,37 +30,6 @@ pub(in crate::console) fn long(text: &str) -> String {
     cut(text, LONG_CHARACTERS)
 }
 
-/// The flags that the form of a redrive has a control for, with its label.
-const CONTROLS: [(&str, &str); 14] = [
-    ("subject with --to", "subject with “Another subject”"),
-    ("--to SUBJECT", "“Another subject”"),
-    ("--to-stream", "jetsink dlq redrive --to-stream"),
-    ("--overwrite", "jetsink dlq redrive --overwrite"),
-    (
-        "--include-uncertain",
-        "jetsink dlq redrive --include-uncertain",
-    ),
-    ("--without-headers", "jetsink dlq redrive --without-headers"),
-    ("--no-pacing", "jetsink dlq redrive --no-pacing"),
-    (
-        "pass --force-payload",
-        "run jetsink dlq redrive with --force-payload",
-    ),
-    ("--allow-repeats", "“Allow repeats”"),
-    ("--keep-message-id", "“Keep the message ids”"),
-    ("--through-pipeline", "“Directly into the sink”"),
-    ("--wait", "“Wait for the pipeline”"),
-    ("--durable", "the filter “Durable” with"),
-    ("--from-stream", "the filter “Source stream” with"),
-];
-
-/// Advice of an operation, with the controls of the console in place of flags.
-pub(in crate::console) fn advice(text: &str) -> String {
-    CONTROLS
-        .iter()
-        .fold(long(text), |text, (flag, label)| text.replace(flag, label))
-}
-
 fn cut(text: &str, characters: usize) -> String {
     match text.char_indices().nth(characters) {
         Some((end, _)) => on_one_line(text.split_at(end).0) + "…",
@@ -204,7 +173,7 @@ Prediction::Watched => Self { state: "good", verdict: "Goes to the application",
         Self {
             state: "warn",
             verdict: "Unknown",
-            detail: why.lines().map(advice).collect::<Vec<_>>().join("\n"),
+            detail: why.lines().map(long).collect::<Vec<_>>().join("\n"),
         }
     }
 }

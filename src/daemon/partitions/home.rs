@@ -105,7 +105,7 @@ async fn back_off(partition: &Partition<'_>, length: Duration) {
         "the sink fails here, and another daemon has taken the partition over: this daemon tries again later"
     );
     health.reset(None);
-    health.not_ready(
+    health.not_ready_as_warned(
         NotReady::SinkDown,
         format!("writes have failed here, and another daemon runs the partition; this daemon tries again within {length_text}"),
     );

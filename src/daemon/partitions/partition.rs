@@ -17,7 +17,7 @@ use crate::daemon::member::{Shared, Threads};
 use crate::daemon::supervisor::STOP_MARGIN;
 use crate::daemon::systemd;
 use crate::daemon::workload::Workload as _;
-use crate::diagnostics::NotReady;
+use crate::diagnostics::{Detail, NotReady};
 use crate::nats::{ConsumerSettings, NatsError, Occupancy, OccupancyReader, OwnPulls};
 use crate::telemetry::{Assignment, Holder, Role};
 
@@ -109,7 +109,7 @@ impl<'a> Partition<'a> {
         };
         for reason in [NotReady::Disconnected, NotReady::ConsumerUnbound] {
             match error.filter(|error| reason_of(error) == reason) {
-                Some(error) => health.not_ready(reason, chain(error)),
+                Some(error) => health.not_ready(reason, Detail::new(chain(error), error.cause())),
                 None => health.clear(reason),
             }
         }

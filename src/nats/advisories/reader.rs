@@ -123,7 +123,7 @@ impl AdvisoryReader {
     pub(super) fn note_problem(&self, problem: Option<&str>) {
         if self.watches {
             let observer = &self.bound.connection.observer;
-            observer.readiness(NotReady::AdvisoriesUnread, problem);
+            observer.readiness(NotReady::AdvisoriesUnread, problem.map(Into::into));
         }
     }
 

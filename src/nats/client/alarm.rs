@@ -24,7 +24,7 @@ impl Alarm {
 
     pub(in crate::nats) fn raise(&mut self, detail: &str) {
         self.is_raised = true;
-        self.observer.readiness(self.reason, Some(detail));
+        self.observer.readiness(self.reason, Some(detail.into()));
     }
 
     pub(in crate::nats) fn clear(&mut self) {

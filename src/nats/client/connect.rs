@@ -15,7 +15,7 @@ use tracing::{debug, info, warn};
 use crate::base::activity::Activity;
 use crate::base::error::chain;
 use crate::base::secret::server_url;
-use crate::diagnostics::{NotReady, Warning};
+use crate::diagnostics::{Detail, NotReady, Warning};
 use crate::jetstream::api::{ConsumerInfo, StreamInfo};
 use crate::nats::client::api::Api;
 use crate::nats::client::authentication::sign;
@@ -42,7 +42,7 @@ pub trait Observer: Send + Sync + std::fmt::Debug {
     fn count(&self, _write: &dyn Fn(&Metrics)) {}
     /// The daemon is not ready for this reason, with a detail for the operator. `None`: the reason
     /// is gone.
-    fn readiness(&self, _reason: NotReady, _detail: Option<&str>) {}
+    fn readiness(&self, _reason: NotReady, _detail: Option<Detail>) {}
     /// The server denied a permission. It reports this to the connection, and not in a response to
     /// the request (docs/internals/architecture.md#connection-and-permissions).
     fn permission_violation(&self, _text: &str) {}
@@ -56,12 +56,12 @@ impl Observer for () {}
 
 /// An observer that keeps the reason for a lost connection, so that a sink can report it.
 #[derive(Debug, Default)]
-pub struct LastTrouble(Mutex<Option<String>>);
+pub struct LastTrouble(Mutex<Option<Detail>>);
 
 impl LastTrouble {
     /// Why there is no connection.
     #[must_use]
-    pub fn text(&self) -> String {
+    pub fn text(&self) -> Detail {
         self.0
             .lock()
             .clone()
@@ -70,9 +70,9 @@ impl LastTrouble {
 }
 
 impl Observer for LastTrouble {
-    fn readiness(&self, reason: NotReady, detail: Option<&str>) {
+    fn readiness(&self, reason: NotReady, detail: Option<Detail>) {
         if reason == NotReady::Disconnected {
-            *self.0.lock() = detail.map(str::to_owned);
+            *self.0.lock() = detail;
         }
     }
 }
@@ -165,7 +165,9 @@ impl Connection {
             .await
             .map_err(|error| {
                 let text = explained(&chain(&error), settings);
-                NatsError::Connect(format!("{}: {text}", settings.servers.join(", ")))
+                NatsError::Connect(
+                    text.reworded(format!("{}: {text}", settings.servers.join(", "))),
+                )
             })?;
         let link = Arc::new(Link::new(client.statistics()));
         let api = Api::new(
@@ -427,7 +429,7 @@ struct Events {
     failure_reporter: Arc<FailureReporter>,
     reconnect_delay: Arc<ReconnectDelay>,
     /// The last error that the server reported. It can explain why the connection ends.
-    last_server_error: Mutex<Option<String>>,
+    last_server_error: Mutex<Option<Detail>>,
 }
 
 impl Events {
@@ -447,12 +449,14 @@ impl Events {
             Event::Disconnected => {
                 self.loss_counter.send_modify(|count| *count += 1);
                 let detail = match self.last_server_error.lock().take() {
-                    Some(cause) => format!("the connection is lost ({cause}); connecting again"),
+                    Some(cause) => cause.reworded(format!(
+                        "the connection is lost ({cause}); connecting again"
+                    )),
                     None => "the connection is lost; connecting again".into(),
                 };
                 // Readiness gives the warning.
                 info!(connection = self.name, "{detail}");
-                observer.readiness(NotReady::Disconnected, Some(&detail));
+                observer.readiness(NotReady::Disconnected, Some(detail));
             }
             Event::LameDuckMode => {
                 warn!("the server is about to stop (lame duck); jetsink will reconnect")
@@ -478,7 +482,7 @@ impl Events {
             }
             Event::ServerError(error) => {
                 warn!(%error, "the server reports an error");
-                *self.last_server_error.lock() = Some(error.to_string());
+                *self.last_server_error.lock() = Some(Detail::foreign(error));
             }
             // `FailureReporter` reports the failed attempts to connect, with their cause.
             Event::ClientError(error) if error.to_string().ends_with("IO error") => {

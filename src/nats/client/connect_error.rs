@@ -10,9 +10,7 @@ use tracing::warn;
 
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::secret::{SecretSource, server_url};
-use crate::base::tls::VERSION_1_REMEDY;
-use crate::diagnostics::sink_remedy::as_clause;
-use crate::diagnostics::{NotReady, connection_limit};
+use crate::diagnostics::{Detail, KnownCause, NotReady};
 use crate::nats::client::authentication;
 use crate::nats::client::connect::Observer;
 use crate::nats::settings::{ConnectionSettings, JetStreamApi, SignIn};
@@ -20,11 +18,11 @@ use crate::nats::settings::{ConnectionSettings, JetStreamApi, SignIn};
 const UNRESOLVED_HOST: &str = "a host name in nats.servers cannot be resolved";
 
 /// Adds the remedy to a text of the client.
-pub(super) fn explained(text: &str, settings: &ConnectionSettings) -> String {
-    let text = without_repetition(without_advice(text));
-    match remedy(&text.to_lowercase(), settings) {
-        Some(remedy) => format!("{text}: {remedy}"),
-        None => text.to_owned(),
+pub(super) fn explained(text: &str, settings: &ConnectionSettings) -> Detail {
+    let error = Detail::foreign(without_repetition(without_advice(text)));
+    match remedy(&error, settings) {
+        Some(remedy) => error.reworded(format!("{error}: {remedy}")),
+        None => error,
     }
 }
 
@@ -43,9 +41,10 @@ pub(super) fn without_advice(text: &str) -> &str {
         .map_or(text, |(fact, _advice)| fact)
 }
 
-/// The remedy for a text of the client, its TLS library or the operating system, in lower case. The
-/// first match counts.
-fn remedy(text: &str, settings: &ConnectionSettings) -> Option<String> {
+/// The remedy for a text of the client, its TLS library or the operating system. The first match
+/// counts.
+fn remedy(error: &Detail, settings: &ConnectionSettings) -> Option<String> {
+    let text = error.to_lowercase();
     let mentions = |parts: &[&str]| parts.iter().any(|part| text.contains(part));
     let tls = &settings.tls;
     let remedy = if mentions(&["autherror"]) {
@@ -59,8 +58,11 @@ fn remedy(text: &str, settings: &ConnectionSettings) -> Option<String> {
         "authentication revoked",
     ]) {
         return Some(authentication_remedy(settings));
-    } else if connection_limit::is_of_nats(text) {
-        return Some(as_clause(connection_limit::NATS_REMEDY));
+    } else if let Some(
+        cause @ (KnownCause::NatsConnectionLimit | KnownCause::CertificateOfVersion1),
+    ) = error.cause()
+    {
+        return cause.clause();
     } else if mentions(&["unknownissuer", "badsignature"]) {
         if let Some(file) = &tls.ca_file {
             return Some(format!(
@@ -69,8 +71,6 @@ fn remedy(text: &str, settings: &ConnectionSettings) -> Option<String> {
             ));
         }
         "no CA of this machine's store has signed the server's certificate; set nats.tls.ca_file to the server's CA"
-    } else if mentions(&["unsupportedcertversion"]) {
-        return Some(as_clause(VERSION_1_REMEDY));
     } else if mentions(&["causedasendentity"]) {
         "the server's certificate is self-signed; set nats.tls.ca_file to that certificate, which must \
          have the server's name in subjectAltName"
@@ -308,27 +308,30 @@ impl FailureReporter {
             return;
         }
         let text = self.faults(servers);
-        if std::mem::replace(&mut *self.last_logged.lock(), text.clone()) != text {
+        if std::mem::replace(&mut *self.last_logged.lock(), text.to_string()) != *text {
             warn!(
-                detail = text,
+                detail = text.as_str(),
                 "no server accepts the connection; trying again"
             );
         }
-        self.observer.readiness(NotReady::Disconnected, Some(&text));
+        self.observer.readiness(NotReady::Disconnected, Some(text));
     }
 
-    fn faults(&self, servers: &[Server]) -> String {
-        let faults: Vec<String> = servers
+    fn faults(&self, servers: &[Server]) -> Detail {
+        let faults: Vec<_> = servers
             .iter()
             .filter_map(|server| Some((server, server.last_error.as_ref()?)))
             .take(MAX_NAMED_SERVERS)
-            .map(|(server, error)| format!("{server}: {}", explained(error, &self.settings)))
+            .map(|(server, error)| {
+                let error = explained(error, &self.settings);
+                error.reworded(format!("{server}: {error}"))
+            })
             .collect();
         // The client keeps no error when it cannot resolve a name.
         if faults.is_empty() {
-            UNRESOLVED_HOST.to_owned()
+            UNRESOLVED_HOST.into()
         } else {
-            faults.join("; ")
+            Detail::join(&faults)
         }
     }
 }
@@ -415,7 +418,7 @@ mod tests {
     #[test]
     fn unexplained_error_stays_unchanged() {
         assert_eq!(
-            explained("something else", &settings(SignIn::Anonymous)),
+            explained("something else", &settings(SignIn::Anonymous)).as_str(),
             "something else"
         );
         let other = "Permissions Violation for Publish to \"$JS.ACK.S.C.1\"";

@@ -126,7 +126,7 @@ impl Requests {
             .client
             .subscribe(format!("{inbox}.*"))
             .await
-            .map_err(|error| NatsError::Connect(error.to_string()))?;
+            .map_err(|error| NatsError::Connect(error.to_string().into()))?;
         Ok(Self {
             connection: connection.clone(),
             inbox,

@@ -14,6 +14,7 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
 use crate::base::error::chain;
+use crate::diagnostics::Detail;
 use crate::jetstream::api::{ClusterInfo, SequenceInfo};
 use crate::nats::client::connect::Connection;
 use crate::nats::error::{ApiError, NatsError};
@@ -80,7 +81,7 @@ pub(crate) struct OccupancyReader {
 enum State {
     Closed,
     Open(Box<Connection>),
-    Failed { detail: String, at: Instant },
+    Failed { detail: Detail, at: Instant },
 }
 
 impl OccupancyReader {
@@ -119,7 +120,7 @@ impl OccupancyReader {
                     | NatsError::Changed(_)
                     | NatsError::StreamReplaced(_)
                     | NatsError::Malformed { .. }
-                    | NatsError::DeadLetterStream(_)) => chain(error),
+                    | NatsError::DeadLetterStream(_)) => chain(error).into(),
                 },
                 at: Instant::now(),
             },

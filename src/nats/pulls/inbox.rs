@@ -164,7 +164,7 @@ async fn subscribe(connection: &Connection) -> Result<(Arc<str>, Subscriber), Na
     .await;
     let subscribed =
         subscribed.map_err(|_| NatsError::Connect("the NATS client accepts no request".into()))?;
-    let subscription = subscribed.map_err(|error| NatsError::Connect(error.to_string()))?;
+    let subscription = subscribed.map_err(|error| NatsError::Connect(error.to_string().into()))?;
     Ok((prefix.into(), subscription))
 }
 

@@ -164,7 +164,7 @@ impl StreamPages {
             }
         }
         Err(NatsError::Connect(
-            "the connection is lost again and again".to_owned(),
+            "the connection is lost again and again".into(),
         ))
     }
 

@@ -6,9 +6,7 @@ use super::PipelineState;
 use crate::base::text::counted;
 use crate::base::value::Url;
 use crate::config::Settings;
-use crate::diagnostics::connection_limit::DATABASE_REMEDY;
-use crate::diagnostics::sink_remedy::as_clause;
-use crate::diagnostics::{Code, Finding};
+use crate::diagnostics::{Code, Finding, KnownCause};
 use crate::sinks::connection_limits::{ConnectionLimit, ServerLimits, SinkConnections};
 
 /// The connections that are still to be opened with one URL.
@@ -117,7 +115,13 @@ fn compare(url: &Url, limit: &ConnectionLimit, needed: usize) -> Finding {
 }
 
 fn warning(seen: &str) -> Finding {
-    Finding::warning(Code::ConnectionLimit, seen, as_clause(DATABASE_REMEDY))
+    Finding::warning(
+        Code::ConnectionLimit,
+        seen,
+        KnownCause::DatabaseConnectionLimit
+            .clause()
+            .unwrap_or_default(),
+    )
 }
 
 #[cfg(test)]

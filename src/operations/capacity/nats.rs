@@ -9,9 +9,7 @@ use super::{CONCURRENCY, REQUEST_TIMEOUT};
 use crate::base::error::chain;
 use crate::base::text::counted;
 use crate::config::Settings;
-use crate::diagnostics::connection_limit::{self, NATS_REMEDY};
-use crate::diagnostics::sink_remedy::as_clause;
-use crate::diagnostics::{Code, Finding};
+use crate::diagnostics::{Code, Detail, Finding, KnownCause};
 use crate::nats::{Connection, ConnectionSettings};
 
 /// The connections of a pipeline to its own account. A sink that publishes there has a second one.
@@ -31,7 +29,7 @@ pub(super) async fn probe(needed: &[ConnectionSettings]) -> Finding {
         for result in join_all(attempts).await {
             match result {
                 Ok(connection) => open.push(connection),
-                Err(error) => errors.push(chain(&error)),
+                Err(error) => errors.push(Detail::new(chain(&error), error.cause())),
             }
         }
         if !errors.is_empty() {
@@ -47,18 +45,20 @@ pub(super) async fn probe(needed: &[ConnectionSettings]) -> Finding {
     assess(needed.len(), admitted, &errors)
 }
 
-fn assess(needed: usize, admitted: usize, errors: &[String]) -> Finding {
+fn assess(needed: usize, admitted: usize, errors: &[Detail]) -> Finding {
     let need = format!(
         "the directory needs {} to NATS",
         counted(needed, "more connection")
     );
-    if errors
-        .iter()
-        .any(|error| connection_limit::is_of_nats(error))
-    {
+    let limit = KnownCause::NatsConnectionLimit;
+    if errors.iter().any(|error| error.cause() == Some(limit)) {
         let seen =
             format!("{need}, which admits {admitted}, so none would stay free for other clients");
-        Finding::warning(Code::ConnectionLimit, seen, as_clause(NATS_REMEDY))
+        Finding::warning(
+            Code::ConnectionLimit,
+            seen,
+            limit.clause().unwrap_or_default(),
+        )
     } else if let Some(error) = errors.first() {
         Finding::info(
             Code::NotSeen,

@@ -36,6 +36,7 @@ use super::unacked::MemoryLoad;
 use super::work::Work;
 use super::writer::LargeBatches;
 use crate::delivery::{BacklogStrategy, Committed, Received, Skipped};
+use crate::diagnostics::Detail;
 use crate::disposition::{BypassRule, Fault};
 use crate::telemetry::BatchEnd;
 
@@ -382,7 +383,7 @@ impl Output {
                 if let Err(fault) = result
                     && self.scheduler.health().seems_down
                 {
-                    self.begin_hold(fault.detail());
+                    self.begin_hold(&fault);
                 }
             }
         }
@@ -427,7 +428,7 @@ impl Output {
         self.start_acknowledging(outcome.unacknowledged, outcome.skipped);
         self.queues.put_back(outcome.retries);
         if let Some(detail) = outcome.hold {
-            self.begin_hold(&detail);
+            self.begin_hold(detail);
         } else if outcome.committed || outcome.failed || !self.may_fail_again() {
             // If writes still fail, readiness now has their error.
             self.hold.clear_sink_down();
@@ -466,8 +467,8 @@ impl Output {
     // Holds and probes
 
     /// Stops writing until a probe of the sink passes.
-    pub(super) fn begin_hold(&mut self, detail: &str) {
-        let change = self.hold.begin_outage(detail);
+    pub(super) fn begin_hold(&mut self, detail: impl Into<Detail>) {
+        let change = self.hold.begin_outage(detail.into());
         self.apply_hold_change(change);
     }
 

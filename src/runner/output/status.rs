@@ -9,24 +9,26 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::Output;
-use crate::diagnostics::sink_remedy::error_status_in;
+use crate::diagnostics::{Detail, KnownCause};
 use crate::disposition::RetryCause;
 use crate::runner::modes::ActiveModes;
 use crate::runner::retry::{HoldReason, describe_parent_wait};
 
 /// Advice for readiness. Messages with unclear errors can fill the memory, and then no good message
 /// can show that the sink works.
-fn unclear_errors_advice(error: &str, has_retry_limit: bool) -> String {
+fn unclear_errors_advice(error: &Detail, has_retry_limit: bool) -> String {
     let with_limit = if has_retry_limit {
         ""
     } else {
         "with delivery.retry.limit, "
     };
-    let as_refusal = error_status_in(error).map_or_else(String::new, |status| {
+    let as_refusal = if let Some(KnownCause::HttpStatus(status @ 400..600)) = error.cause() {
         format!(
             " or, for an HTTP endpoint, with their status as a refusal: statuses = {{ {status} = \"refused\" }}"
         )
-    });
+    } else {
+        String::new()
+    };
     format!(
         "jetsink waits as in an outage. If the messages are wrong instead, restart it \
          {with_limit}with a policy that rejects them{as_refusal}"
@@ -54,8 +56,8 @@ pub(in crate::runner) struct OutputStatus {
 
 /// Why the output is not ready, in words for operators.
 pub(in crate::runner) struct OutputProblems {
-    pub(in crate::runner) sink_down: Option<Arc<str>>,
-    pub(in crate::runner) waiting_messages: Option<Arc<str>>,
+    pub(in crate::runner) sink_down: Option<Detail>,
+    pub(in crate::runner) waiting_messages: Option<Detail>,
     pub(in crate::runner) slow_writes: Option<Arc<str>>,
 }
 
@@ -200,7 +202,7 @@ impl Output {
 
     /// The texts for readiness.
     pub(in crate::runner) fn problems(&self) -> OutputProblems {
-        let past_limit = || self.rounds.refusals.past_limit().map(Arc::from);
+        let past_limit = || self.rounds.refusals.past_limit().map(Detail::from);
         let waiting = self.wait_report.text();
         OutputProblems {
             sink_down: self.sink_down().or_else(past_limit),
@@ -211,19 +213,19 @@ impl Output {
 
     /// Returns `text` with advice about missing parent rows, or `None` if no record lacks its
     /// parent.
-    fn with_parent_advice(&self, text: &str) -> Option<Arc<str>> {
+    fn with_parent_advice(&self, text: &Detail) -> Option<Detail> {
         let mut retries = self.queues.pending_retries();
         retries
             .any(|retry| retry.history.parent_wait.is_some())
             .then(|| {
                 let limits = self.rounds.attribution.rules().limits;
-                format!("{text}; {}", describe_parent_wait(&limits)).into()
+                text.reworded(format!("{text}; {}", describe_parent_wait(&limits)))
             })
     }
 
     /// Returns the text for readiness while the sink is down, or new messages fail and none is
     /// stored.
-    fn sink_down(&self) -> Option<Arc<str>> {
+    fn sink_down(&self) -> Option<Detail> {
         self.hold.sink_down().or_else(|| {
             let seems_down = self.scheduler.health().seems_down || self.waits_after_refusals();
             // The failed messages may have gone to other daemons.
@@ -239,7 +241,7 @@ impl Output {
             if causes.any(|cause| cause == Some(RetryCause::Unclear)) {
                 let advice =
                     unclear_errors_advice(&error, self.context.settings.retry.limit.is_some());
-                return Some(format!("{error}; {advice}").into());
+                return Some(error.reworded(format!("{error}; {advice}")));
             }
             Some(error)
         })

@@ -19,6 +19,7 @@ use super::verdicts::{Exhaustion, Verdicts};
 use super::write_stats::{OUTAGE_THRESHOLD, RecordFailure, WriteStats};
 use crate::base::log_throttle::LogThrottle;
 use crate::delivery::{Admitted, Committed, Origin, WeakKeyClaim};
+use crate::diagnostics::{Detail, KnownCause};
 use crate::disposition::backpressure::DeferReason;
 use crate::disposition::{
     Absence, Awaits, Destination, DestinationState, Exemption, FailureScope, Fault, FirstTries,
@@ -66,7 +67,7 @@ pub(in crate::runner) struct FailureAssessment {
     /// Records that the sink has, although their writes failed.
     pub(in crate::runner) already_stored: Vec<Committed>,
     /// Why the sink cannot be reached, if it cannot.
-    pub(in crate::runner) hold: Option<String>,
+    pub(in crate::runner) hold: Option<Detail>,
     pub(in crate::runner) has_failure: bool,
     /// Whether a failure may concern the whole sink, and not only one partition or a destination
     /// that is known to fail.
@@ -87,7 +88,7 @@ struct WriteContext {
     /// many small batches.
     delays: BTreeMap<u32, Duration>,
     /// The text of the latest error.
-    detail: Arc<str>,
+    detail: Detail,
 }
 
 impl AssessedWrite<'_> {
@@ -254,7 +255,7 @@ impl FailureAttribution {
                 .filter(|(record, _)| !write.is_individual(record))
                 .count(),
             delays: BTreeMap::new(),
-            detail: Arc::default(),
+            detail: Detail::default(),
         };
         for (record, fault) in failed {
             if self.is_follower(&record) {
@@ -376,7 +377,7 @@ impl FailureAttribution {
         let weight = weights.max().unwrap_or(0);
         write_stats.add_failed_write(weight, now);
         if let Some((_, fault)) = failed.first() {
-            write_stats.last_error = Some(fault.detail().into());
+            write_stats.last_error = Some(fault.into());
         }
     }
 
@@ -464,7 +465,11 @@ impl FailureAttribution {
             .metrics
             .attempts_counted
             .add(usize::from(is_attempt));
-        let wait = RetryWait::new(&history, write_context.intern(fault.detail()), now);
+        let wait = RetryWait::new(
+            &history,
+            write_context.intern(fault.detail(), fault.cause()),
+            now,
+        );
         self.context.unacked.note_waiting(record.identity(), wait);
         let scope = write.scope_of(record, write_context.shared_failures);
         limit.next_step(history, scope, now, |step| {
@@ -492,7 +497,7 @@ impl FailureAttribution {
             all_throttle: write_context.all_throttle,
         };
         let mut history = write.history(identity);
-        let error = write_context.intern(fault.detail());
+        let error = write_context.intern(fault.detail(), fault.cause());
         let observation = {
             let mut write_stats = self.write_stats.lock();
             let observation = write_stats.note_failure(
@@ -592,9 +597,7 @@ impl FailureAttribution {
             }
             RetryDecision::DestinationFailed => self.destination_failed(record),
             RetryDecision::Hold(history) => {
-                assessment
-                    .hold
-                    .get_or_insert_with(|| fault.detail().to_owned());
+                assessment.hold.get_or_insert_with(|| fault.into());
                 assessment.waiting.push(PendingRetry {
                     record,
                     history,
@@ -643,10 +646,12 @@ impl FailureAttribution {
             ),
         };
         let mut detail = detail.to_owned();
+        let mut cause = None;
         let state = {
             let mut write_stats = self.write_stats.lock();
             if let Some(error) = write_stats.destinations.last_error(destination) {
                 detail = format!("{detail}; the last error of that destination: {error}");
+                cause = error.cause();
             }
             history.note_held_back(write_stats.successes, write_context.now);
             let affects_all = write_context.all_throttle && symptom == Some(Symptom::Busy);
@@ -662,7 +667,11 @@ impl FailureAttribution {
             }
         };
         let is_destination_down = symptom.is_some() || state != DestinationState::Unsuspected;
-        let wait = RetryWait::new(&history, write_context.intern(&detail), write_context.now);
+        let wait = RetryWait::new(
+            &history,
+            write_context.intern(&detail, cause),
+            write_context.now,
+        );
         self.context.unacked.with_waiting(|waiting| {
             waiting.insert_unsent(record.identity(), wait.for_destination(is_destination_down));
         });
@@ -736,10 +745,10 @@ impl WriteContext {
     }
 
     /// Returns the text of an error, without a copy for each record.
-    fn intern(&mut self, detail: &str) -> Arc<str> {
-        if *self.detail != *detail {
-            self.detail = detail.into();
+    fn intern(&mut self, text: &str, cause: Option<KnownCause>) -> Detail {
+        if self.detail.as_str() != text {
+            self.detail = Detail::new(text, cause);
         }
-        Arc::clone(&self.detail)
+        self.detail.clone()
     }
 }

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use tracing::info;
 
 use super::circuit::Circuit;
+use crate::diagnostics::Detail;
 use crate::disposition::Fault;
 use crate::runner::context::RunnerContext;
 use crate::runner::writer::SinkWriter;
@@ -25,7 +26,7 @@ pub(in crate::runner) struct Hold {
     /// The reason of the current hold, or of the last hold.
     reason: HoldReason,
     /// The last error of a sink that is down. It stays until a write shows that the sink works.
-    sink_down: Option<Arc<str>>,
+    sink_down: Option<Detail>,
     /// The longest delay between probes, whatever `delivery.retry` says.
     max_delay: Duration,
     writer: Arc<SinkWriter>,
@@ -73,7 +74,7 @@ impl Hold {
     }
 
     /// Returns the text for readiness while the sink counts as down.
-    pub(in crate::runner) fn sink_down(&self) -> Option<Arc<str>> {
+    pub(in crate::runner) fn sink_down(&self) -> Option<Detail> {
         self.sink_down.clone()
     }
 
@@ -82,7 +83,7 @@ impl Hold {
     }
 
     /// Holds because the sink is down. Does nothing during another hold.
-    pub(in crate::runner) fn begin_outage(&mut self, detail: &str) -> HoldChange {
+    pub(in crate::runner) fn begin_outage(&mut self, detail: Detail) -> HoldChange {
         if self.is_active() {
             return HoldChange::None;
         }
@@ -90,7 +91,8 @@ impl Hold {
         // Readiness gives the warning.
         info!(
             sink = self.writer.sink_name(),
-            detail, "the sink is down: jetsink stops pulling and probes the sink until it works"
+            detail = detail.as_str(),
+            "the sink is down: jetsink stops pulling and probes the sink until it works"
         );
         self.reason = HoldReason::Outage;
         self.pause(detail);
@@ -138,7 +140,7 @@ impl Hold {
             return self.end_routine_probe(result);
         }
         if let Err(fault) = result {
-            self.pause(fault.detail());
+            self.pause(Detail::from(&fault));
             return HoldChange::None;
         }
         self.circuit.close();
@@ -153,15 +155,15 @@ impl Hold {
         self.circuit.close();
         self.writer.end_call(false);
         if let Err(fault) = result {
-            return self.begin_outage(fault.detail());
+            return self.begin_outage(Detail::from(&fault));
         }
         self.circuit.reset_backoff();
         HoldChange::None
     }
 
     /// Keeps the error for readiness, and schedules the next probe after a growing delay.
-    fn pause(&mut self, detail: &str) {
-        self.sink_down = Some(detail.into());
+    fn pause(&mut self, detail: Detail) {
+        self.sink_down = Some(detail);
         self.circuit.open(Instant::now(), |failures| {
             self.context.delays.retry(failures).min(self.max_delay)
         });

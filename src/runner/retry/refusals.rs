@@ -13,12 +13,15 @@ use super::refusal_breaker::{RefusalBreaker, SuccessfulWrite};
 use super::wait_report::{describe_no_limit, format_deadline};
 use crate::base::log_throttle::LogThrottle;
 use crate::delivery::{Admitted, Committed, Origin};
-use crate::diagnostics::PAST_LIMIT_TEXT;
 use crate::disposition::{Fault, Refusal, WaitLimits};
 use crate::message::envelope::REDRIVE_COUNT_HEADER;
 use crate::runner::context::RunnerContext;
 use crate::runner::dead_letters::{Parking, RejectionEvent};
 use crate::runner::writer::SinkWriter;
+
+/// What readiness says once jetsink has given up on a sink that refuses everything.
+const PAST_LIMIT_TEXT: &str = "the sink refuses nearly every message, and delivery.give_up_after has passed: \
+    refused messages become dead letters at once, until the sink or the producer is repaired";
 
 /// Records with their faults.
 pub(in crate::runner) type FailedRecords = Vec<(Admitted, Fault)>;

@@ -18,6 +18,7 @@ use tracing::info;
 
 use super::circuit::Circuit;
 use super::write_stats::{OUTAGE_THRESHOLD, SinkHealth, WriteStats};
+use crate::diagnostics::Detail;
 use crate::disposition::{Awaits, RetryCause, RetryHistory};
 use crate::runner::context::RunnerContext;
 use crate::runner::queues::LaneEnd;
@@ -116,7 +117,7 @@ impl RetryScheduler {
     }
 
     /// The last error since the last success.
-    pub(in crate::runner) fn last_error(&self) -> Option<Arc<str>> {
+    pub(in crate::runner) fn last_error(&self) -> Option<Detail> {
         self.write_stats.lock().last_error.clone()
     }
 

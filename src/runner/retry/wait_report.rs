@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::base::clock::Clock;
+use crate::diagnostics::Detail;
 use crate::disposition::backpressure::Pacer;
 use crate::disposition::{Exemption, GiveUpAfter};
 use crate::runner::context::RunnerContext;
@@ -19,7 +20,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// What readiness says about the waiting messages.
 pub(in crate::runner) struct WaitReport {
-    text: Option<Arc<str>>,
+    text: Option<Detail>,
     refreshed: Instant,
     /// The last pause with its text, which would otherwise change with each reading of the clock.
     pause: Option<(PauseEnd, String)>,
@@ -46,7 +47,7 @@ impl WaitReport {
         }
     }
 
-    pub(in crate::runner) fn text(&self) -> Option<Arc<str>> {
+    pub(in crate::runner) fn text(&self) -> Option<Detail> {
         self.text.clone()
     }
 
@@ -81,16 +82,16 @@ impl WaitReport {
         if has_cause {
             let full_room = unacked.waiting_room_if_full();
             if let Some(end) = pause {
-                parts.push(self.describe(end));
+                parts.push(self.describe(end).into());
             }
             if let Some(needed) = full_room.and_then(|room| room.needed_ack_pending) {
                 parts.push(format!(
                     "the durable's max_ack_pending limits how many messages can wait: raise it to {needed}"
-                ));
+                ).into());
             }
         }
         // While the sink cannot be reached, every message waits for that one reason.
-        self.text = (!parts.is_empty() && !is_sink_down).then(|| parts.join("; ").into());
+        self.text = (!parts.is_empty() && !is_sink_down).then(|| Detail::join(&parts));
         self.refreshed = now;
         for message in &summary.unlogged {
             let (stream_sequence, error) = (message.sequence, &*message.error);

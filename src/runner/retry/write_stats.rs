@@ -11,11 +11,11 @@
 //! destination since the previous try. Once chance cannot explain its counted failures, the record
 //! is *at fault*, and becomes a dead letter when its wait reaches `delivery.give_up_after`.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::diagnostics::Detail;
 use crate::disposition::{
     Destination, DestinationState, DestinationTracker, FailureScope, FirstTries, FirstTryStats,
     Observation, RetryCause, RetryHistory, RetryRules, Symptom,
@@ -41,7 +41,7 @@ pub(in crate::runner) struct WriteStats {
     /// [`OUTAGE_THRESHOLD`] at once.
     pub(in crate::runner) failures_in_a_row: u32,
     /// The last of these errors.
-    pub(in crate::runner) last_error: Option<Arc<str>>,
+    pub(in crate::runner) last_error: Option<Detail>,
     /// The first tries that were stored or had an unclear error: the baseline for such errors.
     pub(in crate::runner) unclear_stats: FirstTryStats,
     /// The first tries with any result: the baseline for busy failures and for destinations.

@@ -74,7 +74,7 @@ impl AuditConnection for ClickhouseAudit {
     ) -> Result<(), ReadBackError> {
         let failure = |detail: &str| ReadBackError::from(self.settings.cannot_use(detail));
         let response = next_in_time(table, self.server.stream(format!("{sql} {SETTINGS}"))).await?;
-        let mut response = response.map_err(|error| failure(error.detail()))?;
+        let mut response = response.map_err(|error| failure(&error.detail()))?;
         let mut unparsed = Vec::new();
         while let Some(chunk) = next_in_time(table, response.chunk())
             .await?

@@ -3,6 +3,7 @@
 
 use reqwest::StatusCode;
 
+use crate::diagnostics::{Detail, KnownCause};
 use crate::disposition::{Fault, Refusal};
 use crate::sinks::sql_failure::SqlFailureCause;
 
@@ -113,10 +114,9 @@ impl Failure {
     pub(super) fn in_view(mut self, view: &str) -> Self {
         if self.origin == Origin::Server {
             self.line = None;
-            if let Fault::Refused(Refusal { detail, .. }) | Fault::Transient { detail, .. } =
-                &mut self.fault
-            {
-                *detail = format!("the materialized view {view} fails on the row: {detail}");
+            if self.fault.is_refusal() || self.fault.is_unclear() {
+                let step = format!("the materialized view {view} fails on the row");
+                self.fault = self.fault.with_prefix(&step);
             }
         }
         self
@@ -142,8 +142,8 @@ impl Failure {
         self.origin == Origin::Transport || self.fault.is_throttling()
     }
 
-    pub(super) fn detail(&self) -> &str {
-        self.fault.detail()
+    pub(super) fn detail(&self) -> Detail {
+        Detail::from(&self.fault)
     }
 
     /// Whether the rows are to blame.
@@ -231,7 +231,8 @@ fn meaning(code: u32) -> &'static str {
 
 /// The fault for a response without ClickHouse's error code, such as a proxy's.
 fn without_code(status: StatusCode) -> Fault {
-    let detail = format!("the server responds with status {}", status.as_u16());
+    let text = format!("the server responds with status {}", status.as_u16());
+    let detail = Detail::new(text, KnownCause::HttpStatus(status.as_u16()));
     if matches!(status.as_u16(), 429 | 503) {
         return Fault::throttled(detail);
     }
@@ -239,9 +240,9 @@ fn without_code(status: StatusCode) -> Fault {
     if status.is_server_error() || matches!(status.as_u16(), 408 | 413) {
         return Fault::transient(detail);
     }
-    Fault::sink_down(format!(
+    Fault::sink_down(detail.reworded(format!(
         "{detail}, which is not a response of ClickHouse; check the URL: its port for HTTP is 8123, or 8443 with TLS"
-    ))
+    )))
 }
 
 /// The column whose value cannot be read. A quoted value can imitate these words, so only a

@@ -184,7 +184,7 @@ impl Clickhouse {
             error!(
                 first_sequence = sequences.clone().min(),
                 last_sequence = sequences.max(),
-                detail = failure.detail(),
+                detail = failure.detail().as_str(),
                 "a materialized view failed during an insert: it can lack these messages although the table has them"
             );
         }

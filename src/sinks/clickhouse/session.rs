@@ -83,11 +83,11 @@ impl Server {
     ) -> Result<Self, SqlFailure> {
         let missing_secret = |detail: String| SqlFailure {
             cause: SqlFailureCause::MissingSecret,
-            fault: settings.cannot_use(&detail),
+            fault: settings.cannot_use(detail),
         };
         let url = settings.current_url().map_err(missing_secret)?;
         let mut url =
-            Url::parse(url.expose()).map_err(|error| settings.cannot_use(&error.to_string()))?;
+            Url::parse(url.expose()).map_err(|error| settings.cannot_use(error.to_string()))?;
         if let Some(source) = settings.password.source() {
             let password = source
                 .read()

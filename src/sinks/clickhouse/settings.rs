@@ -14,6 +14,7 @@ use super::inspection::Inspection;
 use super::session::Server;
 use crate::base::value::{Checks, ConfigDuration, Password, Url};
 use crate::delivery::BacklogStrategy;
+use crate::diagnostics::Detail;
 use crate::disposition::Fault;
 use crate::sinks::kit::table::ledger::ConnectionPurpose;
 use crate::sinks::kit::table::{
@@ -51,8 +52,9 @@ pub struct ClickhouseSettings {
 
 impl ClickhouseSettings {
     /// The fault when jetsink cannot look at the table.
-    pub(super) fn cannot_use(&self, detail: &str) -> Fault {
-        Fault::sink_down(format!("cannot use {}: {detail}", self.shown_url()))
+    pub(super) fn cannot_use(&self, detail: impl Into<Detail>) -> Fault {
+        let detail = detail.into();
+        Fault::sink_down(detail.reworded(format!("cannot use {}: {detail}", self.shown_url())))
     }
 
     /// ClickHouse takes the database from the query, which is otherwise not shown.

@@ -102,7 +102,7 @@ impl SinkSettings for CustomSettings {
                 sink: Mutex::default(),
             };
             let opened = driver.probe().await;
-            opened.map_err(|fault| OpenError::Down(fault.detail().to_owned().into()))?;
+            opened.map_err(|fault| OpenError::Down((&fault).into()))?;
             Ok(Arc::new(driver) as _)
         })
     }

@@ -15,7 +15,7 @@ use super::members::{self, Member};
 use super::settings::Search;
 use super::{ElasticsearchSettings, index_name, lookup, payload_text};
 use crate::base::clock::{Clock as _, SystemClock};
-use crate::diagnostics::{Code, Finding};
+use crate::diagnostics::{Code, Detail, Finding};
 use crate::jetstream::preflight::DestinationHistory;
 use crate::message::record::RecordContent;
 use crate::sinks::DestinationCheck;
@@ -26,13 +26,13 @@ const NEW_DESTINATION: DestinationHistory = DestinationHistory::New;
 pub(super) async fn check(settings: &ElasticsearchSettings, stream: &str) -> DestinationCheck {
     let detail = match timeout(TIMEOUT, inspect(settings, stream)).await {
         Ok(Ok(check)) => return check,
-        Ok(Err(error)) => error.into_cluster_fault().detail().to_owned(),
-        Err(_) => format!("no response within {TIMEOUT:?}"),
+        Ok(Err(error)) => Detail::from(&error.into_cluster_fault()),
+        Err(_) => format!("no response within {TIMEOUT:?}").into(),
     };
-    DestinationCheck::down(&format!(
+    DestinationCheck::down(detail.reworded(format!(
         "cannot use {}: {detail}",
         settings.shown_cluster_url()
-    ))
+    )))
 }
 
 async fn inspect(

@@ -9,6 +9,7 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use super::index_name;
+use crate::diagnostics::{Detail, KnownCause};
 use crate::disposition::{Fault, Refusal};
 use crate::message::record::Template;
 
@@ -332,12 +333,10 @@ impl RequestError {
         let detail = self.to_string();
         let (status, retry_after) = match self {
             Self::Transport(fault) => return fault,
-            Self::WrongCredentials
-            | Self::NoCredentials
-            | Self::WrongSignature
-            | Self::NoSignature
-            | Self::OtherServer
-            | Self::Index(_) => {
+            Self::WrongCredentials | Self::NoCredentials => {
+                return Fault::sink_down(Detail::new(detail, KnownCause::HttpStatus(401)));
+            }
+            Self::WrongSignature | Self::NoSignature | Self::OtherServer | Self::Index(_) => {
                 return Fault::sink_down(detail);
             }
             // Elasticsearch refuses the whole request of a user who may write to no index.
@@ -352,6 +351,7 @@ impl RequestError {
                 ..
             } => (status, retry_after),
         };
+        let detail = Detail::new(detail, KnownCause::HttpStatus(status));
         match status {
             413 => Fault::Refused(Refusal::by_sink(
                 "the request is too large for the cluster or its proxy (status 413)",

@@ -94,7 +94,7 @@ pub(super) fn shown(template: &Template, name: &str) -> String {
 /// The fault of an index that takes no documents. With a template, other indices may work.
 pub(super) fn down(template: &Template, name: &str, cause: &str) -> Fault {
     let place = shown(template, name);
-    let detail = format!("index {place} {cause}");
+    let detail = format!("index {place} {cause}").into();
     if template.is_fixed() {
         Fault::SinkDown { detail }
     } else {

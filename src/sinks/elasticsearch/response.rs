@@ -8,6 +8,7 @@ use tracing::warn;
 use super::error::{Blame, RequestError, ServerError};
 use super::{index_name, mapping};
 use crate::base::log_throttle::LogThrottle;
+use crate::diagnostics::{Detail, KnownCause};
 use crate::disposition::{Fault, Refusal};
 use crate::message::record::Template;
 use crate::sinks::kit::discarded::DiscardedMessages;
@@ -71,7 +72,10 @@ impl Item<'_> {
                 "index {shown} refuses the document: {cause}"
             )))
         };
-        let failed = || format!("index {shown} responds with status {status} ({error})");
+        let failed = || {
+            let text = format!("index {shown} responds with status {status} ({error})");
+            Detail::new(text, KnownCause::HttpStatus(status))
+        };
         Some(match error.blame(status) {
             Blame::Document(cause) => refused(cause),
             // A dynamic mapping makes two fields of each string.

@@ -13,6 +13,7 @@ use super::{ElasticsearchSink, additions, check, cloud_id, document, index_name,
 use crate::base::value::secret::secret_setting;
 use crate::base::value::{ByteSize, Checks, Password, Url};
 use crate::delivery::{BoxFuture, Order, Sink};
+use crate::diagnostics::Detail;
 use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::message::envelope::{SourceNames, bucket_of};
 use crate::message::expression::{Expression, Operand};
@@ -564,10 +565,13 @@ impl SinkSettings for ElasticsearchSettings {
         Box::pin(async move {
             match ElasticsearchSink::open(self, source).await {
                 Ok(sink) => Ok(Arc::new(sink) as _),
-                Err(fault) => Err(OpenError::Down(Outage::from(format!(
-                    "cannot use {}: {}",
-                    self.shown_cluster_url(),
-                    fault.detail()
+                Err(fault) => Err(OpenError::Down(Outage::from(Detail::new(
+                    format!(
+                        "cannot use {}: {}",
+                        self.shown_cluster_url(),
+                        fault.detail()
+                    ),
+                    fault.cause(),
                 )))),
             }
         })

@@ -8,6 +8,7 @@ use super::script_flaw::ScriptFlaw;
 use crate::base::error::chain;
 use crate::base::secret::SecretError;
 use crate::base::value::duration;
+use crate::diagnostics::{Detail, KnownCause};
 use crate::disposition::Fault;
 
 /// A program without a greeting is often a script that expects one message.
@@ -105,7 +106,14 @@ pub(super) enum PluginError {
 
 impl From<StartError> for Fault {
     fn from(error: StartError) -> Self {
-        Self::sink_down(error.to_string())
+        let cause = if let StartError::Silent { stderr, .. }
+        | StartError::NoGreeting { stderr, .. } = &error
+        {
+            KnownCause::named_by(stderr)
+        } else {
+            None
+        };
+        Self::sink_down(Detail::new(error.to_string(), cause))
     }
 }
 

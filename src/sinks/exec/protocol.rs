@@ -10,6 +10,7 @@ use super::error::PluginError;
 use super::redaction::Redaction;
 use crate::base::json;
 use crate::delivery::Guarantee;
+use crate::diagnostics::{Detail, KnownCause};
 use crate::disposition::{Fault, Refusal};
 
 const VERSION: u64 = 1;
@@ -181,7 +182,7 @@ impl Failure {
             FailureKind::Refused => Fault::Refused(Refusal::by_sink(detail)),
             FailureKind::Retry => Fault::transient(detail),
             FailureKind::Throttled => Fault::Throttled {
-                detail,
+                detail: detail.into(),
                 retry_after: self.retry_after,
             },
             FailureKind::Down => Fault::sink_down(detail),
@@ -189,8 +190,9 @@ impl Failure {
     }
 
     /// The failure with its text: only for requests that held no data of the user.
-    pub(super) fn explanation(&self) -> String {
-        format!("{}: {}", self.summary(), self.text)
+    pub(super) fn explanation(&self) -> Detail {
+        let text = format!("{}: {}", self.summary(), self.text);
+        Detail::new(text, KnownCause::named_by(&self.text))
     }
 
     fn summary(&self) -> String {

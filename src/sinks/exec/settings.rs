@@ -236,7 +236,7 @@ impl SinkSettings for ExecSettings {
             };
             match checked {
                 Ok(()) => DestinationCheck::default(),
-                Err(fault) => DestinationCheck::down(fault.detail()),
+                Err(fault) => DestinationCheck::down(&fault),
             }
         })
     }

@@ -271,7 +271,7 @@ impl<'a> Tester<'a> {
                 Response::Failed(failure)
                     if failure.kind != FailureKind::Refused || batch.is_empty() =>
                 {
-                    return Err(CaseError::NotStored(failure.explanation()));
+                    return Err(CaseError::NotStored(failure.explanation().to_string()));
                 }
                 Response::Failed(failure) if batch.len() == 1 => vec![Some(Box::new(failure))],
                 Response::Failed(_) => {
@@ -286,9 +286,11 @@ impl<'a> Tester<'a> {
                         self.stored.insert((stream, message.identity()));
                     }
                     Some(failure) if failure.kind == FailureKind::Refused => {
-                        refusals.push((message.stream_sequence, failure.explanation()));
+                        refusals.push((message.stream_sequence, failure.explanation().to_string()));
                     }
-                    Some(failure) => return Err(CaseError::NotStored(failure.explanation())),
+                    Some(failure) => {
+                        return Err(CaseError::NotStored(failure.explanation().to_string()));
+                    }
                 }
             }
         }

@@ -381,7 +381,7 @@ impl SegmentStore {
             let detail =
                 "a write to this directory failed, and jetsink cannot remove the incomplete lines \
                  from its segment yet; check the disk"
-                    .to_owned();
+                    .into();
             return Err(Fault::PlaceDown {
                 place: partition.to_string(),
                 detail,

@@ -11,6 +11,7 @@ use tokio::time::timeout;
 use super::body_rule::BodyErrors;
 use super::echo::{without_secrets_of, without_values};
 use super::settings::HttpSettings;
+use crate::diagnostics::{Detail, KnownCause};
 use crate::disposition::{Fault, Quote, Refusal};
 use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::web;
@@ -84,6 +85,7 @@ impl Classifier<'_> {
         let result = |error: &str| {
             result_of(
                 rule.meaning,
+                status,
                 format!("{}, but {error}", describe_status(status)),
                 retry_after,
             )
@@ -153,7 +155,7 @@ impl Classifier<'_> {
         {
             let detail = describe_status(status);
             let meaning = self.meaning(status, false);
-            call.report(position, result_of(meaning, detail, None));
+            call.report(position, result_of(meaning, status, detail, None));
         }
         Ok(())
     }
@@ -183,7 +185,7 @@ async fn explain_failure(
         return Err(Fault::sink_down(format!("{detail}: {remedy}")));
     }
     quote_body(&body, &url, credentials, call);
-    result_of(meaning, detail, retry_after)
+    result_of(meaning, status.as_u16(), detail, retry_after)
 }
 
 fn describe_status(status: u16) -> String {
@@ -204,10 +206,16 @@ fn quote_of(body: &[u8], url: &Url, credentials: &[HeaderValue]) -> Option<Quote
     Quote::new(without_secrets_of(url, &start).as_bytes())
 }
 
-fn result_of(meaning: Meaning, detail: String, retry_after: Option<Duration>) -> Result<(), Fault> {
+fn result_of(
+    meaning: Meaning,
+    status: u16,
+    text: String,
+    retry_after: Option<Duration>,
+) -> Result<(), Fault> {
+    let detail = Detail::new(text, KnownCause::HttpStatus(status));
     Err(match meaning {
         Meaning::Stored => return Ok(()),
-        Meaning::Refused => Fault::Refused(Refusal::by_sink(detail)),
+        Meaning::Refused => Fault::Refused(Refusal::by_sink(detail.as_str())),
         Meaning::Retry => Fault::Transient {
             detail,
             retry_after,

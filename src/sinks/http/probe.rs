@@ -87,7 +87,7 @@ impl HttpSink {
                 "the endpoint does not respond to HEAD, so jetsink cannot test it before the \
                  first message",
             )),
-            Err(fault) => return DestinationCheck::down(fault.detail()),
+            Err(fault) => return DestinationCheck::down(&fault),
         };
         DestinationCheck {
             findings: finding.into_iter().collect(),

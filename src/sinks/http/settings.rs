@@ -394,7 +394,7 @@ impl SinkSettings for HttpSettings {
         Box::pin(async move {
             match HttpSink::new(self) {
                 Ok(sink) => sink.check().await,
-                Err(fault) => DestinationCheck::down(fault.detail()),
+                Err(fault) => DestinationCheck::down(&fault),
             }
         })
     }
@@ -406,7 +406,7 @@ impl SinkSettings for HttpSettings {
         Box::pin(async move {
             HttpSink::new(self)
                 .map(|sink| Arc::new(sink) as _)
-                .map_err(|fault| OpenError::Down(fault.detail().to_owned().into()))
+                .map_err(|fault| OpenError::Down((&fault).into()))
         })
     }
 }

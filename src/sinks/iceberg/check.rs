@@ -25,8 +25,8 @@ pub(super) async fn check(
     let checking = Box::pin(check_table(settings, catalog.as_ref(), inspect));
     match timeout(CHECK_TIMEOUT, checking).await {
         Ok(Ok(check)) => check,
-        Ok(Err(error)) => DestinationCheck::down(&error.to_string()),
-        Err(_) => DestinationCheck::down(&format!(
+        Ok(Err(error)) => DestinationCheck::down(&error.into_fault()),
+        Err(_) => DestinationCheck::down(format!(
             "the catalog or the storage of the table does not respond within {CHECK_TIMEOUT:?}"
         )),
     }
@@ -56,7 +56,7 @@ async fn check_table(
         return Ok(check);
     };
     if let Err(error) = catalog.storage().probe_directory(&location).await {
-        let down = DestinationCheck::down(&error.to_string());
+        let down = DestinationCheck::down(&error.into_fault());
         check.findings.extend(down.findings);
     }
     let ignored = catalog.storage().ignored_properties(&location).join(", ");

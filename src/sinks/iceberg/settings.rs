@@ -92,7 +92,7 @@ impl IcebergSettings {
             Err(error) if error.is_permanent() => {
                 return DestinationCheck::refused(&error.to_string()).findings;
             }
-            Err(error) => return DestinationCheck::down(&error.to_string()).findings,
+            Err(error) => return DestinationCheck::down(error.to_string()).findings,
         };
         let table = self.catalog.table_name();
         let mut findings = Vec::new();
@@ -245,7 +245,7 @@ impl SinkSettings for IcebergSettings {
                 Err(TableError::Layout(error)) if error.is_permanent() => {
                     Err(OpenError::Refused(error.into()))
                 }
-                Err(error) => Err(OpenError::Down(error.to_string().into())),
+                Err(error) => Err(OpenError::Down((&error.into_fault()).into())),
             }
         })
     }

@@ -44,7 +44,7 @@ pub(super) async fn destination(
         Ok(check) => check,
         Err(error) => {
             let error = addresses::explain(error, clients.settings()).await;
-            DestinationCheck::down(&error.to_string())
+            DestinationCheck::down(error.detail())
         }
     }
 }
@@ -152,7 +152,7 @@ impl Inspection {
     }
 
     fn note_down(&mut self, error: &KafkaSinkError) {
-        let down = DestinationCheck::down(&error.to_string());
+        let down = DestinationCheck::down(error.detail());
         self.check.findings.extend(down.findings);
     }
 

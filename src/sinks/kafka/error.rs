@@ -6,6 +6,7 @@ use rdkafka::error::RDKafkaErrorCode as Code;
 
 use crate::base::error::chain;
 use crate::base::secret::SecretError;
+use crate::diagnostics::{Detail, KnownCause};
 use crate::disposition::Fault;
 
 /// A failure for which no message is to blame.
@@ -63,9 +64,32 @@ pub(super) enum KafkaSinkError {
     Stopped,
 }
 
+impl KafkaSinkError {
+    pub(super) fn detail(&self) -> Detail {
+        let cause = match self {
+            // These texts are those of librdkafka.
+            Self::Request { cause, .. } | Self::Unreachable(cause) | Self::Unconfirmed(cause) => {
+                KnownCause::named_by(cause)
+            }
+            Self::Advertised { cause, .. } => KnownCause::named_by(&cause.to_string()),
+            Self::Handshake { error, .. } => error.detail().cause(),
+            Self::Password(_)
+            | Self::Client(_)
+            | Self::WriteDenied
+            | Self::NoAdminClient
+            | Self::Topic { .. }
+            | Self::TimedOut(_)
+            | Self::Fenced
+            | Self::JournalEntry { .. }
+            | Self::Stopped => None,
+        };
+        Detail::new(self.to_string(), cause)
+    }
+}
+
 impl From<KafkaSinkError> for Fault {
     fn from(error: KafkaSinkError) -> Self {
-        Self::sink_down(error.to_string())
+        Self::sink_down(error.detail())
     }
 }
 

@@ -432,7 +432,7 @@ impl SinkSettings for KafkaSettings {
         Box::pin(async move {
             match KafkaSink::open(self, source).await {
                 Ok(sink) => Ok(Arc::new(sink) as _),
-                Err(error) => Err(OpenError::Down(error.to_string().into())),
+                Err(error) => Err(OpenError::Down(error.detail().into())),
             }
         })
     }

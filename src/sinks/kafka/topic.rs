@@ -82,7 +82,7 @@ impl Topics {
         }
         let place = self.shown(topic);
         Fault::PlaceDown {
-            detail: format!("{place} {problem}"),
+            detail: format!("{place} {problem}").into(),
             place,
         }
     }
@@ -94,7 +94,8 @@ impl Topics {
             detail: format!(
                 "{place} refuses the timestamps of old messages: raise its \
                  message.timestamp.before.max.ms, or set sink.kafka.timestamp = \"sent\""
-            ),
+            )
+            .into(),
             place,
         }
     }

@@ -23,6 +23,7 @@ use crate::base::error::chain;
 use crate::base::secret::SecretError;
 use crate::base::value::secret::secret_setting;
 use crate::base::value::{Checks, Url};
+use crate::diagnostics::{Detail, KnownCause};
 use crate::disposition::Fault;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -272,10 +273,16 @@ impl AccessTokenCache {
 
     /// Classifies a failed token request as throttling or as an outage.
     fn fault(&self, error: &TokenError) -> Fault {
-        let detail = format!(
+        let cause = match error {
+            TokenError::Connection(fault) => fault.cause(),
+            TokenError::Status { status, .. } => Some(KnownCause::HttpStatus(*status)),
+            TokenError::Secret(_) | TokenError::Timeout | TokenError::NoToken => None,
+        };
+        let text = format!(
             "no access token from sink.{}.oauth2.token_url: {error}",
             self.sink
         );
+        let detail = Detail::new(text, cause);
         if let TokenError::Status {
             status,
             retry_after,

@@ -8,6 +8,7 @@ use reqwest::{Client, Proxy, Response, redirect};
 use super::tls::{TlsFiles, VerifyMode};
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::value::{Checks, Url};
+use crate::diagnostics::Detail;
 use crate::disposition::Fault;
 
 pub(in crate::sinks) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -108,17 +109,17 @@ pub(in crate::sinks) fn no_response(error: reqwest::Error) -> Fault {
     let error = error.without_url();
     // The last cause says what happened, such as "Connection refused".
     let cause = std::iter::successors(error.source(), |cause| (*cause).source()).last();
-    let cause = cause.map_or_else(|| error.to_string(), ToString::to_string);
+    let cause = cause.map_or_else(|| Detail::foreign(&error), Detail::foreign);
     // With TLS 1.3 a server refuses a client certificate only after the client has sent its
     // request.
     if error.is_connect() || cause.starts_with("received fatal alert") {
-        Fault::sink_down(format!("cannot connect: {cause}"))
+        Fault::sink_down(cause.reworded(format!("cannot connect: {cause}")))
     } else if error.is_timeout() {
         Fault::transient("the server did not respond in time")
     } else {
-        Fault::transient(format!(
+        Fault::transient(cause.reworded(format!(
             "the connection was lost before the response: {cause}"
-        ))
+        )))
     }
 }
 

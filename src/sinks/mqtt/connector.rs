@@ -9,6 +9,7 @@ use super::link::Link;
 use super::packet::Protocol;
 use super::reason::Reason;
 use super::settings::{MqttSettings, MqttVersion};
+use crate::diagnostics::Detail;
 use crate::message::envelope::SourceNames;
 use crate::sinks::kit::url::UrlSettings as _;
 
@@ -67,16 +68,16 @@ impl Connector {
     }
 
     /// A failure to connect, for the log and readiness.
-    pub(super) fn describe(&self, error: &LinkError) -> String {
+    pub(super) fn describe(&self, error: &LinkError) -> Detail {
         let text = format!("no connection to {}: {error}", self.settings.shown_url());
         if error.refusal() != Some(Reason::CLIENT_ID_INVALID) {
-            return text;
+            return Detail::new(text, error.known_cause());
         }
         let dots = if self.client_id.contains('.') {
             ", and nats-server refuses ids that contain dots"
         } else {
             ""
         };
-        format!("{text}. The client id is {:?}{dots}", self.client_id)
+        format!("{text}. The client id is {:?}{dots}", self.client_id).into()
     }
 }

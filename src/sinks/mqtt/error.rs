@@ -4,19 +4,20 @@ use std::time::Duration;
 
 use super::packet::Response;
 use super::reason::Reason;
+use crate::diagnostics::{Detail, KnownCause};
 
 /// No text of these errors contains what the broker says about a message, since that can quote the payload.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LinkError {
     /// The URL, a file, TCP, TLS or the WebSocket handshake.
     #[error("{0}")]
-    Setup(String),
+    Setup(Detail),
     #[error("the broker does not respond within {0:?}")]
     Timeout(Duration),
     #[error("the broker closed the connection")]
     Closed,
     #[error("the connection broke: {0}")]
-    Broken(String),
+    Broken(Detail),
     /// The connection ended between CONNECT and CONNACK.
     #[error(transparent)]
     NoConnack(Box<Self>),
@@ -42,6 +43,16 @@ pub(super) enum LinkError {
 }
 
 impl LinkError {
+    pub(super) fn known_cause(&self) -> Option<KnownCause> {
+        if let Self::Setup(detail) | Self::Broken(detail) = self {
+            detail.cause()
+        } else if let Self::NoConnack(error) = self {
+            error.known_cause()
+        } else {
+            None
+        }
+    }
+
     /// The reason code of a CONNACK that refuses the connection.
     pub(super) const fn refusal(&self) -> Option<Reason> {
         if let Self::Refused(response) = self {

@@ -73,10 +73,7 @@ impl Link {
             .map(|source| source.read())
             .transpose();
         let password = password.map_err(|error| {
-            LinkError::Setup(format!(
-                "the password for sink.mqtt.user: {}",
-                chain(&error)
-            ))
+            LinkError::Setup(format!("the password for sink.mqtt.user: {}", chain(&error)).into())
         })?;
         let mut link = Self {
             transport: Transport::open(settings).await?,

@@ -403,10 +403,10 @@ impl SinkSettings for MqttSettings {
                         ..DestinationCheck::default()
                     }
                 }
-                Err(error) => DestinationCheck::down(&format!(
-                    "the mqtt sink has {}",
-                    connector.describe(&error)
-                )),
+                Err(error) => {
+                    let detail = connector.describe(&error);
+                    DestinationCheck::down(detail.reworded(format!("the mqtt sink has {detail}")))
+                }
             }
         })
     }
@@ -419,7 +419,7 @@ impl SinkSettings for MqttSettings {
             let opened = MqttSink::open(self, Topics::new(self), source).await;
             opened
                 .map(|sink| Arc::new(sink) as _)
-                .map_err(|fault| OpenError::Down(fault.detail().to_owned().into()))
+                .map_err(|fault| OpenError::Down((&fault).into()))
         })
     }
 }

@@ -14,6 +14,7 @@ use tokio_websockets::{ClientBuilder, Config, Limits, Message, WebSocketStream};
 
 use super::error::LinkError;
 use super::settings::{Broker, MqttSettings};
+use crate::diagnostics::{Detail, KnownCause};
 use crate::sinks::kit::tls::VerifyMode;
 use crate::sinks::kit::url::UrlSettings as _;
 
@@ -38,8 +39,8 @@ impl Transport {
         let broker = settings
             .current_url()
             .and_then(|url| Broker::parse(&url))
-            .map_err(LinkError::Setup)?;
-        let failed = |error: std::io::Error| LinkError::Setup(error.to_string());
+            .map_err(|text| LinkError::Setup(text.into()))?;
+        let failed = |error: std::io::Error| LinkError::Setup(Detail::foreign(error));
         let stream = TcpStream::connect((&*broker.host, broker.port))
             .await
             .map_err(failed)?;
@@ -84,7 +85,7 @@ impl Transport {
                 match socket.read_buf(bytes).await {
                     Ok(0) => Err(LinkError::Closed),
                     Ok(_) => Ok(()),
-                    Err(error) => Err(LinkError::Broken(error.to_string())),
+                    Err(error) => Err(LinkError::Broken(Detail::foreign(error))),
                 }
             }
             Self::WebSocket(socket) => loop {
@@ -96,7 +97,7 @@ impl Transport {
                     Ok(message) if message.is_close() => return Err(LinkError::Closed),
                     Ok(message) if message.is_text() => return Err(LinkError::Malformed),
                     Ok(_ping_or_pong) => {}
-                    Err(error) => return Err(LinkError::Broken(error.to_string())),
+                    Err(error) => return Err(LinkError::Broken(Detail::foreign(error))),
                 }
             },
         }
@@ -107,7 +108,7 @@ async fn start_tls(
     settings: &MqttSettings,
     host: &str,
     stream: TcpStream,
-) -> Result<Box<dyn Socket>, String> {
+) -> Result<Box<dyn Socket>, Detail> {
     let name =
         ServerName::try_from(host.to_owned()).map_err(|error| format!("sink.mqtt.url: {error}"))?;
     let mut config = settings.tls.client("mqtt", VerifyMode::Host)?;
@@ -121,9 +122,12 @@ async fn start_tls(
         .await
     {
         Ok(secured) => Ok(Box::new(secured)),
-        Err(error) => Err(format!(
-            "the TLS handshake with the broker failed: {error}; {}",
-            tls_advice(&error)
+        Err(error) => Err(Detail::new(
+            format!(
+                "the TLS handshake with the broker failed: {error}; {}",
+                tls_advice(&error)
+            ),
+            KnownCause::named_by(&error.to_string()),
         )),
     }
 }
@@ -139,7 +143,7 @@ fn tls_advice(error: &std::io::Error) -> &'static str {
     }
 }
 
-async fn start_websocket(url: &str, socket: Box<dyn Socket>) -> Result<Transport, String> {
+async fn start_websocket(url: &str, socket: Box<dyn Socket>) -> Result<Transport, Detail> {
     let failed = |error| {
         format!(
             "the WebSocket handshake with the broker failed: {error}; check the port and the \

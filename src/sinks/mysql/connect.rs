@@ -15,7 +15,7 @@ use super::{MysqlSettings, tls};
 use crate::base::error::chain;
 use crate::base::secret::SecretError;
 use crate::base::variable::without_final_line_break;
-use crate::diagnostics::{Code, Finding};
+use crate::diagnostics::{Code, Detail, Finding};
 use crate::sinks::kit::table::literal;
 use crate::sinks::kit::url::UrlSettings as _;
 use crate::sinks::sql_failure::{SqlFailure, SqlFailureCause};
@@ -65,13 +65,17 @@ impl Connection {
         let url = settings
             .current_url()
             .map_err(|detail| SqlFailure::new(SqlFailureCause::MissingSecret, detail))?;
-        let failure =
-            |cause, detail: String| SqlFailure::new(cause, format!("cannot use {url}: {detail}"));
-        let down = |detail| failure(SqlFailureCause::Unclassified, detail);
+        let failure = |cause, detail: Detail| {
+            SqlFailure::new(
+                cause,
+                detail.reworded(format!("cannot use {url}: {detail}")),
+            )
+        };
+        let down = |detail: String| failure(SqlFailureCause::Unclassified, detail.into());
         let server =
             Server::parse(url.expose(), &settings.tls).map_err(|invalid| down(invalid.what))?;
         let password = password(settings, &server)
-            .map_err(|error| failure(SqlFailureCause::MissingSecret, chain(&error)))?;
+            .map_err(|error| failure(SqlFailureCause::MissingSecret, chain(&error).into()))?;
         let options = options(settings, server).map_err(down)?.pass(password);
         let connect = async {
             let mut client = authenticate(options).await?;

@@ -6,6 +6,7 @@ use mysql_async::{DriverError, Error, IoError, ServerError};
 use super::MysqlSettings;
 use super::schema::Schema;
 use crate::base::value::size;
+use crate::diagnostics::{Detail, KnownCause};
 use crate::disposition::{Fault, Refusal};
 use crate::sinks::kit::table::TableLayout;
 use crate::sinks::kit::url::UrlSettings as _;
@@ -149,7 +150,7 @@ impl Classifier {
                 // The deletes of the referring rows can still be on their way.
                 1217 | 1451 => {
                     return Verdict::Waits(Fault::MissingReference {
-                        detail: classifier.describe(error),
+                        detail: classifier.describe(error).into(),
                     });
                 }
                 _ if error.state == "21000" => return Verdict::refused(classifier.describe(error)),
@@ -179,14 +180,19 @@ impl Classifier {
         let fault = match (error.code, error.state.get(..2).unwrap_or_default()) {
             _ if is_refusal_by_trigger(error) => return Verdict::refused(detail),
             (1216 | 1452, _) | (SIGNAL_EXCEPTION, "23") => {
-                return Verdict::Waits(Fault::MissingReference { detail });
+                return Verdict::Waits(Fault::MissingReference {
+                    detail: detail.into(),
+                });
             }
             (SIGNAL_EXCEPTION, "40" | "70") => Fault::throttled(detail),
             // All new messages need the partition of their time. If a value of the message decides,
             // one wrong value must not stop the others.
             (1526, _) if !self.is_partitioned_by_time => {
                 let place = format!("partition of table {}", self.table);
-                return Verdict::Waits(Fault::PlaceDown { place, detail });
+                return Verdict::Waits(Fault::PlaceDown {
+                    place,
+                    detail: detail.into(),
+                });
             }
             // A full disk, a read-only server, a missing object or privilege, or exhausted ids.
             (1021 | 1030 | 1114, _)
@@ -202,8 +208,9 @@ impl Classifier {
                 return Verdict::refused(detail);
             }
             (1969, _) => return Verdict::Failed(Failure::TimedOut(Fault::throttled(detail))),
+            (1226, _) => Fault::throttled(Detail::new(detail, KnownCause::DatabaseConnectionLimit)),
             // Locks, resource limits and cancelled statements.
-            (1205 | 1213 | 1226 | 1317 | 1637 | 3024 | 3101 | 3572, _) => Fault::throttled(detail),
+            (1205 | 1213 | 1317 | 1637 | 3024 | 3101 | 3572, _) => Fault::throttled(detail),
             (1927 | 4031, _) | (_, "08") => return Verdict::Failed(Failure::ConnectionLost),
             _ => Fault::transient(detail),
         };
@@ -336,7 +343,10 @@ pub(super) const fn is_denied(error: &Error) -> bool {
 /// The failure when jetsink cannot read or prepare the table.
 pub(super) fn cannot_use(settings: &MysqlSettings, error: &Error) -> SqlFailure {
     let (url, why) = (settings.shown_url(), why_unusable(settings, error));
-    SqlFailure::new(cause_of(error), format!("cannot use {url}: {why}"))
+    SqlFailure::new(
+        cause_of(error),
+        why.reworded(format!("cannot use {url}: {why}")),
+    )
 }
 
 /// Why a statement has failed.
@@ -358,12 +368,12 @@ pub(super) const fn cause_of_refusal(error: &Error) -> SqlFailureCause {
 }
 
 /// Why jetsink cannot connect or read the table, with a remedy if one is known.
-pub(super) fn why_unusable(settings: &MysqlSettings, error: &Error) -> String {
+pub(super) fn why_unusable(settings: &MysqlSettings, error: &Error) -> Detail {
     match error {
         Error::Server(ServerError { code, .. }) => {
             let password = settings.password.source().filter(|_| *code == 1045);
             let hint = password.map_or("", |password| password.refusal_hint());
-            format!("{} (error {code}){hint}", meaning(*code))
+            format!("{} (error {code}){hint}", meaning(*code)).into()
         }
         Error::Driver(DriverError::NoClientSslFlagFromServer) => {
             "the server has no TLS; on a private network write ssl-mode=DISABLED in the URL".into()
@@ -373,22 +383,28 @@ pub(super) fn why_unusable(settings: &MysqlSettings, error: &Error) -> String {
             | DriverError::CleartextPluginDisabled
             | DriverError::MysqlOldPasswordDisabled,
         ) => UNSUPPORTED_AUTHENTICATION.into(),
-        Error::Io(IoError::Io(cause)) if cause.to_string().contains("UnsupportedCertVersion") => {
-            format!("the server's certificate has version 1: {cause}")
+        Error::Io(IoError::Io(cause)) => with_tls_advice(Detail::foreign(cause)),
+        Error::Io(IoError::Tls(cause)) => Detail::foreign(cause),
+        Error::Driver(_) | Error::Other(_) | Error::Url(_) => Detail::foreign(error),
+    }
+}
+
+fn with_tls_advice(error: Detail) -> Detail {
+    match error.cause() {
+        Some(KnownCause::CertificateOfVersion1) => {
+            error.reworded(format!("the server's certificate has version 1: {error}"))
         }
         // The library takes no verifier of jetsink's, which would accept a trusted certificate.
-        Error::Io(IoError::Io(cause)) if cause.to_string().contains("CaUsedAsEndEntity") => {
+        Some(KnownCause::SelfSignedCertificate) => {
             "the server's certificate is marked as a CA; issue it again with openssl req -x509 \
              -addext basicConstraints=critical,CA:FALSE, and set sink.mysql.ca_file to it"
                 .into()
         }
-        Error::Io(IoError::Io(cause)) if cause.to_string().contains("certificate") => format!(
-            "{cause}; set sink.mysql.ca_file, or write ssl-mode=REQUIRED in the URL to accept any \
+        _ if error.contains("certificate") => error.reworded(format!(
+            "{error}; set sink.mysql.ca_file, or write ssl-mode=REQUIRED in the URL to accept any \
              certificate"
-        ),
-        Error::Io(IoError::Io(cause)) => cause.to_string(),
-        Error::Io(IoError::Tls(cause)) => cause.to_string(),
-        Error::Driver(_) | Error::Other(_) | Error::Url(_) => error.to_string(),
+        )),
+        _ => error,
     }
 }
 

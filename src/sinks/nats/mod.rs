@@ -24,6 +24,7 @@ pub use settings::NatsSettings;
 use self::copy::{Copies, Copy};
 use self::target::Target;
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkProfile, Turn, WriteBatch, WriteReport};
+use crate::diagnostics::Detail;
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::record::{BrokerRecord, Record, Template};
 use crate::nats::{
@@ -72,34 +73,35 @@ impl NatsSink {
     }
 
     /// Reads the stream, and checks whether it accepts messages.
-    async fn read_target(&self) -> Result<Arc<Target>, String> {
+    async fn read_target(&self) -> Result<Arc<Target>, Detail> {
         if !self.connection.is_connected() {
             return Err(self.last_error.text());
         }
         let stream = match self.connection.stream(&self.stream).await {
             Ok(stream) => stream,
-            Err(ApiError::StreamNotFound) => return Err(target::missing(&self.stream)),
+            Err(ApiError::StreamNotFound) => return Err(target::missing(&self.stream).into()),
             Err(error) => {
                 self.connection.renew_inbox().await;
-                return Err(format!("stream {} cannot be read: {error}", self.stream));
+                return Err(format!("stream {} cannot be read: {error}", self.stream).into());
             }
         };
         if let Some(why) = target::why_unwritable(&stream) {
-            return Err(why);
+            return Err(why.into());
         }
         let target = Arc::new(Target::new(&stream));
         if !target.captures_some(&self.pattern) {
             return Err(format!(
                 "stream {} captures no subject of {}: add these subjects to the stream",
                 self.stream, self.pattern
-            ));
+            )
+            .into());
         }
         *self.target.lock() = Some(Arc::clone(&target));
         Ok(target)
     }
 
     /// The stream for a batch with these copies. It is read again if that was long ago, or if it did not capture a subject.
-    async fn target_for(&self, copies: &[Copy]) -> Result<Arc<Target>, String> {
+    async fn target_for(&self, copies: &[Copy]) -> Result<Arc<Target>, Detail> {
         let known = self.target.lock().clone();
         match known {
             Some(target)
@@ -215,7 +217,7 @@ impl NatsSink {
             // The stream can be read all the same, so a probe would pass. Other streams of the account can be the cause.
             Refused::Server { code, .. } if FULL.contains(&code) => Fault::PlaceDown {
                 place: format!("stream {expected}"),
-                detail: format!("stream {expected} accepts no more messages: {refused}"),
+                detail: format!("stream {expected} accepts no more messages: {refused}").into(),
             },
             Refused::Server {
                 code: TOO_MANY_REQUESTS,
@@ -271,7 +273,7 @@ fn down(error: &NatsError) -> Fault {
 fn place_down(subject: &str, detail: String) -> Fault {
     Fault::PlaceDown {
         place: format!("subject {subject}"),
-        detail,
+        detail: detail.into(),
     }
 }
 

@@ -15,7 +15,7 @@ use crate::base::subject::{SubjectPattern, is_service};
 use crate::base::value::secret::secret_setting;
 use crate::base::value::{Checks, Name, Server};
 use crate::delivery::{BoxFuture, Sink};
-use crate::diagnostics::{Code, Finding};
+use crate::diagnostics::{Code, Detail, Finding};
 use crate::disposition::{PartialOutages, Refusal};
 use crate::jetstream::api::StreamInfo;
 use crate::message::envelope::{SourceNames, bucket_of};
@@ -119,7 +119,7 @@ impl NatsSettings {
             if error.is_configuration() {
                 OpenError::Refused(text.into())
             } else {
-                OpenError::Down(text.into())
+                OpenError::Down(Detail::new(text, error.cause()).into())
             }
         })
     }
@@ -286,6 +286,7 @@ impl SinkSettings for NatsSettings {
                 Ok(connection) => connection,
                 Err(error) => {
                     let seen = format!("the nats sink cannot connect: {error}");
+                    let seen = Detail::new(seen, error.cause());
                     return DestinationCheck {
                         findings: vec![Finding::warning(
                             Code::NotSeen,

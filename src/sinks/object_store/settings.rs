@@ -479,7 +479,7 @@ impl SinkSettings for ObjectStoreSettings {
             };
             let (access, past) = match with_timeout(check).await {
                 Ok(found) => found,
-                Err(fault) => return DestinationCheck::down(fault.detail()),
+                Err(fault) => return DestinationCheck::down(&fault),
             };
             DestinationCheck {
                 past,
@@ -498,7 +498,7 @@ impl SinkSettings for ObjectStoreSettings {
             let bucket = Bucket::new(store, source);
             with_timeout(bucket.test_access())
                 .await
-                .map_err(|fault| OpenError::Down(fault.detail().to_owned().into()))?;
+                .map_err(|fault| OpenError::Down((&fault).into()))?;
             Ok(Arc::new(bucket) as Arc<dyn Sink>)
         })
     }

@@ -16,6 +16,7 @@ use super::name::Name;
 use super::settings::ObjectStoreSettings;
 use super::text_index;
 use crate::delivery::{BoxFuture, WriteBatch};
+use crate::diagnostics::Detail;
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::envelope::Identity;
 use crate::message::record::{Record, RecordContent};
@@ -161,11 +162,11 @@ impl<'a> BatchWriter<'a> {
             .get_or_init(|| self.bucket.test_access())
             .await
         {
-            Ok(()) => directory_down(directory, fault.detail()),
+            Ok(()) => directory_down(directory, &fault),
             Err(busy) if busy.is_throttling() => busy.clone(),
             Err(down) => {
                 self.bucket.has_failed.store(true, Ordering::Relaxed);
-                Fault::sink_down(down.detail())
+                Fault::sink_down(down)
             }
         }
     }
@@ -227,14 +228,14 @@ impl Writer for BatchWriter<'_> {
             timeout(self.timeout, stored).await.unwrap_or_else(|_| {
                 Err(directory_down(
                     &directory,
-                    &format!("the upload did not finish within {:.0?}", self.timeout),
+                    format!("the upload did not finish within {:.0?}", self.timeout),
                 ))
             })
         })
     }
 }
 
-fn directory_down(directory: &str, detail: &str) -> Fault {
+fn directory_down(directory: &str, detail: impl Into<Detail>) -> Fault {
     Fault::PlaceDown {
         place: format!("directory /{directory}"),
         detail: detail.into(),

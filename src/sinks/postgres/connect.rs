@@ -18,6 +18,7 @@ use super::server::{Endpoint, Server};
 use super::ssl_mode::Variables;
 use super::{PostgresSettings, password};
 use crate::base::error::chain;
+use crate::diagnostics::Detail;
 use crate::sinks::kit::tls::VerifyMode;
 use crate::sinks::kit::url::UrlSettings as _;
 use crate::sinks::sql_failure::{SqlFailure, SqlFailureCause};
@@ -29,9 +30,13 @@ pub(super) async fn connect(
     let url = settings
         .current_url()
         .map_err(|detail| SqlFailure::new(SqlFailureCause::MissingSecret, detail))?;
-    let failure =
-        |cause, detail: String| SqlFailure::new(cause, format!("cannot use {url}: {detail}"));
-    let down = |detail| failure(SqlFailureCause::Unclassified, detail);
+    let failure = |cause, detail: Detail| {
+        SqlFailure::new(
+            cause,
+            detail.reworded(format!("cannot use {url}: {detail}")),
+        )
+    };
+    let down = |detail: String| failure(SqlFailureCause::Unclassified, detail.into());
     let server = Server::parse(&url, &settings.tls, &Variables::of_process());
     let Server {
         mut config,
@@ -44,7 +49,7 @@ pub(super) async fn connect(
     if let Some(source) = settings.password.source() {
         let password = source
             .read()
-            .map_err(|error| failure(SqlFailureCause::MissingSecret, chain(&error)))?;
+            .map_err(|error| failure(SqlFailureCause::MissingSecret, chain(&error).into()))?;
         config.password(password.expose());
     }
     // A client for TLS does no harm to a connection without it.
@@ -85,14 +90,14 @@ pub(super) async fn connect(
                     refusals.extend(cause_of_refusal(&error));
                     causes.push(why_not_connected(settings, &attempt, &error));
                 }
-                Err(_) => causes.push(format!(
-                    "no response within {connect_timeout:?} (connect_timeout)"
-                )),
+                Err(_) => causes.push(
+                    format!("no response within {connect_timeout:?} (connect_timeout)").into(),
+                ),
             }
         }
     }
     causes.dedup();
-    Err(failure(deciding_cause(refusals), causes.join("; ")))
+    Err(failure(deciding_cause(refusals), Detail::join(&causes)))
 }
 
 /// The cause that stands for the refusals of all hosts. The login or the database is wrong only if
@@ -115,7 +120,7 @@ async fn address_configs(
     common: &Config,
     endpoint: &Endpoint,
     limit: Duration,
-) -> Result<Vec<Config>, String> {
+) -> Result<Vec<Config>, Detail> {
     let mut config = common.clone();
     config.port(endpoint.port);
     if config.get_password().is_none_or(<[u8]>::is_empty)
@@ -135,7 +140,7 @@ async fn address_configs(
             let resolved =
                 resolved.map_err(|_| format!("the host name was not resolved within {limit:?}"))?;
             resolved
-                .map_err(|error| error.to_string())?
+                .map_err(Detail::foreign)?
                 .map(|address| address.ip())
                 .collect()
         }

@@ -13,6 +13,7 @@ use super::session::InsertMethod;
 use super::stage::STAGE;
 use super::types::max_length;
 use crate::base::secret::REDACTED;
+use crate::diagnostics::{Detail, KnownCause};
 use crate::disposition::{Fault, Refusal};
 use crate::sinks::kit::table::ledger::{Execution, SavepointFailure};
 use crate::sinks::kit::table::{ColumnValue, TableLayout};
@@ -205,7 +206,9 @@ impl Classifier {
             }
             // "no partition of relation found for row" has no constraint.
             ("23514", _) if error.constraint.is_none() => self.no_partition(error),
-            ("23503", _) => Failure::Fault(Fault::MissingReference { detail }),
+            ("23503", _) => Failure::Fault(Fault::MissingReference {
+                detail: detail.into(),
+            }),
             // A policy can be wrong for all rows as well as for this one.
             ("42501", _) if error.is_row_security => Failure::Fault(Fault::transient(detail)),
             (
@@ -223,7 +226,11 @@ impl Classifier {
             ("57014" | "25P04", _) if !error.is_raised => {
                 Failure::TimedOut(Fault::throttled(detail))
             }
-            ("40001" | "40P01" | "53300" | "57014", _) => Failure::Fault(Fault::throttled(detail)),
+            ("53300", _) => Failure::Fault(Fault::throttled(Detail::new(
+                detail,
+                KnownCause::DatabaseConnectionLimit,
+            ))),
+            ("40001" | "40P01" | "57014", _) => Failure::Fault(Fault::throttled(detail)),
             (_, "08" | "57") => Failure::ConnectionLost,
             _ => of_row(Fault::transient(detail)),
         }
@@ -246,7 +253,10 @@ impl Classifier {
             return Failure::Fault(Fault::sink_down(detail));
         }
         let place = format!("partition of table {}", self.table);
-        error.failure(Fault::PlaceDown { place, detail })
+        error.failure(Fault::PlaceDown {
+            place,
+            detail: detail.into(),
+        })
     }
 
     /// The line of the row, from 0. The context begins with `COPY orders, line 3, column total:
@@ -406,7 +416,7 @@ pub(super) fn cannot_use(settings: &PostgresSettings, error: &Error) -> SqlFailu
         SqlFailureCause::Unclassified
     };
     let (url, why) = (settings.shown_url(), why_unusable(settings, error));
-    SqlFailure::new(cause, format!("cannot use {url}: {why}"))
+    SqlFailure::new(cause, why.reworded(format!("cannot use {url}: {why}")))
 }
 
 /// Why a server has refused a connection. `None` if no server has responded.
@@ -437,7 +447,7 @@ pub(super) fn why_not_connected(
     settings: &PostgresSettings,
     attempt: &Config,
     error: &Error,
-) -> String {
+) -> Detail {
     const MAX_CHARS: usize = 300;
     let cause = why_unusable(settings, error);
     let Some(error) = error.as_db_error() else {
@@ -452,11 +462,14 @@ pub(super) fn why_not_connected(
         .chars()
         .take(MAX_CHARS)
         .collect();
-    format!("{cause}; the server says: {text}")
+    Detail::new(
+        format!("{cause}; the server says: {text}"),
+        KnownCause::named_by(&text),
+    )
 }
 
 /// The cause of an error, without the server's text.
-fn why_unusable(settings: &PostgresSettings, error: &Error) -> String {
+fn why_unusable(settings: &PostgresSettings, error: &Error) -> Detail {
     match error.as_db_error() {
         Some(error) => {
             let meaning = match error.code().code() {
@@ -471,9 +484,9 @@ fn why_unusable(settings: &PostgresSettings, error: &Error) -> String {
             };
             let password = settings.password.source().filter(|_| error.code().code() == "28P01");
             let hint = password.map_or("", |password| password.refusal_hint());
-            format!("{meaning} (SQLSTATE {}){hint}", error.code().code())
+            format!("{meaning} (SQLSTATE {}){hint}", error.code().code()).into()
         }
-        None => match std::error::Error::source(error).map(ToString::to_string) {
+        None => match std::error::Error::source(error).map(Detail::foreign) {
             Some(_) if lacks_password(error) => {
                 "the server wants a password: set sink.postgres.password_file".into()
             }
@@ -481,13 +494,13 @@ fn why_unusable(settings: &PostgresSettings, error: &Error) -> String {
                 "the server has no TLS; on a private network write sslmode=disable in the URL, which also overrides PGSSLMODE".into()
             }
             Some(cause) if cause.contains("UnknownIssuer") => {
-                format!("{cause}; write sslrootcert=FILE with the server's CA in the URL, or sslmode=require to accept any certificate")
+                cause.reworded(format!("{cause}; write sslrootcert=FILE with the server's CA in the URL, or sslmode=require to accept any certificate"))
             }
             Some(cause) if cause.contains("UnsupportedCertVersion") => {
-                format!("the server's certificate has version 1: {cause}")
+                cause.reworded(format!("the server's certificate has version 1: {cause}"))
             }
             Some(cause) => cause,
-            None => error.to_string(),
+            None => Detail::foreign(error),
         },
     }
 }

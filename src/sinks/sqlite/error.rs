@@ -4,6 +4,7 @@ use rusqlite::Error;
 use rusqlite::ffi;
 
 use super::SqliteSettings;
+use crate::diagnostics::{Detail, KnownCause};
 use crate::disposition::{Fault, Refusal};
 
 /// SQLite's own text for this error is only "disk I/O error".
@@ -14,7 +15,7 @@ const NO_TEMPORARY_DIRECTORY: &str = "disk I/O error: SQLite has no writable dir
 #[expect(clippy::needless_pass_by_value, reason = "for map_err")]
 pub(super) fn fault_of(error: Error) -> Fault {
     let Error::SqliteFailure(failure, text) = &error else {
-        return Fault::transient(format!("SQLite fails: {}", describe(&error)));
+        return Fault::transient(describe("SQLite fails", &error));
     };
     let refused = |detail: String| Fault::Refused(Refusal::by_sink(detail));
     let code = failure.extended_code.get();
@@ -54,8 +55,8 @@ pub(super) fn fault_of(error: Error) -> Fault {
             | ffi::SQLITE_NOTADB
             | ffi::SQLITE_PERM
             | ffi::SQLITE_READONLY,
-        ) => Fault::sink_down(format!("the database does not work: {}", describe(&error))),
-        _ => Fault::transient(format!("SQLite fails: {}", describe(&error))),
+        ) => Fault::sink_down(describe("the database does not work", &error)),
+        _ => Fault::transient(describe("SQLite fails", &error)),
     }
 }
 
@@ -82,21 +83,19 @@ pub(super) fn cannot_use(settings: &SqliteSettings, error: &Error) -> Fault {
         }
         _ => "",
     };
-    Fault::sink_down(format!(
-        "cannot use {}: {}{remedy}",
-        settings.path.display(),
-        describe(error)
-    ))
+    let detail = describe(&format!("cannot use {}", settings.path.display()), error);
+    Fault::sink_down(detail.reworded(format!("{detail}{remedy}")))
 }
 
 /// What the error means, without the text of the statement.
-fn describe(error: &Error) -> String {
-    if is_code(error, ffi::SQLITE_IOERR_GETTEMPPATH) {
-        return NO_TEMPORARY_DIRECTORY.to_owned();
-    }
-    let code = error.sqlite_extended_error_code();
-    code.map_or("an error of the driver", ffi::code_to_str)
-        .to_owned()
+fn describe(failure: &str, error: &Error) -> Detail {
+    let meaning = match error.sqlite_extended_error_code() {
+        Some(ffi::SQLITE_IOERR_GETTEMPPATH) => NO_TEMPORARY_DIRECTORY,
+        Some(code) => ffi::code_to_str(code),
+        None => "an error of the driver",
+    };
+    let cause = is_code(error, ffi::SQLITE_FULL).then_some(KnownCause::DiskFull);
+    Detail::new(format!("{failure}: {meaning}"), cause)
 }
 
 #[cfg(test)]
@@ -106,6 +105,6 @@ mod tests {
     #[test]
     fn a_missing_temporary_directory_names_the_variable() {
         let error = Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_IOERR_GETTEMPPATH), None);
-        assert!(describe(&error).contains("SQLITE_TMPDIR"));
+        assert!(describe("SQLite fails", &error).contains("SQLITE_TMPDIR"));
     }
 }

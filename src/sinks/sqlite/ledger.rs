@@ -319,7 +319,7 @@ fn failure_of_execution(index: usize, error: Error) -> SavepointFailure {
     let is_restricted = is_code(&error, ffi::SQLITE_CONSTRAINT_TRIGGER)
         && matches!(&error, Error::SqliteFailure(_, Some(text)) if text == FOREIGN_KEY_FAILED);
     let (cause, fault) = if is_restricted {
-        let detail = FOREIGN_KEY_FAILED.to_owned();
+        let detail = FOREIGN_KEY_FAILED.into();
         (FailureCause::Restrict, Fault::MissingReference { detail })
     } else if is_conflict(&error) {
         (FailureCause::Conflict, fault_of(error))

@@ -11,6 +11,7 @@ use super::StdoutSink;
 use super::lines::Lines;
 use super::printer::Progress;
 use crate::delivery::BoxFuture;
+use crate::diagnostics::{Detail, KnownCause};
 use crate::disposition::backpressure::Pacing;
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::record::{Record, RecordEncoder};
@@ -83,7 +84,8 @@ pub(super) fn fault(error: &io::Error) -> Fault {
         kind,
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
     ) {
-        Fault::sink_down(format!("cannot write to standard output: {error}"))
+        let text = format!("cannot write to standard output: {error}");
+        Fault::sink_down(Detail::new(text, KnownCause::DiskFull))
     } else {
         Fault::transient(format!("cannot write to standard output: {error}"))
     }

@@ -22,7 +22,9 @@ impl Health {
     pub(crate) fn raise(&self, warning: Warning, key: &str, text: &str) -> bool {
         let is_new = self.note_cause(warning, key, text);
         if is_new {
-            tracing::warn!(code = warning.as_str(), remedy = warning.remedy(), "{text}");
+            let Finding { code, remedy, .. } =
+                self.remedies().finding(warning.code(), &text.into());
+            tracing::warn!(code = code.as_str(), remedy, "{text}");
         }
         is_new
     }
@@ -38,7 +40,7 @@ impl Health {
     }
 
     fn note_cause(&self, warning: Warning, key: &str, text: &str) -> bool {
-        let lifetime = warning.row().lifetime;
+        let lifetime = warning.code().lifetime();
         let current = self.warnings();
         let mut causes = self.shared.causes.lock();
         causes.retain(|cause| current.contains_key(&cause.warning));

@@ -3,7 +3,6 @@
 mod causes;
 mod retry;
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -16,7 +15,7 @@ use self::causes::Cause;
 use super::partition::Assignment;
 use crate::base::activity::Activity;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::diagnostics::{Lifetime, NotReady, RemedyContext, Warning};
+use crate::diagnostics::{Detail, Finding, Lifetime, NotReady, RemedyContext, Warning};
 
 /// The most changes that `/status` shows.
 const MAX_CHANGES: usize = 30;
@@ -41,8 +40,8 @@ pub struct Health {
 /// The details of a reason or of a warning.
 #[derive(Clone, Debug)]
 pub(crate) struct ActiveCondition {
-    pub(crate) detail: String,
-    pub(crate) since: Timestamp,
+    detail: Detail,
+    since: Timestamp,
 }
 
 #[derive(Debug)]
@@ -63,16 +62,7 @@ struct Shared {
     last_progress_ms: AtomicU64,
     /// The loop has ended, so no progress is expected.
     has_ended: AtomicBool,
-    /// The pipeline only watches its durable.
-    is_watcher: AtomicBool,
-    /// What the remedies depend on.
     remedy_context: Mutex<RemedyContext>,
-    /// The sink refuses every message, and `delivery.give_up_after` has passed.
-    is_past_limit: AtomicBool,
-    /// How to redrive the dead letters of the pipeline, as the end of a sentence.
-    redrive_advice: Mutex<Option<String>>,
-    /// The command that raises the limit of the dead-letter stream.
-    resize_command: Mutex<Option<String>>,
     /// Why the pipeline has to end.
     fatal: Mutex<Option<String>>,
     /// Set if this is the health of a partition.
@@ -95,7 +85,7 @@ impl Health {
     fn starting(earlier_stop: Option<ActiveCondition>) -> Self {
         let now = SystemClock.now();
         let starting = ActiveCondition {
-            detail: String::new(),
+            detail: Detail::default(),
             since: now,
         };
         Self {
@@ -110,11 +100,7 @@ impl Health {
                 started_at: Instant::now(),
                 last_progress_ms: AtomicU64::new(0),
                 has_ended: AtomicBool::new(false),
-                is_watcher: AtomicBool::new(false),
                 remedy_context: Mutex::default(),
-                is_past_limit: AtomicBool::new(false),
-                redrive_advice: Mutex::default(),
-                resize_command: Mutex::default(),
                 fatal: Mutex::default(),
                 assignment: Mutex::default(),
                 missing_columns: Mutex::default(),
@@ -126,62 +112,61 @@ impl Health {
 
     /// Adds a reason, or replaces its detail. The detail says what was found and what to do, without payloads, header values or
     /// secrets. It is logged when the reason is new, and is no consequence of another reason.
-    pub fn not_ready(&self, reason: NotReady, detail: impl Into<String>) {
-        self.activity().wake();
+    pub fn not_ready(&self, reason: NotReady, detail: impl Into<Detail>) {
         let detail = detail.into();
+        if self.add_reason(reason, &detail) {
+            let detail = detail.as_str();
+            if reason == NotReady::Draining {
+                // Whoever has asked for the stop has logged why.
+                tracing::debug!(reason = reason.as_str(), detail, "not ready");
+            } else {
+                tracing::warn!(reason = reason.as_str(), detail, "not ready");
+            }
+        }
+    }
+
+    /// As [`not_ready`](Self::not_ready), for a cause of which the caller has just warned.
+    pub(crate) fn not_ready_as_warned(&self, reason: NotReady, detail: impl Into<Detail>) {
+        let detail = detail.into();
+        if self.add_reason(reason, &detail) {
+            tracing::info!(
+                reason = reason.as_str(),
+                detail = detail.as_str(),
+                "not ready"
+            );
+        }
+    }
+
+    /// Returns whether the caller must announce the reason.
+    fn add_reason(&self, reason: NotReady, detail: &Detail) -> bool {
+        self.activity().wake();
         let now = SystemClock.now();
         let before = {
             let mut reasons = self.lock_reasons();
             if reasons.is_empty() {
                 *self.shared.since.lock() = now;
             }
-            match reasons.entry(reason) {
-                Entry::Occupied(mut known) => Some(std::mem::replace(
-                    &mut known.get_mut().detail,
-                    detail.clone(),
-                )),
-                Entry::Vacant(new) => {
-                    new.insert(ActiveCondition {
-                        detail: detail.clone(),
-                        since: now,
-                    });
-                    None
-                }
-            }
+            let since = reasons.get(&reason).map_or(now, |known| known.since);
+            let detail = detail.clone();
+            reasons.insert(reason, ActiveCondition { detail, since })
         };
-        let needs_announcement =
-            !self.is_consequence(reason) && self.shared.announced.lock().insert(reason);
-        if needs_announcement {
-            self.announce(reason, &detail);
-        } else if before.is_none_or(|before| before != detail) {
-            tracing::debug!(reason = reason.as_str(), detail, "still not ready");
-        }
-    }
-
-    /// As [`not_ready`](Self::not_ready), for a cause of which the caller has just warned.
-    pub(crate) fn not_ready_as_warned(&self, reason: NotReady, detail: &str) {
-        let is_new = self.shared.announced.lock().insert(reason);
-        self.not_ready(reason, detail);
-        if is_new {
-            tracing::info!(reason = reason.as_str(), detail, "not ready");
+        let is_news = !self.is_consequence(reason) && self.shared.announced.lock().insert(reason);
+        if is_news {
             self.changed(format!("not ready, {reason}: {detail}"));
+        } else if before.is_none_or(|before| before.detail != *detail) {
+            tracing::debug!(
+                reason = reason.as_str(),
+                detail = detail.as_str(),
+                "still not ready"
+            );
         }
+        is_news
     }
 
     /// Whether another reason explains this one, so that a second warning would say nothing new.
     pub(super) fn is_consequence(&self, reason: NotReady) -> bool {
         (NEED_A_CONNECTION.contains(&reason) && self.has_reason(NotReady::Disconnected))
             || (reason == NotReady::MessagesWaiting && self.has_reason(NotReady::SinkDown))
-    }
-
-    fn announce(&self, reason: NotReady, detail: &str) {
-        if reason == NotReady::Draining {
-            // Whoever has asked for the stop has logged why.
-            tracing::debug!(reason = reason.as_str(), detail, "not ready");
-        } else {
-            tracing::warn!(reason = reason.as_str(), detail, "not ready");
-        }
-        self.changed(format!("not ready, {reason}: {detail}"));
     }
 
     /// Removes a reason.
@@ -218,11 +203,11 @@ impl Health {
         self.shared.fatal.lock().clone()
     }
 
-    /// Replaces all reasons by [`NotReady::Stopped`].
+    /// Replaces all reasons by [`NotReady::Stopped`]. The log has the error already.
     pub(crate) fn stopped(&self, detail: String) {
         self.end_liveness();
         self.continue_earlier_stop();
-        self.not_ready(NotReady::Stopped, detail);
+        self.not_ready_as_warned(NotReady::Stopped, detail);
         self.lock_reasons()
             .retain(|reason, _| *reason == NotReady::Stopped);
         self.end_warning(Warning::ReloadFailed);
@@ -233,7 +218,7 @@ impl Health {
     /// stays, and so does news of lost messages. `reason` is the only one afterwards.
     pub(crate) fn reset(&self, reason: Option<NotReady>) {
         let since = SystemClock.now();
-        let detail = String::new();
+        let detail = Detail::default();
         *self.lock_reasons() = reason
             .map(|reason| (reason, ActiveCondition { detail, since }))
             .into_iter()
@@ -252,12 +237,12 @@ impl Health {
         *self.shared.earlier_stop.lock() = None;
         self.shared.has_ended.store(false, Ordering::Relaxed);
         self.activity().wake();
-        self.note_past_limit(false);
-        self.note_resize_command(None);
+        self.remedies().is_past_limit = false;
+        self.remedies().resize_command = None;
         self.replace_missing_columns(Vec::new());
         self.replace_fields_in_payload(Vec::new());
         self.shared.warnings.lock().retain(|warning, _| {
-            warning.row().lifetime == Lifetime::Event
+            warning.code().lifetime() == Lifetime::Event
                 || matches!(warning, Warning::ReloadFailed | Warning::RestartNeeded)
         });
     }
@@ -287,54 +272,13 @@ impl Health {
         self.lock_reasons().contains_key(&reason)
     }
 
-    pub(crate) fn note_watcher(&self, is_watcher: bool) {
-        self.shared.is_watcher.store(is_watcher, Ordering::Relaxed);
-    }
-
-    pub(crate) fn note_remedy_context(&self, remedy_context: RemedyContext) {
-        *self.shared.remedy_context.lock() = remedy_context;
-    }
-
-    /// What the remedies of this pipeline depend on.
-    pub(crate) fn remedy_context(&self) -> RemedyContext {
-        *self.shared.remedy_context.lock()
-    }
-
-    pub(crate) fn note_past_limit(&self, is_past_limit: bool) {
-        self.shared
-            .is_past_limit
-            .store(is_past_limit, Ordering::Relaxed);
-    }
-
-    /// Whether [`NotReady::SinkDown`] means that refused messages become dead letters at once.
-    pub(crate) fn is_past_limit(&self) -> bool {
-        self.shared.is_past_limit.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn note_redrive_advice(&self, advice: String) {
-        *self.shared.redrive_advice.lock() = Some(advice);
-    }
-
-    /// A sentence about dead letters, followed by the command that redrives them.
-    pub(crate) fn with_redrive_advice(&self, text: &str) -> String {
-        let advice = self.shared.redrive_advice.lock();
-        advice.as_ref().map_or_else(
-            || text.to_owned(),
-            |advice| format!("{text} After the repair, {advice}"),
-        )
-    }
-
-    pub(crate) fn note_resize_command(&self, command: Option<String>) {
-        *self.shared.resize_command.lock() = command;
-    }
-
-    /// The command that raises the limit of the dead-letter stream, if that stream has a limit.
-    pub(crate) fn resize_command(&self) -> Option<String> {
-        self.shared.resize_command.lock().clone()
+    /// What the remedies of this pipeline depend on. The lock is not reentrant.
+    pub(crate) fn remedies(&self) -> MutexGuard<'_, RemedyContext> {
+        self.shared.remedy_context.lock()
     }
 
     pub(crate) fn is_watcher(&self) -> bool {
-        self.shared.is_watcher.load(Ordering::Relaxed)
+        self.remedies().is_watcher
     }
 
     pub(crate) fn set_assignment(&self, assignment: Assignment) {
@@ -381,9 +325,9 @@ impl Health {
     }
 
     /// Replaces the reasons that one part of the daemon gave `before` by its reasons `now`. Reasons of other parts stay.
-    pub fn replace(&self, before: &[(NotReady, Arc<str>)], now: &[(NotReady, Arc<str>)]) {
+    pub fn replace(&self, before: &[(NotReady, Detail)], now: &[(NotReady, Detail)]) {
         for (reason, detail) in now {
-            self.not_ready(*reason, &**detail);
+            self.not_ready(*reason, detail.clone());
         }
         for (reason, _) in before
             .iter()
@@ -404,7 +348,19 @@ impl Health {
     pub fn reasons(&self) -> Vec<(NotReady, String)> {
         self.active_reasons()
             .into_iter()
-            .map(|(reason, condition)| (reason, condition.detail))
+            .map(|(reason, condition)| (reason, condition.detail.to_string()))
+            .collect()
+    }
+
+    /// The reasons and then the warnings, each with its remedy and its beginning.
+    pub(crate) fn findings(&self) -> Vec<(Finding, Timestamp)> {
+        let reasons = self.active_reasons().into_iter();
+        let warnings = self.warnings().into_iter();
+        let remedies = self.remedies();
+        reasons
+            .map(|(reason, active)| (reason.code(), active))
+            .chain(warnings.map(|(warning, active)| (warning.code(), active)))
+            .map(|(code, active)| (remedies.finding(code, &active.detail), active.since))
             .collect()
     }
 
@@ -442,6 +398,7 @@ impl Health {
             .warnings()
             .get(&warning)
             .map_or_else(|| SystemClock.now(), |known| known.since);
+        let detail = detail.into();
         let until = Instant::now() + lasts;
         self.shared
             .warnings
@@ -551,7 +508,7 @@ mod tests {
         let health = Health::new();
         health.clear(NotReady::Starting);
         health.not_ready(NotReady::DeadLetterUnavailable, "the stream is full");
-        let down = [(NotReady::SinkDown, Arc::from("disk full"))];
+        let down = [(NotReady::SinkDown, "disk full".into())];
         health.replace(&[], &down);
         assert_eq!(health.reasons().len(), 2);
         health.replace(&down, &[]);

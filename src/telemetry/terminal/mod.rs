@@ -58,10 +58,10 @@ struct ShownPipeline {
 }
 
 impl TerminalView {
-    /// A view that adds a line to each notice for whose text `hint_for` has one.
-    pub(crate) fn with_hints(hint_for: fn(&str) -> Option<String>) -> Self {
+    /// A view that adds this line to its first warning or error.
+    pub(crate) fn with_hint(hint: &'static str) -> Self {
         let view = Self::default();
-        view.screen.lock().hint_for = Some(hint_for);
+        view.screen.lock().hint = Some(hint);
         view
     }
 

@@ -10,7 +10,7 @@ use tracing::field::{Field, Visit};
 use tracing::{Event, Level};
 
 use crate::base::pipeline_name;
-use crate::diagnostics::NotReady;
+use crate::diagnostics::Code;
 
 /// The modules whose information a person waits for: why a message is rejected, why a backfill
 /// waits, and what SIGHUP has changed.
@@ -44,6 +44,8 @@ pub(super) struct Notice {
     pub(super) details: Vec<String>,
     /// The other fields. They differ between repeats, as the number of an attempt does.
     pub(super) fields: Vec<String>,
+    /// The code in the field `reason`.
+    pub(super) reason: Option<Code>,
 }
 
 impl Notice {
@@ -66,18 +68,9 @@ impl Notice {
     }
 
     /// The reason for not being ready whose beginning this event of the log announces.
-    pub(super) fn announced_reason(&self, event: &Event<'_>) -> Option<NotReady> {
-        if event.metadata().target() != READINESS_TARGET {
-            return None;
-        }
-        let code = self
-            .fields
-            .iter()
-            .find_map(|field| field.strip_prefix("reason="))?;
-        NotReady::ALL
-            .iter()
-            .copied()
-            .find(|reason| reason.as_str() == code)
+    pub(super) fn announced_reason(&self, event: &Event<'_>) -> Option<Code> {
+        self.reason
+            .filter(|_| event.metadata().target() == READINESS_TARGET)
     }
 
     fn repeats(&self, other: &Self) -> bool {
@@ -89,6 +82,9 @@ impl Notice {
 
 impl Visit for Notice {
     fn record_str(&mut self, field: &Field, value: &str) {
+        if field.name() == "reason" {
+            self.reason = Code::named(value);
+        }
         match field.name() {
             "message" => value.clone_into(&mut self.message),
             "error" | "detail" | "remedy" => self.details.push(value.to_owned()),

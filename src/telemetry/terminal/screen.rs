@@ -8,7 +8,7 @@ use rustix::process::getpgrp;
 use rustix::termios::{tcgetpgrp, tcgetwinsize};
 use tokio::time::Instant;
 
-use super::conditions::{ConditionChange, HealthCondition};
+use super::conditions::ConditionChange;
 use super::notice::{Notice, NoticeKind, RecentNotices};
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::terminal::{Colours, Tone, USUAL_COLUMNS};
@@ -22,7 +22,8 @@ pub(super) struct Screen {
     recent: RecentNotices,
     /// The count on the last line. It is empty if none is drawn.
     count: String,
-    pub(super) hint_for: Option<fn(&str) -> Option<String>>,
+    /// The line to add to the next warning or error.
+    pub(super) hint: Option<&'static str>,
 }
 
 impl Screen {
@@ -48,7 +49,7 @@ impl Screen {
                 (NoticeKind::Warning, condition, vec![detail])
             }
             // The log has announced these conditions itself.
-            ConditionChange::Began(HealthCondition::Warning(_), _) => return,
+            ConditionChange::Began(condition, _) if condition.reason().is_none() => return,
             ConditionChange::Began(condition, _)
                 if self.has_said(pipeline.as_deref(), &condition.title().to_lowercase()) =>
             {
@@ -66,7 +67,7 @@ impl Screen {
             pipeline,
             message: condition.title().to_owned(),
             details,
-            fields: Vec::new(),
+            ..Notice::default()
         });
     }
 
@@ -76,7 +77,8 @@ impl Screen {
             return;
         };
         let mut text = text_of(notice);
-        if let Some(hint) = self.hint_for.and_then(|hint_for| hint_for(&text)) {
+        let is_problem = matches!(notice.kind, NoticeKind::Error | NoticeKind::Warning);
+        if let Some(hint) = self.hint.take_if(|_| is_problem) {
             text.push_str(&format!("  {hint}\n"));
         }
         if let Ok(left_out @ 1..) = writer.put(text.as_bytes()) {

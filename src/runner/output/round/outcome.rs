@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use crate::delivery::{Committed, InFlight, KeyClaim, Skipped};
+use crate::diagnostics::Detail;
 use crate::disposition::RetryHistory;
 use crate::message::envelope::Identity;
 use crate::runner::queues::FirstTry;
@@ -56,7 +57,7 @@ pub(in crate::runner) struct RoundOutcome {
     /// Messages that the transform has skipped. No round waits for their acknowledgement.
     pub(in crate::runner) skipped: Vec<Skipped>,
     /// Why the sink cannot be reached, if it cannot.
-    pub(in crate::runner) hold: Option<String>,
+    pub(in crate::runner) hold: Option<Detail>,
     /// Whether the sink committed anything.
     pub(in crate::runner) committed: bool,
     /// Whether the last write failed in a way that can mean an outage.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::diagnostics::Detail;
 use crate::disposition::Fault;
 use crate::sinks::iceberg::storage::StorageError;
 
@@ -13,11 +14,11 @@ pub(in crate::sinks::iceberg) enum CatalogError {
     Conflict(String),
     /// The catalog failed, or its response did not arrive.
     #[error("{0}")]
-    Unknown(String),
+    Unknown(Detail),
     /// The catalog is busy.
     #[error("{detail}")]
     Throttled {
-        detail: String,
+        detail: Detail,
         retry_after: Option<Duration>,
     },
     /// The catalog finds the request invalid. Some catalogs also report a conflict in this way.
@@ -25,7 +26,7 @@ pub(in crate::sinks::iceberg) enum CatalogError {
     Rejected(String),
     /// The catalog cannot be reached, or does not let jetsink use the table.
     #[error("{0}")]
-    Down(String),
+    Down(Detail),
 }
 
 impl CatalogError {
@@ -40,16 +41,15 @@ impl CatalogError {
                 detail,
                 retry_after,
             },
-            Self::Unknown(detail) | Self::Rejected(detail) | Self::Down(detail) => {
-                Fault::sink_down(detail)
-            }
+            Self::Rejected(detail) => Fault::sink_down(detail),
+            Self::Unknown(detail) | Self::Down(detail) => Fault::sink_down(detail),
         }
     }
 }
 
 impl From<Fault> for CatalogError {
     fn from(fault: Fault) -> Self {
-        let detail = fault.detail().to_owned();
+        let detail = Detail::from(&fault);
         if fault.is_throttling() {
             let retry_after = fault.retry_after();
             return Self::Throttled {

@@ -114,12 +114,12 @@ impl CatalogSettings {
 
     fn open_with(&self, hint: VersionHint) -> Result<Arc<dyn Catalog>, CatalogError> {
         let table = TableName::parse(&self.table)
-            .ok_or_else(|| CatalogError::Down("sink.iceberg.table names no table".to_owned()))?;
+            .ok_or_else(|| CatalogError::Down("sink.iceberg.table names no table".into()))?;
         let Some(file) = sqlite_file(&self.catalog) else {
             return Ok(Arc::new(RestCatalog::new(self, table)?));
         };
         let location = self.new_table_location().ok_or_else(|| {
-            CatalogError::Down("cannot determine the directory of sink.iceberg.catalog".to_owned())
+            CatalogError::Down("cannot determine the directory of sink.iceberg.catalog".into())
         })?;
         let storage = self.open_storage(None);
         Ok(Arc::new(SqliteCatalog::new(

@@ -20,6 +20,7 @@ use super::location::Bucket;
 use super::policy::Policy;
 use super::settings::StorageSettings;
 use crate::base::value::Url;
+use crate::diagnostics::Detail;
 use crate::sinks::kit::bucket::{
     Checksums, Connector, S3Encryption, S3Options, demands_checksum, fault, has_status, is_denied,
 };
@@ -144,7 +145,7 @@ impl Buckets {
         if is_denied(error) {
             StorageError::Denied(detail)
         } else {
-            StorageError::down(detail)
+            StorageError::down(Detail::new(detail, fault.cause()))
         }
     }
 

@@ -22,6 +22,7 @@ pub(super) use self::buckets::Buckets;
 pub(super) use self::grant::{Grant, Properties, ScopedProperties, Vendor};
 pub(super) use self::location::Location;
 pub(super) use self::settings::StorageSettings;
+use crate::diagnostics::Detail;
 use crate::disposition::Fault;
 use crate::sinks::kit::disk::FileFailure;
 
@@ -42,7 +43,7 @@ pub(super) enum StorageError {
 }
 
 impl StorageError {
-    fn down(detail: impl Into<String>) -> Self {
+    fn down(detail: impl Into<Detail>) -> Self {
         Self::Failed(Fault::sink_down(detail))
     }
 
@@ -50,9 +51,8 @@ impl StorageError {
     pub(super) fn into_fault(self) -> Fault {
         match self {
             Self::Failed(fault) if fault.is_throttling() => fault,
-            Self::Failed(_) | Self::NotFound(_) | Self::Denied(_) => {
-                Fault::sink_down(self.to_string())
-            }
+            Self::Failed(fault) => Fault::sink_down(&fault),
+            Self::NotFound(_) | Self::Denied(_) => Fault::sink_down(self.to_string()),
         }
     }
 }
@@ -259,7 +259,7 @@ async fn on_blocking_pool<T: Send + 'static>(
         Ok(Err(failure)) if failure.cause.kind() == std::io::ErrorKind::NotFound => {
             Err(StorageError::NotFound(location.to_owned()))
         }
-        Ok(Err(failure)) => Err(StorageError::down(failure.to_string())),
+        Ok(Err(failure)) => Err(StorageError::down(failure.detail())),
         Err(_) => Err(StorageError::down(format!(
             "the access to {location} was interrupted"
         ))),

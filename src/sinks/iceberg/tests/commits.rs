@@ -17,11 +17,11 @@ use crate::testing::conformance::{messages, write_now};
 const UNPARTITIONED: &str = "partition = []";
 
 fn unknown() -> CatalogError {
-    CatalogError::Unknown("503".to_owned())
+    CatalogError::Unknown("503".into())
 }
 
 fn forbidden() -> CatalogError {
-    CatalogError::Down("403".to_owned())
+    CatalogError::Down("403".into())
 }
 
 #[tokio::test]
@@ -110,7 +110,7 @@ async fn files_that_have_waited_for_an_hour_are_not_committed() {
 async fn expired_credentials_stop_the_sink_until_the_catalog_takes_new_ones() {
     let lake = Lake::new();
     let daemon = lake.start("").await;
-    *daemon.catalog.outage.lock() = Some(CatalogError::Down("401".to_owned()));
+    *daemon.catalog.outage.lock() = Some(CatalogError::Down("401".into()));
     assert_eq!(daemon.fail(1..=5).await, Fault::sink_down("401"));
     assert!(daemon.sink.probe().await.is_err());
     assert!(lake.files("", "/data").is_empty());
@@ -125,7 +125,7 @@ async fn a_busy_catalog_throttles_and_one_that_rejects_twice_is_down() {
     let lake = Lake::new();
     let daemon = lake.start("").await;
     daemon.catalog.plan(Mishap::Lost(CatalogError::Throttled {
-        detail: "429".to_owned(),
+        detail: "429".into(),
         retry_after: None,
     }));
     assert_eq!(daemon.fail(1..=5).await, Fault::throttled("429"));

@@ -225,7 +225,7 @@ async fn only_own_files_are_deleted_and_only_after_a_confirmed_expiry() {
 
     // A catalog that forbids the expiry still gets the rows.
     let before = lake.files("metadata", ".avro");
-    let forbidden = CatalogError::Down("403".to_owned());
+    let forbidden = CatalogError::Down("403".into());
     daemon.catalog.plan(Mishap::Lost(forbidden));
     daemon.write(3..=3).await;
     assert_eq!(snapshots(&lake), 4);

@@ -6,6 +6,7 @@ use object_store::Error;
 use object_store::client::{HttpError, HttpErrorKind};
 
 use super::transport::Busy;
+use crate::diagnostics::Detail;
 use crate::disposition::Fault;
 
 /// For each cloud, the URL paths of its metadata service, which the client asks when no credentials
@@ -35,11 +36,11 @@ const MAX_ERROR_CHARS: usize = 300;
 pub(in crate::sinks) fn fault(error: &Error, address: &str) -> Fault {
     if let Some(busy) = causes(error).find_map(|cause| cause.downcast_ref::<Busy>()) {
         return Fault::Throttled {
-            detail: busy.to_string(),
+            detail: busy.to_string().into(),
             retry_after: busy.retry_after,
         };
     }
-    let text = one_line(error);
+    let text = Detail::foreign(one_line(error));
     let full_text = error.to_string();
     let mentions_any = |paths: &[&str]| paths.iter().any(|path| full_text.contains(path));
     if let Some((_, remedy)) = METADATA_SERVICES
@@ -68,10 +69,10 @@ pub(in crate::sinks) fn fault(error: &Error, address: &str) -> Fault {
             .split_once("://")
             .and_then(|(_, rest)| rest.split(['/', ' ']).next());
         let address = address.and_then(|authority| authority.rsplit('@').next());
-        return Fault::sink_down(format!(
+        return Fault::sink_down(text.reworded(format!(
             "cannot connect to {}: {text}",
             address.unwrap_or("the store")
-        ));
+        )));
     }
     Fault::transient(text)
 }

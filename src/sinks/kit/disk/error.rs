@@ -8,6 +8,7 @@ use rustix::io::Errno;
 
 use super::Partition;
 use crate::base::reason::ReasonCode;
+use crate::diagnostics::{Detail, KnownCause};
 use crate::disposition::{Fault, Refusal};
 use crate::sinks::OpenError;
 
@@ -62,20 +63,29 @@ impl FileFailure {
         )
     }
 
+    pub(in crate::sinks) fn detail(&self) -> Detail {
+        let cause = match self.errno() {
+            Some(Errno::NOSPC | Errno::DQUOT) => Some(KnownCause::DiskFull),
+            Some(Errno::ROFS) => Some(KnownCause::ReadOnlyFileSystem),
+            _ => None,
+        };
+        Detail::new(self.to_string(), cause)
+    }
+
     /// Classifies the failure as an outage of the sink, or as transient.
     #[must_use]
     pub(in crate::sinks) fn fault(&self) -> Fault {
         match self.errno() {
-            Some(errno) if is_outage(errno) => Fault::sink_down(self.to_string()),
+            Some(errno) if is_outage(errno) => Fault::sink_down(self.detail()),
             // The file ended too early, or a write wrote nothing. These errors have no number.
             None if matches!(
                 self.cause.kind(),
                 io::ErrorKind::UnexpectedEof | io::ErrorKind::WriteZero
             ) =>
             {
-                Fault::sink_down(self.to_string())
+                Fault::sink_down(self.detail())
             }
-            _ => Fault::transient(self.to_string()),
+            _ => Fault::transient(self.detail()),
         }
     }
 
@@ -112,7 +122,7 @@ impl FileFailure {
         if partitioning.separates_messages() && matches!(fault, Fault::SinkDown { .. }) {
             Fault::PlaceDown {
                 place: partition.to_owned(),
-                detail: fault.detail().to_owned(),
+                detail: self.detail(),
             }
         } else {
             fault
@@ -122,7 +132,7 @@ impl FileFailure {
 
 impl From<FileFailure> for OpenError {
     fn from(failure: FileFailure) -> Self {
-        Self::Down(failure.to_string().into())
+        Self::Down(failure.detail().into())
     }
 }
 

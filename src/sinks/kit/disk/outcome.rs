@@ -41,7 +41,7 @@ impl CommitResults {
             .iter_mut()
             .filter(|failed| is_partition_down(failed))
         {
-            *fault = Fault::sink_down(fault.detail());
+            *fault = Fault::sink_down(&*fault);
         }
     }
 

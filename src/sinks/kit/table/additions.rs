@@ -6,7 +6,7 @@ use super::layout::{ColumnSource, LayoutColumn, TableLayout};
 use super::settings::TableSettings;
 use super::sql::quoted;
 use crate::base::text::shell_word;
-use crate::diagnostics::{Code, Finding};
+use crate::diagnostics::{Code, Detail, Finding};
 use crate::sinks::sql_failure::SqlFailure;
 
 /// A configured column that the table lacks.
@@ -106,10 +106,13 @@ impl ColumnAddition {
             Err(SqlFailure { cause, fault }) => {
                 return Err(SqlFailure::new(
                     cause,
-                    format!(
-                        "cannot add column {name}: {}; to add it yourself, run: {};",
-                        fault.detail(),
-                        self.sql
+                    Detail::new(
+                        format!(
+                            "cannot add column {name}: {}; to add it yourself, run: {};",
+                            fault.detail(),
+                            self.sql
+                        ),
+                        fault.cause(),
                     ),
                 ));
             }

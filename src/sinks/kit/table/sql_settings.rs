@@ -295,7 +295,7 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
             let failure = failures.find(|failure| failure.is_connection_limit());
             let cause = failure.or(first).map(|failure| failure.cause.clone());
             let mut check = join_checks(results.into_iter().map(|result| {
-                result.unwrap_or_else(|failure| DestinationCheck::down(failure.detail()))
+                result.unwrap_or_else(|failure| DestinationCheck::down(&failure.fault))
             }));
             if let Some(outage) = &mut check.outage {
                 outage.cause = cause;

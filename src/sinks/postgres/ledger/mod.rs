@@ -389,9 +389,12 @@ fn failure_of_execution(index: usize, error: &Error) -> SavepointFailure {
     let (cause, fault) = match error.code().map(SqlState::code) {
         Some("23505" | "23P01") => (FailureCause::Conflict, fault),
         Some("23514") if has_constraint => (FailureCause::Check, fault),
-        Some("23001") if has_constraint => {
-            (FailureCause::Restrict, Fault::MissingReference { detail })
-        }
+        Some("23001") if has_constraint => (
+            FailureCause::Restrict,
+            Fault::MissingReference {
+                detail: detail.into(),
+            },
+        ),
         // The statement has the values of one message, so no other message has a part in this.
         Some("21000") => (
             FailureCause::Other,

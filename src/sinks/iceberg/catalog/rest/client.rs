@@ -7,6 +7,7 @@ use reqwest::{Method, RequestBuilder};
 use serde_json::Value;
 
 use super::response::{Response, UNAUTHENTICATED};
+use crate::diagnostics::Detail;
 use crate::disposition::Fault;
 use crate::sinks::iceberg::catalog::{CatalogError, CatalogSettings};
 use crate::sinks::kit::aws_signature::AwsSigner;
@@ -78,7 +79,8 @@ impl Client {
     }
 
     fn no_response(&self, fault: &Fault) -> CatalogError {
-        let detail = format!("the catalog {}: {}", self.settings.catalog, fault.detail());
+        let text = format!("the catalog {}: {}", self.settings.catalog, fault.detail());
+        let detail = Detail::new(text, fault.cause());
         if !matches!(fault, Fault::SinkDown { .. }) {
             return CatalogError::Unknown(detail);
         }

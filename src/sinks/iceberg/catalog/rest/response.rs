@@ -33,11 +33,14 @@ impl Response {
         self.check(action)?;
         // The error of the parser can quote a value, and the body can contain credentials.
         serde_json::from_slice(&self.body).map_err(|_| {
-            CatalogError::Unknown(format!(
-                "jetsink cannot read the response of the catalog when asked to {action}; check \
-                 that sink.iceberg.catalog is an Iceberg REST catalog, and that the table has \
-                 format version 2"
-            ))
+            CatalogError::Unknown(
+                format!(
+                    "jetsink cannot read the response of the catalog when asked to {action}; check \
+                     that sink.iceberg.catalog is an Iceberg REST catalog, and that the table has \
+                     format version 2"
+                )
+                .into(),
+            )
         })
     }
 
@@ -52,24 +55,21 @@ impl Response {
         let status = self.status;
         let detail = format!("the catalog responds with {status} when asked to {action}{message}");
         let retry_after = self.retry_after;
+        let down = |advice| CatalogError::Down(format!("{detail}; {advice}").into());
         Err(match (status, retry_after) {
             (409, _) => CatalogError::Conflict(detail),
             (429, _) | (503, Some(_)) => CatalogError::Throttled {
-                detail,
+                detail: detail.into(),
                 retry_after,
             },
-            (408 | 500.., _) => CatalogError::Unknown(detail),
+            (408 | 500.., _) => CatalogError::Unknown(detail.into()),
             (400 | 422, _) => CatalogError::Rejected(detail),
-            (401 | 419, _) => CatalogError::Down(format!(
-                "{detail}; check token_file, oauth2 or aws in sink.iceberg"
-            )),
-            (403, _) => CatalogError::Down(format!(
-                "{detail}; check the credentials of jetsink and their permissions"
-            )),
-            _ => CatalogError::Down(format!(
-                "{detail}; check sink.iceberg.catalog, which ends before /v1, and the names of the \
-                 warehouse and the table"
-            )),
+            (401 | 419, _) => down("check token_file, oauth2 or aws in sink.iceberg"),
+            (403, _) => down("check the credentials of jetsink and their permissions"),
+            _ => down(
+                "check sink.iceberg.catalog, which ends before /v1, and the names of the \
+                 warehouse and the table",
+            ),
         })
     }
 

@@ -30,7 +30,7 @@ impl MetadataFile {
     ) -> Result<Self, CatalogError> {
         let directory = metadata
             .metadata_location()
-            .map_err(|error| CatalogError::Down(error.message().to_owned()))?;
+            .map_err(|error| CatalogError::Down(error.message().into()))?;
         let directory = directory.trim_end_matches('/');
         let number = previous.and_then(version_number);
         let number = number.map_or(0, |number| number.saturating_add(1));
@@ -48,9 +48,7 @@ impl MetadataFile {
             serde_json::from_slice(content)
         };
         let metadata = parsed.map_err(|error| {
-            CatalogError::Down(format!(
-                "{location} is not the metadata of a table: {error}"
-            ))
+            CatalogError::Down(format!("{location} is not the metadata of a table: {error}").into())
         })?;
         Ok(Self {
             location,

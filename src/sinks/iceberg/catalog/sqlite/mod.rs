@@ -77,9 +77,9 @@ impl SqliteCatalog {
         let task = spawn_blocking(move || call(&registry));
         match timeout(CALL_TIMEOUT, task).await {
             Ok(Ok(result)) => result.map_err(|error| self.registry.classify(&error)),
-            Ok(Err(_)) | Err(_) => Err(CatalogError::Unknown(format!(
-                "the SQLite catalog did not respond within {CALL_TIMEOUT:?}"
-            ))),
+            Ok(Err(_)) | Err(_) => Err(CatalogError::Unknown(
+                format!("the SQLite catalog did not respond within {CALL_TIMEOUT:?}").into(),
+            )),
         }
     }
 
@@ -213,7 +213,7 @@ impl Catalog for SqliteCatalog {
     ) -> BoxFuture<'a, Result<Arc<TableMetadata>, CatalogError>> {
         Box::pin(async move {
             let old = self.current().await?.ok_or_else(|| {
-                CatalogError::Down("the table is no longer in the catalog".to_owned())
+                CatalogError::Down("the table is no longer in the catalog".into())
             })?;
             // A copy of the catalog can have committed since the load.
             self.verify(Some(&old)).await?;

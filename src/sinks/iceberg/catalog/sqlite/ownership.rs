@@ -40,7 +40,7 @@ pub(super) enum Mismatch {
 
 impl From<Mismatch> for CatalogError {
     fn from(mismatch: Mismatch) -> Self {
-        Self::Down(mismatch.to_string())
+        Self::Down(mismatch.to_string().into())
     }
 }
 

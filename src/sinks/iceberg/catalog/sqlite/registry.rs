@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use rusqlite::{Connection, ErrorCode, OpenFlags, TransactionBehavior, params};
 
+use crate::diagnostics::{Detail, KnownCause};
 use crate::sinks::iceberg::catalog::{CatalogError, TableName};
 use crate::sinks::kit::disk::with_archive_mode;
 use crate::sinks::kit::disk::{DirectoryHandle, FileFailure};
@@ -120,7 +121,13 @@ impl Registry {
     }
 
     pub(super) fn classify(&self, error: &RegistryError) -> CatalogError {
-        let detail = format!("cannot use the catalog {}: {error}", self.file.display());
+        let cause = match error {
+            RegistryError::Sqlite(error) => KnownCause::named_by(&error.to_string()),
+            RegistryError::File(failure) => failure.detail().cause(),
+            RegistryError::Ambiguous => None,
+        };
+        let text = format!("cannot use the catalog {}: {error}", self.file.display());
+        let detail = Detail::new(text, cause);
         if let RegistryError::Sqlite(error) = error
             && error.sqlite_error_code() == Some(ErrorCode::DatabaseBusy)
         {

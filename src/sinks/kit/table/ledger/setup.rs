@@ -14,7 +14,7 @@ use super::session::{LedgerContext, LedgerSession};
 use super::tables::{LedgerTableDefinition, LedgerTables, STATE_SUFFIX};
 use super::target::{self, TargetTable};
 use crate::delivery::Sink;
-use crate::diagnostics::{Code, Finding};
+use crate::diagnostics::{Code, Detail, Finding};
 use crate::disposition::{Fault, Refusal};
 use crate::jetstream::preflight::DestinationHistory;
 use crate::message::envelope::SourceNames;
@@ -276,10 +276,11 @@ impl LedgerSession {
             return Ok(false);
         }
         let sql = self.sql_for_owner(definition, tables).await;
-        Err(Fault::sink_down(format!(
+        let text = format!(
             "{}; to create the ledger as another user, run: {sql}",
             fault.detail()
-        )))
+        );
+        Err(Fault::sink_down(Detail::new(text, fault.cause())))
     }
 
     /// Returns the statements with which another user creates the first missing table, and those

@@ -76,7 +76,7 @@ impl Statement {
             is_call,
             role: StatementRole::Plain,
             without_row: setting.must_match().then(|| {
-                let detail = "no row matches, and must_match is set".to_owned();
+                let detail = "no row matches, and must_match is set".into();
                 (Fault::MissingReference { detail }, FailureCause::Other)
             }),
             parameter_names: parsed.columns.iter().filter_map(name).collect(),

@@ -85,8 +85,10 @@ impl WaitingMessages {
             remember(&mut self.conflicting, sequence, time);
             return Fault::MissingReference {
                 detail: format!(
-                    "{detail}; an earlier message, which waits for a foreign key, may free the value"
-                ),
+                    "{detail}; an earlier message, which waits for a foreign key, may free the \
+                     value"
+                )
+                .into(),
             };
         } else if cause == FailureCause::Restrict && is_strict && self.has_waited(sequence, now) {
             // The delete of the referring row can be among the messages that this one blocks.

@@ -190,7 +190,7 @@ impl TableSink {
             && !self.layout.key.is_empty()
         {
             let scanned = self.scan(database).await;
-            in_table = scanned.map_err(|fault| Fault::sink_down(fault.detail()))?;
+            in_table = scanned.map_err(|fault| Fault::sink_down(&fault))?;
             let last_sequence = end.last_sequence().await.ok_or_else(|| {
                 Fault::sink_down(
                     "jetsink cannot read the stream, so it cannot tell which rows are from it",

@@ -90,7 +90,7 @@ async fn three_pipelines_get_each_message_once_after_a_redrive_from_the_console(
     let console = Console::start(&rig, &["-c", path]).await;
     let repeating = "action=redrive&all=1&way=publish";
     console
-        .preview(repeating, "“Allow repeats” sends it anyway")
+        .preview(repeating, "--allow-repeats sends it anyway")
         .await;
 
     // Before the correction, the preview of a republish foresees all that needs no destination.
