@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
+use super::flags::{Choice, PASSWORD_VARIABLE, TOKEN_VARIABLE, variables_name_server};
 use super::{heading, output};
 use crate::base::secret::SecretSource;
 use crate::base::value::Url;
@@ -13,11 +14,6 @@ use crate::nats::{
     ConnectionSettings, JetStreamApi, NatsError, SignIn, TlsSettings, apply_context, apply_urls,
     selected_context,
 };
-
-pub(super) const PASSWORD_VARIABLE: &str = "NATS_PASSWORD";
-pub(super) const TOKEN_VARIABLE: &str = "NATS_TOKEN";
-pub(super) const SERVERS_VARIABLE: &str = "JETSINK_NATS__SERVERS";
-const CONTEXT_VARIABLE: &str = "JETSINK_NATS__CONTEXT";
 
 #[derive(Clone, Debug, Default, PartialEq, Args)]
 pub(super) struct ConnectionFlags {
@@ -64,14 +60,6 @@ pub(super) struct ConnectionFlags {
     pub(super) reads_token_variable: bool,
 }
 
-/// The servers, and the flag or variable that has chosen them.
-pub(super) enum Choice {
-    Urls(&'static str, Vec<String>),
-    Context(&'static str, String),
-    /// `JETSINK_NATS__SERVERS` or `JETSINK_NATS__CONTEXT`.
-    Variables,
-}
-
 /// Why the flags give no connection.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ConnectionFlagsError {
@@ -86,23 +74,6 @@ pub(super) enum ConnectionFlagsError {
 }
 
 impl Choice {
-    /// URLs that are separated by commas.
-    pub(super) fn urls(origin: &'static str, list: &str) -> Self {
-        let urls = list.split(',').map(|url| url.trim().to_owned());
-        Self::Urls(origin, urls.collect())
-    }
-
-    /// Whether the `JETSINK_NATS__…` variables name another server.
-    pub(super) fn differs_from_variables(&self) -> bool {
-        let is_same = match self {
-            Self::Urls(_, urls) => variable::read(SERVERS_VARIABLE)
-                .is_some_and(|list| list.split(',').map(str::trim).eq(urls)),
-            Self::Context(_, name) => variable::read(CONTEXT_VARIABLE).as_ref() == Some(name),
-            Self::Variables => true,
-        };
-        variables_name_server() && !is_same
-    }
-
     /// The `JETSINK_NATS__…` variables that apply to this server. Warns of the others.
     fn variables(&self) -> Environment {
         let gets_credentials = variables_name_server() || matches!(self, Self::Urls("NATS_URL", _));
@@ -267,10 +238,6 @@ impl ConnectionFlags {
         variable::read(PASSWORD_VARIABLE)
             .map(|_| SecretSource::Environment(PASSWORD_VARIABLE.into()))
     }
-}
-
-fn variables_name_server() -> bool {
-    variable::read(SERVERS_VARIABLE).is_some() || variable::read(CONTEXT_VARIABLE).is_some()
 }
 
 /// Whether a key of `[nats]` identifies the client.

@@ -265,8 +265,8 @@ impl ConfigFile {
             .symlink_metadata()
             .is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound);
         if is_missing && self.config.as_os_str() == DEFAULT_CONFIG {
-            let text = variables_alone(flags.clone(), Secrets::Inline);
-            environment.without_file = text.map(|text| Secret::new(text.toml()));
+            let document = variables_alone(flags.clone(), Secrets::Inline);
+            environment.without_file = document.map(|document| Secret::new(document.toml()));
         }
         environment.flags = flags;
         environment

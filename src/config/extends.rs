@@ -36,6 +36,11 @@ pub(super) enum Chain {
 impl Layers {
     /// Parses a text, and reads the files that it extends.
     pub(super) fn parse(text: &str, path: &Path) -> Self {
+        Self::new(path, |findings| document::parse(text, path, findings))
+    }
+
+    /// Begins with the values that `read` gives, and reads the files that they extend.
+    pub(super) fn new(path: &Path, read: impl FnOnce(&mut Findings) -> Written) -> Self {
         let mut layers = Self {
             written: Written::default(),
             findings: Findings::default(),
@@ -43,13 +48,13 @@ impl Layers {
             chain: Chain::Complete,
             replaced: Vec::new(),
         };
-        let mut next = layers.add(text, path);
+        let mut next = layers.add(path, read);
         let own_sections: Vec<_> = layers.written.tree.keys().cloned().collect();
         let mut referrer = path.to_path_buf();
         while let Some((reference, place)) = next.take() {
             match layers.read_base(&reference, &referrer, path) {
                 Ok((base, text)) => {
-                    next = layers.add(&text, &base);
+                    next = layers.add(&base, |findings| document::parse(&text, &base, findings));
                     referrer = base;
                 }
                 Err((chain, invalid)) => {
@@ -79,10 +84,14 @@ impl Layers {
         layers
     }
 
-    /// Takes the sections that are still missing from this text. Returns its `extends`.
-    fn add(&mut self, text: &str, path: &Path) -> Option<(Value, Place)> {
+    /// Takes the sections that are still missing from this file. Returns its `extends`.
+    fn add(
+        &mut self,
+        path: &Path,
+        read: impl FnOnce(&mut Findings) -> Written,
+    ) -> Option<(Value, Place)> {
         let problems_before = self.findings.problems.len();
-        let mut layer = document::parse(text, path, &mut self.findings);
+        let mut layer = read(&mut self.findings);
         if layer.tree.is_empty() && self.findings.problems.len() > problems_before {
             self.chain = Chain::Broken;
         }

@@ -27,8 +27,7 @@ use crate::config::draft::Draft;
 use crate::diagnostics::LEDGER_STEPS;
 use crate::operations::arguments::ColumnFlag;
 use crate::operations::columns::{
-    ColumnProposer, DEFAULT_SAMPLE_SIZE, Proposal, ProposalTrial, ProposedSetting,
-    UnsuitableConfiguration,
+    ColumnProposer, DEFAULT_SAMPLE_SIZE, Proposal, ProposalTrial, UnsuitableConfiguration,
 };
 
 /// Stands for the name of the sink in a proposal without a destination.
@@ -81,12 +80,12 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     report_notes(&proposal);
     proposal.own_columns_note().inspect(|text| note(text));
     if proposal.table.is_some() && proposal.misfit.is_none() {
-        let mut text = draft.for_run();
-        text.add_proposal(sink, &proposal);
+        let mut document = draft.for_run();
+        document.add_proposal(sink, &proposal);
         warn_of_trial(
             &proposal,
             &settings,
-            &text.load()?.settings,
+            &document.load()?.settings,
             arguments.messages,
         )?;
     }
@@ -115,7 +114,7 @@ fn for_file(arguments: &Arguments) -> Done {
         warn_of_trial(&proposal, settings, &proposed.settings, arguments.messages)?;
         // In any other file, the list could land in another section.
         let known = proposal
-            .known_fields_text(sink)
+            .known_fields(sink)
             .filter(|_| is_standard_output(path));
         let longer = known.map(|known| format!("\n{known}\n{text}"));
         let longer = longer.filter(|longer| draft.with_appended(longer).is_some());
@@ -123,9 +122,10 @@ fn for_file(arguments: &Arguments) -> Done {
     }
     let (columns, left_out) = proposal.text_without_settings(sink);
     if draft.with_appended(&columns).is_some() {
-        for ProposedSetting { key, value, .. } in left_out {
+        for setting in left_out {
+            let setting = setting.assignment();
             note(&format!(
-                "add {key} = {value} to [sink.{sink}] by hand, because the file does not end in that section"
+                "add {setting} to [sink.{sink}] by hand, because the file does not end in that section"
             ));
         }
         return Ok(output::to_stdout(&columns));

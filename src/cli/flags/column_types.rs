@@ -52,9 +52,9 @@ impl PipelineFlags {
         if !is_incomplete && reserved.is_empty() {
             return Ok(command);
         }
-        let mut text = draft.for_run();
-        text.may_lack_columns |= !reserved.is_empty();
-        let settings = text.load()?.settings;
+        let mut document = draft.for_run();
+        document.may_lack_columns |= !reserved.is_empty();
+        let settings = document.load()?.settings;
         let Some(outline) = settings.sink.table_outline() else {
             return Ok(command);
         };

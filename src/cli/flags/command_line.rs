@@ -49,7 +49,7 @@ impl CommandLine {
     /// The command of this process, whose flags describe `draft`.
     pub(super) fn of_draft(draft: &Draft) -> Self {
         Self {
-            durable: draft.durable().to_owned(),
+            durable: draft.durable.clone(),
             ..Self::parse(&Vec::from_iter(std::env::args_os()), Some(draft))
         }
     }

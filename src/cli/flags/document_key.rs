@@ -1,13 +1,8 @@
 //! `--key` for a search index: each payload is the document, and one of its fields is the id.
 
-use std::process::ExitCode;
-
-use super::{Draft, EXIT_USAGE};
-use crate::cli::{EXIT_CONFIG, block_on, fail};
+use super::DraftError;
 use crate::config::{Assignment, Place};
-use crate::diagnostics::Code;
 use crate::message::record::{FieldPath, child_path};
-use crate::pipeline::check_sink;
 
 const FLAG: &str = "--key";
 /// The cluster maps such documents itself, and allows 1,000 fields, of which each text takes two. The
@@ -15,13 +10,11 @@ const FLAG: &str = "--key";
 const MAX_FIELDS: &str = "400";
 
 /// The settings that `--key` stands for. A field is a path, or else a name at the top of the payload.
-pub(super) fn assignments(sink: &str, fields: &[String]) -> Result<Vec<Assignment>, ExitCode> {
+pub(crate) fn assignments(sink: &str, fields: &[String]) -> Result<Vec<Assignment>, DraftError> {
     let [field] = fields else {
-        let text = format!(
-            "a document has one id, so --key takes one field here. To join several, also add \
-             --set 'sink.{sink}.id=payload.shop + \"/\" + payload.sku'"
-        );
-        return Err(fail(EXIT_USAGE, &text));
+        return Err(DraftError::SeveralIds {
+            sink: sink.to_owned(),
+        });
     };
     let id = match FieldPath::parse(field) {
         Ok(_) => field.clone(),
@@ -39,24 +32,6 @@ pub(super) fn assignments(sink: &str, fields: &[String]) -> Result<Vec<Assignmen
 }
 
 /// Whether this is the id that `--key` has given.
-pub(super) fn is_id(assignment: &Assignment) -> bool {
+pub(crate) fn is_id(assignment: &Assignment) -> bool {
     assignment.place == Place::Flag(FLAG) && assignment.path.ends_with(".id")
-}
-
-impl Draft {
-    /// With `--key`, refuses an index whose mapping would leave the documents unsearchable.
-    pub(in crate::cli) fn refuse_index_of_records(&self) -> Result<(), ExitCode> {
-        if !self.has_document_key() {
-            return Ok(());
-        }
-        let settings = self.for_run().load()?.settings;
-        let findings = block_on(Box::pin(check_sink(&settings)))?.findings;
-        match findings
-            .iter()
-            .find(|finding| finding.code == Code::IndexOfRecords)
-        {
-            Some(finding) => Err(fail(EXIT_CONFIG, &format!("--key: {}", finding.text()))),
-            None => Ok(()),
-        }
-    }
 }

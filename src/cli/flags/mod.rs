@@ -1,32 +1,42 @@
 //! A pipeline that flags describe instead of a file: `jetsink run --to` and `jetsink init`.
 //!
-//! The flags become the text of a configuration, which is then loaded like any file. So both
-//! commands mean the same by them, and no check exists twice.
+//! The flags become a document, whose values are checked like those of any file. So both commands
+//! mean the same by them, and no check exists twice.
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `server` | the `[nats]` section that the flags for the connection stand for |
+//! | `to_draft` | translates the flags into a draft |
 //! | `settings` | `--set`, `--where`, `--column`, `--key`, `--header` and `--format` |
-//! | `document_key` | `--key` for a search index |
 //! | `offline` | the flags of `jetsink explain`, which connects to no server |
-//! | `plain_login` | refuses a password for an address that has no TLS and does not say so |
-//! | `route` | what `--set` and `--where` add to the derived name of the durable |
-//! | `column_types`, `reserved_names` | propose the types, units and names that `--column` needs |
-//! | `default_table` | `--column` for an existing default table |
-//! | `command_line` | the user's command without its secrets, for advice |
-//! | `draft` | the configuration that the flags stand for |
-//! | `saved_file`, `saved_statements` | compare the flags with the file that an earlier command has saved |
-//! | `survey` | asks the server what the flags cannot say |
-//! | `text` | writes a configuration, and names the flag behind a wrong key |
 //! | `variants` | the same flags with another stream, subject or destination |
+//! | `column_types`, `reserved_names` | propose the types, units and names that `--column` needs |
+//! | `command_line` | the user's command without its secrets, for advice |
+//! | `report` | runs the checks of a draft, and reports their problems |
+//!
+//! The other files neither parse nor print:
+//!
+//! | file | what it does |
+//! |---|---|
+//! | `draft`, `server` | the pipeline and the connection that the flags stand for |
+//! | `document/` | their configuration, which can be checked or saved |
+//! | `route` | the derived name of the durable |
+//! | `document_key` | `--key` for a search index |
+//! | `plain_login` | refuses a password for an address that has no TLS and does not say so |
+//! | `error` | why flags describe no pipeline |
+//! | `survey` | asks the server what the flags cannot say |
+//! | `default_table` | `--column` for an existing default table |
+//! | `saved_file`, `saved_statements` | compare the flags with the file that an earlier command has saved |
 
 mod column_types;
 mod command_line;
 mod default_table;
+mod document;
 mod document_key;
 mod draft;
+mod error;
 mod offline;
 mod plain_login;
+mod report;
 mod reserved_names;
 mod route;
 mod saved_file;
@@ -34,7 +44,7 @@ mod saved_statements;
 mod server;
 mod settings;
 mod survey;
-mod text;
+mod to_draft;
 mod variants;
 
 use std::convert::Infallible;
@@ -44,13 +54,17 @@ use clap::Args;
 use clap::error::{ContextKind, ContextValue};
 
 pub(super) use self::command_line::CommandLine;
+pub(super) use self::document::Document;
 pub(super) use self::draft::Draft;
+use self::error::DraftError;
 pub(super) use self::offline::OfflineFlags;
 pub(super) use self::saved_file::SavedFile;
-pub(super) use self::server::{Secrets, variables_alone};
+pub(super) use self::server::{
+    Choice, PASSWORD_VARIABLE, Secrets, TOKEN_VARIABLE, variables_name_server,
+};
 pub(super) use self::settings::{FormatFlag, parse_assignments};
 pub(super) use self::survey::{Survey, SurveyError};
-pub(super) use self::text::Text;
+pub(super) use self::to_draft::{usual_dead_letter_subject, variables_alone};
 use super::connection::ConnectionFlags;
 use super::{fail, heading, missing_stream};
 use crate::base::clock::Timestamp;
@@ -145,11 +159,6 @@ pub(super) fn explain_second_destination(error: clap::Error) -> clap::Error {
     error
 }
 
-/// The subject that gets the dead letters of a stream, unless `--dead-letter` names another.
-pub(super) fn usual_dead_letter_subject(stream: &str) -> String {
-    draft::dead_letter_subject(&PipelineFlags::default(), stream)
-}
-
 /// clap would quote a value that it refuses, so such a flag is checked later.
 pub(super) fn secret(text: &str) -> Result<Secret, Infallible> {
     Ok(Secret::new(text.to_owned()))
@@ -172,7 +181,7 @@ impl PipelineFlags {
             _ if !self.stray.is_empty() => {
                 usage("unexpected argument: name a destination by --to, and a configuration by -c")
             }
-            (Some(stream), Some(to)) => Draft::new(self, stream, to).map(Some),
+            (Some(stream), Some(to)) => self.storing(stream, to, stream).map(Some),
             (None, None) if *self == only_settings => Ok(None),
             (None, Some(_)) => Err(missing_stream::refuse(
                 &self.connection(),
@@ -187,16 +196,14 @@ impl PipelineFlags {
 
     /// The pipeline that watches this durable. `None` without a stream.
     pub(super) fn watcher(&self, durable: &str) -> Result<Option<Draft>, ExitCode> {
-        let watcher = self
-            .stream()
-            .map(|stream| Draft::watcher(self, stream, durable));
+        let watcher = self.stream().map(|stream| self.watching(stream, durable));
         watcher.transpose()
     }
 
     /// What all watchers of `--watch '*'` have in common. The name of its stream gives the default
     /// subject of the dead letters.
     pub(super) fn any_watcher(&self) -> Result<Draft, ExitCode> {
-        Draft::watcher(self, "watched", "any")
+        self.watching("watched", "any")
     }
 
     /// The flags for the connection. A server that `--set` names counts as chosen by a flag.

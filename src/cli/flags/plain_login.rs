@@ -1,19 +1,16 @@
 //! Refuses a password or an API key for an address that has no TLS and does not say so.
 
-use std::process::ExitCode;
-
-use crate::base::derived_durable::position_advice;
-use crate::cli::{EXIT_CONFIG, fail};
+use super::DraftError;
 use crate::config::{Assignment, Environment};
 use crate::sinks::Destination;
 
 /// `derived` is the name of the durable, unless the user has chosen it.
-pub(super) fn refuse(
+pub(crate) fn refuse(
     sink: &str,
     to: &Destination,
     assignments: &[Assignment],
     derived: Option<&str>,
-) -> Result<(), ExitCode> {
+) -> Result<(), DraftError> {
     let Some(scheme) = &to.implicitly_plain else {
         return Ok(());
     };
@@ -29,10 +26,8 @@ pub(super) fn refuse(
     if !has_secret || is_set("url") {
         return Ok(());
     }
-    let position = derived.map(position_advice).unwrap_or_default();
-    let text = format!(
-        "--to: {scheme}:// has no TLS, so the password or API key would travel to another host in the clear; \
-         write {scheme}+https://, or {scheme}+http:// to send it without TLS{position}"
-    );
-    Err(fail(EXIT_CONFIG, &text))
+    Err(DraftError::PlainLogin {
+        scheme: scheme.clone(),
+        derived_durable: derived.map(str::to_owned),
+    })
 }

@@ -11,17 +11,24 @@ impl PipelineFlags {
     pub(super) fn clashing_names(&self, draft: &Draft) -> Vec<String> {
         let mut names: Vec<_> = self.column.iter().map(ColumnFlag::name_in_table).collect();
         names.retain(|name| BOOKKEEPING_COLUMNS.contains(&name.as_str()));
-        if names.is_empty() || !draft.is_valid_with(&self.renaming(&names)) {
+        if names.is_empty() || !self.renaming(&names).is_valid_for(draft) {
             return Vec::new();
         }
         for name in names.clone() {
             let mut others = names.clone();
             others.retain(|other| *other != name);
-            if draft.is_valid_with(&self.renaming(&others)) {
+            if self.renaming(&others).is_valid_for(draft) {
                 names = others;
             }
         }
         names
+    }
+
+    /// Whether the pipeline could run with the settings of these flags in place of its own.
+    fn is_valid_for(&self, draft: &Draft) -> bool {
+        let sink = draft.sink.as_ref();
+        let assignments = sink.and_then(|(sink, to)| self.assignments_for(sink, to).ok());
+        assignments.is_some_and(|flags| draft.for_run().with_flags(flags).is_complete())
     }
 
     /// The names that some database refuses in a new table.

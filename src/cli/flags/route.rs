@@ -1,24 +1,60 @@
-//! What `--where` and the `--key` of a search index add to the derived name of a durable, and what `--set` adds if it changes
-//! the source or the destination.
+//! The derived name of a durable. It covers the stream, the subjects, the destination, `--where`, the
+//! `--key` of a search index, and each `--set` that changes the source or the destination.
 //! Two jobs with one durable would each get a part of the messages.
 //!
-//! Users rely on that name across releases, so the lines that this module makes must never change.
-
-use std::process::ExitCode;
+//! Users rely on that name across releases, because another one would deliver the whole stream again.
+//! So what this module makes must never change.
 
 use serde_json::Value;
+use sha2::{Digest as _, Sha256};
 
-use super::document_key;
-use super::settings::{WHERE_FLAG, changes_route, needs_durable};
+use super::{DraftError, document_key};
+use crate::base::derived_durable;
 use crate::config::{Assignment, Environment, Override, Place};
+use crate::sinks::setting_flags::chooses_destination;
 use crate::sinks::{Address, Destination};
 
+pub(crate) const WHERE_FLAG: &str = "--where";
+
+/// The keys that say which messages a pipeline reads.
+const SOURCE_KEYS: [&str; 10] = [
+    "consumer.deliver_policy",
+    "consumer.filter_subjects",
+    "consumer.partitions.count",
+    "consumer.start_sequence",
+    "consumer.start_time",
+    "consumer.stream",
+    "nats.api_prefix",
+    "nats.context",
+    "nats.domain",
+    "nats.servers",
+];
+
+/// Whether the key chooses the source or the destination.
+pub(crate) fn changes_route(key: &str) -> bool {
+    SOURCE_KEYS.contains(&key) || chooses_destination(key)
+}
+
+/// `route` has the [`lines`] of the other flags.
+pub(crate) fn durable_name(
+    stream: &str,
+    subjects: &[String],
+    sink: &str,
+    to: &Destination,
+    route: &[String],
+) -> String {
+    let subjects = subjects.join(" ");
+    let mut parts = vec![stream, &subjects, sink, to.identity()];
+    parts.extend(route.iter().map(String::as_str));
+    derived_durable::name(sink, &Sha256::digest(parts.join("\n")))
+}
+
 /// The lines that the name covers, beside the stream, the subjects and `--to`.
-pub(super) fn lines(
+pub(crate) fn lines(
     assignments: &[Assignment],
     sink: &str,
     to: &Destination,
-) -> Result<Vec<String>, ExitCode> {
+) -> Result<Vec<String>, DraftError> {
     let mut lines = lines_of_settings(assignments, sink, to)?;
     for assignment in assignments {
         if assignment.place == Place::Flag(WHERE_FLAG) {
@@ -36,7 +72,7 @@ fn lines_of_settings(
     assignments: &[Assignment],
     sink: &str,
     to: &Destination,
-) -> Result<Vec<String>, ExitCode> {
+) -> Result<Vec<String>, DraftError> {
     // Another server has durables of its own.
     let counts = |key: &str| changes_route(key) && !key.starts_with("nats.");
     if !assignments
@@ -55,7 +91,7 @@ fn lines_of_settings(
         let name = key.rsplit('.').next().unwrap_or_default();
         // The URL is in a secret, which can change without a change of the command.
         if name.starts_with("url_") {
-            return Err(needs_durable(&key));
+            return Err(DraftError::NeedsDurable(key));
         }
         let value = resolved(name, &value);
         let repeats_to = to.keys().into_iter().any(|(given, text)| {
@@ -120,13 +156,6 @@ mod tests {
     fn lines_of(key: &str, value: &str) -> Vec<String> {
         let (sink, to) = Address::new("stream:COPY/{subject}", "").resolve().unwrap();
         lines(&[Assignment::of_flag("--set", key, value)], sink, &to).unwrap()
-    }
-
-    #[test]
-    fn a_name_covers_the_condition_of_the_flag() {
-        let (sink, to) = Address::new("-", "").resolve().unwrap();
-        let flags = super::super::parse_assignments(&[], Some(" payload.a > 1")).unwrap();
-        assert_eq!(lines(&flags, sink, &to).unwrap(), ["where=payload.a > 1"]);
     }
 
     #[test]

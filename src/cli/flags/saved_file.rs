@@ -1,6 +1,6 @@
 //! Compares the flags of a repeated `jetsink run --propose-columns` with the file that it has saved.
 //!
-//! Both sides are TOML without secrets: the file, and the text that the flags would be saved as,
+//! Both sides are values without secrets: those of the file, and those that the flags would save,
 //! before any proposal. The file has the user's edits, so only a few settings must be equal.
 
 use std::collections::BTreeSet;
@@ -8,7 +8,7 @@ use std::path::Path;
 
 use toml::{Table, Value};
 
-use super::Text;
+use super::Document;
 use super::saved_statements::{Agreement, SavedStatements};
 use crate::base::input::{Input, SMALL_FILE};
 use crate::operations::columns::{ExistingRow, ExplicitNull};
@@ -18,11 +18,11 @@ use crate::sinks::sql_text::{Grammar, WrittenStatement};
 
 /// The settings of a file, as they are written.
 #[derive(Debug, PartialEq)]
-pub(in crate::cli) struct SavedFile(Table);
+pub(crate) struct SavedFile(Table);
 
 /// What makes a command another job than that of the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(in crate::cli) enum JobDifference {
+pub(crate) enum JobDifference {
     #[error("another stream")]
     Stream,
     #[error("the stream of another server")]
@@ -43,36 +43,36 @@ pub(in crate::cli) enum JobDifference {
 
 impl SavedFile {
     /// `None` unless it is a TOML file. The parser's error is dropped, because it can quote a secret.
-    pub(in crate::cli) fn read(path: &Path) -> Option<Self> {
+    pub(crate) fn read(path: &Path) -> Option<Self> {
         let input = Some(Input::File(path)).filter(|input| input.is_regular_file())?;
         input.text(SMALL_FILE).ok()?.parse().ok().map(Self)
     }
 
-    pub(in crate::cli) fn of_text(text: &Text) -> Self {
-        Self(text.toml().parse().unwrap_or_default())
+    pub(crate) fn of_document(document: &Document) -> Self {
+        Self(document.values())
     }
 
-    pub(super) fn durable(&self) -> Option<&str> {
+    pub(crate) fn durable(&self) -> Option<&str> {
         self.value("consumer.durable")?.as_str()
     }
 
-    pub(in crate::cli) fn has_columns(&self) -> bool {
+    pub(crate) fn has_columns(&self) -> bool {
         self.sink_value("columns").is_some()
     }
 
-    pub(in crate::cli) fn is_undecided(&self) -> bool {
+    pub(crate) fn is_undecided(&self) -> bool {
         self.sink_value("existing_row").and_then(Value::as_str) == Some("undecided")
     }
 
     /// Whether it has rules that can hide or encrypt values.
-    pub(in crate::cli) fn has_rules(&self) -> bool {
+    pub(crate) fn has_rules(&self) -> bool {
         ["transform.rules", "encryption.rules"]
             .into_iter()
             .any(|path| self.value(path).is_some())
     }
 
     /// Returns the first reason why the `command` must not run this file.
-    pub(in crate::cli) fn job_difference(
+    pub(crate) fn job_difference(
         &self,
         command: &Self,
         choice: Option<ExistingRow>,
@@ -100,7 +100,7 @@ impl SavedFile {
     }
 
     /// Returns the flags of which jetsink cannot tell whether the file's statements follow them.
-    pub(in crate::cli) fn unverified_flags(
+    pub(crate) fn unverified_flags(
         &self,
         command: &Self,
         choice: Option<ExistingRow>,
@@ -112,7 +112,7 @@ impl SavedFile {
     }
 
     /// Returns the keys for which the file has other values than the `command`.
-    pub(in crate::cli) fn overruled_keys(&self, command: &Self) -> Vec<String> {
+    pub(crate) fn overruled_keys(&self, command: &Self) -> Vec<String> {
         let mut keys = Vec::new();
         collect_differences(&command.0, Some(&self.0), "", &mut keys);
         if self.sink_value("sql").is_some() {

@@ -5,31 +5,16 @@ use std::process::ExitCode;
 use clap::Args;
 use serde_json::{Map, Value, json};
 
-use super::{EXIT_USAGE, PipelineFlags, document_key};
+use super::document::HEADER_FLAG;
+use super::route::{WHERE_FLAG, changes_route};
+use super::{DraftError, EXIT_USAGE, PipelineFlags, document_key};
 use crate::base::secret::Secret;
 use crate::base::value::InvalidValue;
 use crate::cli::{EXIT_CONFIG, fail, heading};
 use crate::config::{self, Assignment};
-use crate::sinks::setting_flags::{FORMATS, chooses_destination, format_keys};
+use crate::sinks::setting_flags::{FORMATS, format_keys};
 use crate::sinks::{Destination, Forms};
 use crate::stages::transform::WHERE_KEY;
-
-pub(super) const HEADER_FLAG: &str = "--header";
-pub(super) const WHERE_FLAG: &str = "--where";
-
-/// The keys that say which messages a pipeline reads.
-const SOURCE_KEYS: [&str; 10] = [
-    "consumer.deliver_policy",
-    "consumer.filter_subjects",
-    "consumer.partitions.count",
-    "consumer.start_sequence",
-    "consumer.start_time",
-    "consumer.stream",
-    "nats.api_prefix",
-    "nats.context",
-    "nats.domain",
-    "nats.servers",
-];
 
 /// Not a part of [`PipelineFlags`], because `audit` has a `--format` of its own.
 #[derive(Debug, Args)]
@@ -63,7 +48,9 @@ impl PipelineFlags {
             .iter()
             .find(|assignment| changes_route(&assignment.path))
         {
-            Some(route) if !self.names_durable() => Err(needs_durable(&route.path)),
+            Some(route) if !self.names_durable() => {
+                Err(DraftError::NeedsDurable(route.path.clone()).report())
+            }
             Some(_) | None => Ok(assignments),
         }
     }
@@ -98,7 +85,8 @@ impl PipelineFlags {
         }
         let has_document_key = Forms::of(sink).has_documents && !self.key.is_empty();
         if has_document_key {
-            assignments.extend(document_key::assignments(sink, &self.key)?);
+            let of_key = document_key::assignments(sink, &self.key);
+            assignments.extend(of_key.map_err(DraftError::report)?);
         }
         if let Some(format) = &self.format {
             let keys = format_keys(sink, format).map_err(|InvalidValue { what, remedy }| {
@@ -228,20 +216,6 @@ pub(in crate::cli) fn parse_assignments(
     Ok(assignments)
 }
 
-/// Whether the key chooses the source or the destination.
-pub(super) fn changes_route(key: &str) -> bool {
-    SOURCE_KEYS.contains(&key) || chooses_destination(key)
-}
-
-/// Reports that no name can be derived for the durable.
-pub(super) fn needs_durable(key: &str) -> ExitCode {
-    let text = format!(
-        "--set {key} changes the source or the destination, so two jobs could share a durable \
-         and split its messages; name the durable with --durable"
-    );
-    fail(EXIT_USAGE, &text)
-}
-
 /// Splits a name from its value. Errors quote the name, so it must look like a name.
 fn split(text: &str, separator: char) -> Option<(&str, &str)> {
     let (name, value) = text.split_once(separator)?;
@@ -257,4 +231,18 @@ fn split(text: &str, separator: char) -> Option<(&str, &str)> {
             .chars()
             .all(|sign| sign.is_alphanumeric() || signs.contains(sign));
     is_name.then_some((name, value.trim()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::flags::route::lines;
+    use crate::sinks::Address;
+
+    #[test]
+    fn a_name_covers_the_condition_of_the_flag() {
+        let (sink, to) = Address::new("-", "").resolve().unwrap();
+        let flags = parse_assignments(&[], Some(" payload.a > 1")).unwrap();
+        assert_eq!(lines(&flags, sink, &to).unwrap(), ["where=payload.a > 1"]);
+    }
 }

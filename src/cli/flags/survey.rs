@@ -1,19 +1,12 @@
 //! Asks the server what the flags cannot say: whether the stream allows a derived durable, whether
 //! the durable exists, and which stream takes dead letters. Changes nothing there.
 
-use std::process::ExitCode;
-use std::sync::Arc;
-use std::time::Duration;
-
 use futures_util::future::join3;
 use serde::Deserialize as _;
 
-use super::CommandLine;
 use super::draft::{Draft, Start};
 use crate::base::clock::Timestamp;
-use crate::base::error::chain;
-use crate::cli::{EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail};
-use crate::config::{Loaded, Settings};
+use crate::config::Settings;
 use crate::jetstream::api::{ConsumerConfig, ConsumerInfo, StreamConfig, nanoseconds};
 use crate::nats::{
     BindMode, Connection, ConsumerSettings, FactsReader, NatsError, StreamPages,
@@ -22,17 +15,15 @@ use crate::nats::{
 use crate::operations::arguments::WrittenTime;
 use crate::pipeline::plan;
 
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
-
 /// What the server says about the pipeline of a draft.
 #[derive(Debug)]
-pub(in crate::cli) struct Survey {
-    pub(in crate::cli) stream: StreamConfig,
+pub(crate) struct Survey {
+    pub(crate) stream: StreamConfig,
     /// `None` if the durable does not exist yet.
-    pub(in crate::cli) durable: Option<ConsumerInfo>,
-    pub(in crate::cli) dead_letter_subject: String,
+    pub(crate) durable: Option<ConsumerInfo>,
+    pub(crate) dead_letter_subject: String,
     /// The stream that captures that subject.
-    pub(in crate::cli) dead_letter_stream: Option<String>,
+    pub(crate) dead_letter_stream: Option<String>,
     /// The first message that the durable would deliver although it is older than the absolute
     /// `--since` of a backfill.
     before_start: Option<u64>,
@@ -40,7 +31,7 @@ pub(in crate::cli) struct Survey {
 
 /// Why there is no survey.
 #[derive(Debug, thiserror::Error)]
-pub(in crate::cli) enum SurveyError {
+pub(crate) enum SurveyError {
     #[error(transparent)]
     Server(#[from] NatsError),
     #[error(
@@ -63,82 +54,29 @@ pub(in crate::cli) enum SurveyError {
     UnsettledBeforeStart { durable: String, sequence: u64 },
 }
 
-impl SurveyError {
-    /// Reports it, and returns the exit code.
-    pub(in crate::cli) fn report(&self) -> ExitCode {
-        let code = match self {
-            Self::Server(error) if !error.is_configuration() => EXIT_UNAVAILABLE,
-            Self::Server(_)
-            | Self::WorkQueue(_)
-            | Self::OtherStart(_)
-            | Self::UnsettledBeforeStart { .. } => EXIT_CONFIG,
-        };
-        let hint = if matches!(self, Self::Server(NatsError::Connect(_))) {
-            " (without a file: by the flags of the same meaning, such as --server or --context)"
-        } else {
-            ""
-        };
-        fail(code, &format!("{}{hint}", chain(self)))
-    }
-}
-
 impl Draft {
-    /// The pipeline that `jetsink run` makes of the same flags.
-    pub(in crate::cli) fn settings(mut self) -> Result<Settings, ExitCode> {
-        let survey = self.survey()?.map_err(|error| error.report())?;
-        self.warn_of_destination();
-        let mut settings = self.load()?.settings;
-        survey.await_missing_dead_letter_stream(&mut settings);
-        Ok(settings)
-    }
-
-    /// Loads the pipeline, which then knows that flags describe it.
-    pub(in crate::cli) fn load(&self) -> Result<Loaded, ExitCode> {
-        let mut loaded = self.for_run().load()?;
-        let origin = CommandLine::of_draft(self).flag_origin(self);
-        loaded.settings.location.flags = Some(Box::new(origin));
-        Ok(loaded)
-    }
-
     /// Lets a derived durable record the transform's filters, most of which its name does not cover.
-    pub(in crate::cli) fn record_filter(&self, settings: &mut Settings) {
+    pub(crate) fn record_filter(&self, settings: &mut Settings) {
         if self.is_durable_derived {
             settings.consumer.filter_hash = Some(settings.gate.transform.filter_hash());
         }
     }
 
-    /// Checks the flags, and compares them with the server.
-    ///
-    /// # Errors
-    /// The flags are not valid. The problems have been reported.
-    pub(in crate::cli) fn survey(&mut self) -> Result<Result<Survey, SurveyError>, ExitCode> {
-        let mut settings = self.for_run().load()?.settings;
-        let exact_start = self.exact_start();
-        let survey = block_on(Box::pin(async {
-            let connection = connect(&mut settings, "setup", Arc::new(())).await?;
-            let survey = Survey::read(&connection, &settings, exact_start).await;
-            connection.close(CLOSE_TIMEOUT).await;
-            survey
-        }))?;
-        let durable = (survey.as_ref().ok()).and_then(|survey| survey.durable.as_ref());
-        let kept = super::default_table::kept_columns(&settings, durable)?;
-        self.assignments.extend(kept);
-        Ok(match survey {
-            Ok(survey) => self.adapt(&survey, &settings.consumer).map(|()| survey),
-            Err(error) => Err(error.into()),
-        })
-    }
-
     /// The time before which nothing may be stored. A relative time and a daemon continue at the
     /// durable's position instead, so that their line can be repeated.
-    const fn exact_start(&self) -> Option<Timestamp> {
+    pub(crate) const fn exact_start(&self) -> Option<Timestamp> {
         match self.start {
             Some(Start::Time(WrittenTime::Absolute(time))) if self.is_backfill => Some(time),
             Some(Start::Time(_) | Start::Sequence(_)) | None => None,
         }
     }
 
-    fn adapt(&mut self, survey: &Survey, consumer: &ConsumerSettings) -> Result<(), SurveyError> {
+    /// Refuses what the server rules out, and lets an existing durable continue at its position.
+    pub(crate) fn adapt(
+        &mut self,
+        survey: &Survey,
+        consumer: &ConsumerSettings,
+    ) -> Result<(), SurveyError> {
         if survey.stream.is_work_queue() && self.is_durable_derived {
             return Err(SurveyError::WorkQueue(consumer.stream.clone()));
         }
@@ -201,13 +139,13 @@ async fn first_unsettled_before(
 
 impl Survey {
     /// Lets a pipeline run without dead letters until their stream exists.
-    pub(in crate::cli) fn await_missing_dead_letter_stream(&self, settings: &mut Settings) {
+    pub(crate) fn await_missing_dead_letter_stream(&self, settings: &mut Settings) {
         if self.dead_letter_stream.is_none() {
             settings.awaited_dead_letter = settings.dead_letter.take().map(Box::new);
         }
     }
 
-    async fn read(
+    pub(crate) async fn read(
         connection: &Connection,
         settings: &Settings,
         exact_start: Option<Timestamp>,

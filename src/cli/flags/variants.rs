@@ -2,7 +2,6 @@
 
 use std::process::ExitCode;
 
-use super::draft::plain_name;
 use super::{Draft, EXIT_USAGE, PipelineFlags};
 use crate::cli::fail;
 use crate::sinks::{Address, Forms};
@@ -62,7 +61,7 @@ impl PipelineFlags {
         if resolved.is_ok_and(|(sink, _)| Forms::of(sink).has_directories) {
             to = format!("{}/{name}", to.expose().trim_end_matches('/')).into();
         }
-        Draft::with_default_table(self, stream, &to, &plain_name(name))
+        self.storing(stream, &to, name)
     }
 
     /// The pipeline of one subject of the stream.

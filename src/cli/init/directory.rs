@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::{create, portability};
 use crate::base::text::on_one_line;
-use crate::cli::flags::Text;
+use crate::cli::flags::Document;
 use crate::cli::{EXIT_CONFIG, fail, output};
 use crate::config::directory::uses_same_account;
 use crate::config::{Loaded, Settings};
@@ -71,7 +71,12 @@ impl GeneratedDirectory<'_> {
     }
 
     /// Writes a file with these sections, and the `shared` file that it extends if that is missing.
-    pub(super) fn add(&self, name: &str, sections: &str, shared: &Text) -> Result<(), ExitCode> {
+    pub(super) fn add(
+        &self,
+        name: &str,
+        sections: &str,
+        shared: &Document,
+    ) -> Result<(), ExitCode> {
         std::fs::create_dir_all(self.path).map_err(|error| {
             fail(
                 1,
@@ -106,4 +111,8 @@ pub(super) fn safe_name(exact: &str) -> String {
 /// Prints a line that can have names from a server.
 pub(super) fn report(line: &str) {
     output::to_stderr(&format!("{}\n", on_one_line(line)));
+}
+
+pub(super) fn report_all(lines: &[String]) {
+    lines.iter().for_each(|line| report(line));
 }

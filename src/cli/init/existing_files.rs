@@ -5,44 +5,31 @@
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
 
 use toml::Value;
 
 use crate::base::input::{Input, SMALL_FILE};
 use crate::base::subject::SubjectPattern;
-use crate::cli::{EXIT_CONFIG, fail};
 use crate::sinks::Forms;
 
 /// A `*.toml` or `*.off` file.
-pub(in crate::cli) struct ExistingFile {
+pub(crate) struct ExistingFile {
     /// The name without these endings.
-    pub(super) name: String,
-    pub(super) is_off: bool,
+    pub(crate) name: String,
+    pub(crate) is_off: bool,
     document: Value,
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(in crate::cli) enum ExistingFilesError {
+pub(crate) enum ExistingFilesError {
     #[error("cannot read the directory {}: {}", .0.display(), .1)]
     Directory(PathBuf, std::io::Error),
     #[error("{} cannot be read as TOML, so jetsink cannot tell what it covers; correct or remove it", .0.display())]
     File(PathBuf),
 }
 
-impl ExistingFilesError {
-    /// Reports it, and returns the exit code.
-    pub(super) fn report(&self) -> ExitCode {
-        let code = match self {
-            Self::Directory(..) => 1,
-            Self::File(_) => EXIT_CONFIG,
-        };
-        fail(code, &self.to_string())
-    }
-}
-
 /// The files of a directory, which need not exist.
-pub(in crate::cli) fn read(directory: &Path) -> Result<Vec<ExistingFile>, ExistingFilesError> {
+pub(crate) fn read(directory: &Path) -> Result<Vec<ExistingFile>, ExistingFilesError> {
     let unreadable = |error| ExistingFilesError::Directory(directory.to_owned(), error);
     let entries = match directory.read_dir() {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
@@ -76,38 +63,38 @@ impl ExistingFile {
             .try_fold(&self.document, |value, key| value.get(*key))
     }
 
-    pub(in crate::cli) fn text(&self, path: &[&str]) -> Option<&str> {
+    pub(crate) fn text(&self, path: &[&str]) -> Option<&str> {
         self.value(path)?.as_str()
     }
 
     /// `None` for a shared file.
-    pub(in crate::cli) fn stream(&self) -> Option<&str> {
+    pub(crate) fn stream(&self) -> Option<&str> {
         self.text(&["consumer", "stream"])
     }
 
-    pub(super) fn has_sink(&self, sink: &str) -> bool {
+    pub(crate) fn has_sink(&self, sink: &str) -> bool {
         self.value(&["sink", sink]).is_some()
     }
 
     /// Its directory, table or index in a sink of this kind.
-    pub(super) fn own_part(&self, sink: &str) -> Option<&str> {
+    pub(crate) fn own_part(&self, sink: &str) -> Option<&str> {
         let keys = Forms::of(sink).own_part_keys;
         keys.iter().find_map(|key| self.text(&["sink", sink, key]))
     }
 
     /// Whether it can remove the rows of its table.
-    pub(super) fn is_mirror(&self, sink: &str) -> bool {
+    pub(crate) fn is_mirror(&self, sink: &str) -> bool {
         ["key", "ledger"]
             .into_iter()
             .all(|key| self.value(&["sink", sink, key]).is_some())
     }
 
-    pub(super) fn is_replica(&self, sink: &str) -> bool {
+    pub(crate) fn is_replica(&self, sink: &str) -> bool {
         self.value(&["sink", sink, "replica"]) == Some(&Value::Boolean(true))
     }
 
     /// Empty if it reads the whole stream.
-    pub(in crate::cli) fn filters(&self) -> Vec<SubjectPattern> {
+    pub(crate) fn filters(&self) -> Vec<SubjectPattern> {
         let Some(filters) = self.value(&["consumer", "filter_subjects"]) else {
             return Vec::new();
         };

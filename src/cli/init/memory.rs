@@ -1,14 +1,15 @@
 //! Gives new pipelines smaller batches if their directory would need too much memory
 //! (docs/guides/pipelines.md#memory).
 
-use super::pipelines::NewPipeline;
 use crate::base::value::ByteSize;
-use crate::config::{Entry, Origin, Settings};
+use crate::cli::flags::Document;
+use crate::config::{Entry, Loaded, Origin, Settings};
 use crate::delivery::BacklogStrategy;
+use crate::operations::columns::Setting;
 use crate::pipeline::memory::Peak;
 
 /// The default limit of the Helm chart.
-pub(super) const TARGET_BYTES: usize = 512 << 20;
+pub(crate) const TARGET_BYTES: usize = 512 << 20;
 /// The values of `batch_bytes` to try. With less than the last, a single message of the usual
 /// `max_payload` would fill a pipeline.
 const BATCH_BYTES: [usize; 6] = [16 << 20, 8 << 20, 4 << 20, 2 << 20, 1 << 20, 512 << 10];
@@ -19,8 +20,18 @@ const PARKED_PARTS_PER_BATCH: usize = 4;
 /// With smaller batches than this, the messages of [`BacklogStrategy::LargeBatches`] do not fit.
 const MIN_BYTES_FOR_LARGE_BATCHES: usize = 4 << 20;
 
+/// A file that is about to be written.
+pub(crate) struct NewPipeline {
+    pub(crate) name: String,
+    /// The sections that the shared file does not have.
+    pub(crate) document: Document,
+    /// Its settings, with those that it inherits.
+    pub(crate) loaded: Loaded,
+    pub(crate) has_smaller_batches: bool,
+}
+
 /// Halves the batches of the new pipelines until the directory fits, and returns its peak.
-pub(super) fn fit(existing: &[&Settings], new: &mut [NewPipeline]) -> Peak {
+pub(crate) fn fit(existing: &[&Settings], new: &mut [NewPipeline]) -> Peak {
     let peak = |new: &[NewPipeline]| {
         let new = new.iter().map(|pipeline| &pipeline.loaded.settings);
         Peak::of(existing.iter().copied().chain(new))
@@ -68,22 +79,21 @@ impl NewPipeline {
         let chosen: Vec<_> = self
             .chosen_delivery()
             .filter_map(|(key, entry)| {
-                Some((key.to_owned(), toml::Value::try_from(&entry.value).ok()?))
+                Some(Setting::new(key, toml::Value::try_from(&entry.value).ok()?))
             })
             .collect();
-        let text = &mut self.text;
-        for (key, value) in chosen {
-            text.set_default("delivery", &key, &value.to_string());
+        let section = self.document.section("delivery");
+        for setting in chosen {
+            section.add_default(setting);
         }
-        text.section("delivery");
-        text.comment("Smaller batches, so that all pipelines fit in memory together.");
-        text.comment("This section replaces any [delivery] of the shared file.");
+        section.comment("Smaller batches, so that all pipelines fit in memory together.");
+        section.comment("This section replaces any [delivery] of the shared file.");
         let delivery = &self.loaded.settings.delivery;
         for (key, bytes) in [
             ("batch_bytes", delivery.batch_bytes),
             ("parked_bytes", delivery.parked_bytes),
         ] {
-            text.set_default("delivery", key, &format!("\"{}\"", ByteSize::of(bytes)));
+            section.add_default(Setting::new(key, ByteSize::of(bytes).to_string()));
         }
         // A written size turns the sink's strategy for backlogs off, so it needs a reason.
         let batch_size = delivery
@@ -92,7 +102,8 @@ impl NewPipeline {
         let would_grow_too_large = delivery.backlog_strategy == BacklogStrategy::LargeBatches
             && delivery.batch_bytes < MIN_BYTES_FOR_LARGE_BATCHES;
         if batch_size < delivery.batch_size || would_grow_too_large {
-            text.set_default("delivery", "batch_size", &batch_size.to_string());
+            let batch_size = i64::try_from(batch_size).unwrap_or(i64::MAX);
+            section.add_default(Setting::new("batch_size", batch_size));
         }
     }
 }

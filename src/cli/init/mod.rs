@@ -24,8 +24,8 @@ use clap::{Arg, Args};
 pub(super) use self::proposal::{ExistingRowFlag, ProposalRequest};
 pub(super) use self::watchers::is_turned_off;
 use super::flags::{
-    Draft, EXIT_USAGE, FormatFlag, PipelineFlags, Secrets, Survey, SurveyError, Text, shell_word,
-    variables_alone,
+    Document, Draft, EXIT_USAGE, FormatFlag, PipelineFlags, Secrets, Survey, SurveyError,
+    shell_word, variables_alone,
 };
 use super::{DEFAULT_CONFIG, Done, EXIT_CONFIG, fail, heading, output, with_connection};
 use crate::base::error::chain;
@@ -149,12 +149,12 @@ fn write_one_file(arguments: &Arguments) -> Done {
         None => arguments.format.add_to(&arguments.flags).draft()?,
     };
     let Some(mut draft) = draft else {
-        let text = variables_alone(arguments.flags.assignments()?, Secrets::InVariables)
+        let document = variables_alone(arguments.flags.assignments()?, Secrets::InVariables)
             .filter(|_| arguments.watch.is_none())
             .ok_or_else(|| fail(EXIT_USAGE, usage_hint))?;
         return write(
             &arguments.out,
-            &text.with_overrides(),
+            &document.with_overrides(),
             setup_commands(false),
         );
     };
@@ -195,9 +195,9 @@ fn write_one_file(arguments: &Arguments) -> Done {
             out: &arguments.out,
             will_ask: false,
         };
-        let (text, _) = request.propose(&draft)?;
+        let (document, _) = request.propose(&draft)?;
         // The proposal has already compared the flags with the stream and the table.
-        return write(&arguments.out, &text, &["run --dlq-init"]);
+        return write(&arguments.out, &document, &["run --dlq-init"]);
     }
     write(
         &arguments.out,
@@ -206,17 +206,17 @@ fn write_one_file(arguments: &Arguments) -> Done {
     )
 }
 
-fn write(out: &Path, text: &Text, next_commands: &[&str]) -> Done {
+fn write(out: &Path, document: &Document, next_commands: &[&str]) -> Done {
     if out.as_os_str() == "-" {
-        text.load()?;
-        return Ok(output::to_stdout(&text.toml()));
+        document.load()?;
+        return Ok(output::to_stdout(&document.toml()));
     }
-    let loaded = text.load()?;
-    save(out, &text.toml(), &loaded)?;
-    portability::report_dependencies(&loaded);
+    let loaded = document.load()?;
+    save(out, &document.toml(), &loaded)?;
+    directory::report_all(&portability::dependencies(&loaded));
     let file = out.display().to_string();
-    let mut steps = next_steps(&file, text.variables(), next_commands);
-    if text.lacks_columns() {
+    let mut steps = next_steps(&file, &document.variables(), next_commands);
+    if !document.is_complete() {
         let file = shell_word(&file);
         steps.insert_str(
             0,

@@ -3,15 +3,18 @@
 use std::io::{IsTerminal as _, stderr};
 use std::path::Path;
 use std::process::ExitCode;
+use std::sync::Arc;
 
-use super::directory::{GeneratedDirectory, report, safe_name};
-use super::existing_files::{self, ExistingFile};
+use super::directory::{CLOSE_TIMEOUT, GeneratedDirectory, report, report_all, safe_name};
+use super::existing_files::{self, ExistingFile, ExistingFilesError};
+use super::memory::NewPipeline;
 use super::{capacity, memory, next_steps, portability};
 use crate::base::error::chain;
 use crate::base::text::{counted, shell_word};
-use crate::cli::flags::{Draft, EXIT_USAGE, PipelineFlags, Text};
-use crate::cli::{Done, block_on, fail, output};
-use crate::config::{Loaded, Settings};
+use crate::cli::flags::{Document, Draft, EXIT_USAGE, PipelineFlags};
+use crate::cli::{Done, EXIT_CONFIG, block_on, connect, fail, output};
+use crate::config::Settings;
+use crate::nats::NatsError;
 use crate::operations::capacity::nats::connections_of;
 use crate::operations::dead_letters::pipelines::{KnownPipeline, KnownPipelines};
 use crate::pipeline::memory::{Peak, in_mebibytes};
@@ -39,16 +42,6 @@ pub(super) struct PipelineDirectory<'a> {
     new: Vec<NewPipeline>,
 }
 
-/// A file that is about to be written.
-pub(super) struct NewPipeline {
-    name: String,
-    /// The sections that the shared file does not have.
-    pub(super) text: Text,
-    /// Its settings, with those that it inherits.
-    pub(super) loaded: Loaded,
-    pub(super) has_smaller_batches: bool,
-}
-
 impl<'a> PipelineDirectory<'a> {
     pub(super) fn open(flags: &PipelineFlags, path: &'a Path) -> Result<Self, ExitCode> {
         let common = flags.with_stream(CONTENTS)?;
@@ -59,7 +52,7 @@ impl<'a> PipelineDirectory<'a> {
             },
             settings: common.for_run().load()?.settings,
             common,
-            existing: existing_files::read(path).map_err(|error| error.report())?,
+            existing: existing_files::read(path).map_err(|error| refuse_files(&error))?,
             known: KnownPipelines::default(),
             covered: 0,
             new: Vec::new(),
@@ -122,11 +115,11 @@ impl<'a> PipelineDirectory<'a> {
     }
 
     /// Checks a pipeline, and notes it for a file that is named after `source`.
-    pub(super) fn plan(&mut self, source: &str, mut text: Text) -> Result<(), ExitCode> {
-        let alone = text.load()?;
+    pub(super) fn plan(&mut self, source: &str, mut document: Document) -> Result<(), ExitCode> {
+        let alone = document.load()?;
         let shared_file = self.directory.path.join(self.directory.shared_file());
-        let loaded = text.load_extending(&shared_file).unwrap_or(alone);
-        text.retain_sections(|section| !SHARED_SECTIONS.contains(&section));
+        let loaded = document.check_extending(&shared_file).unwrap_or(alone);
+        document.retain_sections(|section| !SHARED_SECTIONS.contains(&section));
         let base = safe_name(source);
         let mut name = base.clone();
         let mut number = 1;
@@ -136,7 +129,7 @@ impl<'a> PipelineDirectory<'a> {
         }
         self.new.push(NewPipeline {
             name,
-            text,
+            document,
             loaded,
             has_smaller_batches: false,
         });
@@ -168,13 +161,14 @@ impl<'a> PipelineDirectory<'a> {
         let existing: Vec<_> = existing.map(KnownPipeline::settings).collect();
         let peak = memory::fit(&existing, &mut self.new);
         for new in &self.new {
-            self.directory.add(&new.name, &new.text.toml(), &shared)?;
+            self.directory
+                .add(&new.name, &new.document.toml(), &shared)?;
         }
         if self.existing.is_empty() {
-            portability::report_dependencies(&self.common.for_file().load()?);
+            report_all(&portability::dependencies(&self.common.for_file().load()?));
         }
         let new: Vec<_> = self.new.iter().map(|new| &new.loaded.settings).collect();
-        let limits = capacity::report_limits(self.settings.clone(), &existing, &new);
+        let limits = report_limits(self.settings.clone(), &existing, &new);
         if let Err(error) = block_on(Box::pin(limits))? {
             report(&format!(
                 "Note: the limits of the servers were not read: {}",
@@ -204,7 +198,7 @@ impl<'a> PipelineDirectory<'a> {
         }
         summary += &next_steps(
             &self.directory.path.display().to_string(),
-            self.common.for_file().variables(),
+            &self.common.for_file().variables(),
             &[],
         );
         summary += &format!("  jetsink run -c {path} --dlq-init\n");
@@ -256,4 +250,25 @@ impl<'a> PipelineDirectory<'a> {
         }
         text
     }
+}
+
+fn refuse_files(error: &ExistingFilesError) -> ExitCode {
+    let code = match error {
+        ExistingFilesError::Directory(..) => 1,
+        ExistingFilesError::File(_) => EXIT_CONFIG,
+    };
+    fail(code, &error.to_string())
+}
+
+/// `command` has the secrets of the flags, which the files of the pipelines lack.
+async fn report_limits(
+    mut command: Settings,
+    existing: &[&Settings],
+    new: &[&Settings],
+) -> Result<(), NatsError> {
+    let connection = connect(&mut command, "setup", Arc::new(())).await?;
+    let notes = capacity::limits(&connection, &command, existing, new).await;
+    connection.close(CLOSE_TIMEOUT).await;
+    report_all(&notes?);
+    Ok(())
 }

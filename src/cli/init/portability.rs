@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::directory::report;
 use crate::base::text::{on_one_line, shell_word};
 use crate::config::{Loaded, Origin, variable_of};
 
@@ -24,21 +23,23 @@ const ACCOUNT_KEYS: [&str; 11] = [
     "nats.user",
 ];
 
-/// Prints a note for each context and each path in a configuration.
-pub(super) fn report_dependencies(loaded: &Loaded) {
+/// Returns a note for each context and each path in a configuration.
+pub(crate) fn dependencies(loaded: &Loaded) -> Vec<String> {
+    let mut notes = Vec::new();
     for (key, value) in written_texts(loaded) {
         let name = key.rsplit('.').next().unwrap_or_default();
         if name == "context" {
-            report(&format!(
+            notes.push(format!(
                 "Note: {key} names the context {value} of the nats command, which a service does not have. For a \
                  service, name the server and the credentials instead, for example with --server and --creds."
             ));
         } else if is_path(name, &value) {
-            report(&format!(
+            notes.push(format!(
                 "Note: {value} ({key}) is a path on this machine. A service needs access to the same path."
             ));
         }
     }
+    notes
 }
 
 fn is_path(name: &str, value: &str) -> bool {
@@ -51,7 +52,7 @@ fn is_path(name: &str, value: &str) -> bool {
 
 /// Lines with the keys in which the account of the files differs from that of the command, and with
 /// the remedy.
-pub(super) fn differences(files: &Loaded, command: &Loaded) -> String {
+pub(crate) fn differences(files: &Loaded, command: &Loaded) -> String {
     let in_files = written_texts(files);
     let in_command = written_texts(command);
     let mut keys: BTreeSet<_> = in_files.keys().chain(in_command.keys()).copied().collect();

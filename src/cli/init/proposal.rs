@@ -9,7 +9,7 @@ use clap::Args;
 
 use crate::base::text::{counted, on_one_line};
 use crate::base::value::ColumnOptions;
-use crate::cli::flags::{CommandLine, Draft, EXIT_USAGE, Text};
+use crate::cli::flags::{CommandLine, Document, Draft, EXIT_USAGE};
 use crate::cli::{EXIT_CONFIG, columns, fail, one_of, output};
 use crate::config::Settings;
 use crate::diagnostics::{Code, Finding, Level};
@@ -78,8 +78,8 @@ pub(in crate::cli) struct ProposalRequest<'a> {
 }
 
 impl ProposalRequest<'_> {
-    /// Returns the text of the file, and the proposal that it has.
-    pub(in crate::cli) fn propose(&self, draft: &Draft) -> Result<(Text, Proposal), ExitCode> {
+    /// Returns the document of the file, and the proposal that it has.
+    pub(in crate::cli) fn propose(&self, draft: &Draft) -> Result<(Document, Proposal), ExitCode> {
         let settings = draft.for_run().load()?.settings;
         let sink = settings.sink.name();
         let has_key = settings.sink_facts().key.is_some();
@@ -101,12 +101,12 @@ impl ProposalRequest<'_> {
                 None
             }
         };
-        let with_proposal = |mut text: Text| {
+        let with_proposal = |mut document: Document| {
             match &statements {
-                Some(statements) => text.add_statements(sink, &proposal, statements),
-                None => text.add_proposal(sink, &proposal),
+                Some(statements) => document.add_statements(sink, &proposal, statements),
+                None => document.add_proposal(sink, &proposal),
             }
-            text
+            document
         };
         let proposed = with_proposal(draft.for_run()).load()?.settings;
         let trial = columns::try_proposal(&proposal, &settings, &proposed, DEFAULT_SAMPLE_SIZE)?;
@@ -121,11 +121,11 @@ impl ProposalRequest<'_> {
         note_added_columns(&proposal, &settings, self.will_ask);
         columns::warn(trial.describe_refusals());
         self.report_findings(&trial.findings, &proposal, &proposed);
-        let mut text = with_proposal(draft.for_file());
-        if let Some(zone) = &trial.time_zone {
-            text.set_default(&format!("sink.{sink}"), "time_zone", zone);
+        let mut document = with_proposal(draft.for_file());
+        if let Some(zone) = trial.time_zone {
+            document.sink_section(sink).add_default(zone);
         }
-        Ok((text, proposal))
+        Ok((document, proposal))
     }
 
     /// Stops if the rows are in a nested object, and prints a command for each object that can have them.
@@ -204,10 +204,8 @@ impl ProposalRequest<'_> {
 
     fn describe_mirror(&self, proposal: &Proposal) {
         for setting in proposal.settings() {
-            output::to_stderr(&format!(
-                "With {} = {}: {}.\n",
-                setting.key, setting.value, setting.purpose
-            ));
+            let (assignment, purpose) = (setting.assignment(), setting.remark.unwrap_or_default());
+            output::to_stderr(&format!("With {assignment}: {purpose}.\n"));
         }
         columns::report_notes(proposal);
         if self.existing_row.choice.is_none() && self.can_write(proposal, PartialWrite::Merge) {

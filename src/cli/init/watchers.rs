@@ -86,7 +86,7 @@ pub(super) fn run(flags: &PipelineFlags, path: &Path) -> Done {
         written += 1;
     }
     if existing.all().is_empty() {
-        portability::report_dependencies(&asked);
+        directory::report_all(&portability::dependencies(&asked));
     }
     let path = path.display().to_string();
     output::to_stderr(&format!(
@@ -94,7 +94,7 @@ pub(super) fn run(flags: &PipelineFlags, path: &Path) -> Done {
         counted(written, "watcher"),
         shell_word(&path),
         counted(watchable.len() - written, "durable"),
-        next_steps(&path, shared.variables(), setup_commands(false))
+        next_steps(&path, &shared.variables(), setup_commands(false))
     ));
     Ok(ExitCode::SUCCESS)
 }

@@ -22,10 +22,10 @@ pub(super) fn require_key_columns(
     commands: &FlagCommands,
 ) -> Result<(), ExitCode> {
     draft.may_lack_columns = true;
-    let text = draft.for_run();
+    let document = draft.for_run();
     draft.may_lack_columns = false;
-    text.load()?;
-    if !text.lacks_columns() {
+    document.load()?;
+    if document.is_complete() {
         return Ok(());
     }
     let text = format!(

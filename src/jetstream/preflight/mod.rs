@@ -3,6 +3,7 @@
 //! `nats` reads the [`Facts`] from the server. `jetsink check --connect` shows the findings, and the daemon logs them at its
 //! start. `diagnostics/code.rs` explains every code.
 
+mod access;
 mod account;
 mod ack_all;
 mod consumer;
@@ -26,6 +27,7 @@ mod watcher;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use access::{Access, Operation, Resource};
 pub use account::{NO_JETSTREAM_REMEDY, answered_once};
 pub use ack_all::{ack_all_needs_own_api, ack_all_refused, judge_ack_all};
 pub use creation::{IMPOSED_REMEDY, imposed_threshold, namesake, vanished_durable};
@@ -68,7 +70,7 @@ pub fn refused_by_server(plan: &Plan, facts: &Facts) -> Vec<diagnostics::Finding
 #[must_use]
 pub fn inspect(plan: &Plan, facts: &Facts) -> Vec<diagnostics::Finding> {
     let mut findings = Vec::new();
-    permissions::assess(plan, facts, &mut findings);
+    permissions::assess(facts, &mut findings);
     if account::is_without_jetstream(plan, facts, &mut findings) {
         // This explains all other requests that failed.
         return findings;

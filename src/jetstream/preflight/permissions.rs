@@ -1,11 +1,20 @@
 //! The permissions that a configuration needs, and no more. `jetsink check` tests them, `jetsink permissions` prints them.
 
 use self::RowNeed::{FeedsWatcher, Informs, Required, TellsMore};
+use super::access::Access::{self, Ack, Api, Configured, Discard, Inbox, Letters, LongAck};
+use super::access::Operation::{
+    AccountInfo, ConsumerCreate, ConsumerDelete, ConsumerInfo, ConsumerList, DirectGet,
+    MessageDelete, MessageGet, Pull, Reset, StreamCreate, StreamInfo, StreamNames, Unpin,
+};
+use super::access::Resource::{
+    Account, AdvisoryDurable, AdvisoryStream, DiscardStream, Durable, LetterStream, RedriveLock,
+    Source,
+};
 use super::facts::{Facts, FetchResult, Outcome};
 use super::plan::Plan;
 use crate::base::closed_set::closed_set;
 use crate::diagnostics::{Code, Finding};
-use crate::jetstream::api::{OWN_API, REDRIVE_LOCK};
+use crate::jetstream::api::OWN_API;
 
 closed_set! {
     /// Publish or subscribe.
@@ -49,6 +58,8 @@ closed_set! {
 pub struct Permission {
     /// Publish or subscribe.
     pub direction: Direction,
+    /// What the user does.
+    pub access: Access,
     /// The subject, as it is written into the server's configuration.
     pub subject: String,
     /// What happens without it.
@@ -57,9 +68,8 @@ pub struct Permission {
     pub purpose: &'static str,
 }
 
-/// One permission: how much it is needed, its subject and its purpose. [`expand_placeholders`]
-/// fills in names such as `{durable}`, and drops a row whose placeholder does not apply.
-type Row = (RowNeed, &'static str, &'static str);
+/// One permission: how much it is needed, what the user does, and why.
+type Row = (RowNeed, Access, &'static str);
 
 /// A [`Need`] that can depend on the kind of pipeline.
 #[derive(Clone, Copy)]
@@ -75,87 +85,75 @@ enum RowNeed {
 const DAEMON: &[Row] = &[
     (
         Required,
-        "{api}.CONSUMER.INFO.{durable}",
+        Api(ConsumerInfo, Durable),
         "to verify the durable at startup and after each reconnect",
     ),
+    (Required, Api(Pull, Durable), "to pull messages"),
+    (Required, Ack(Durable), "to acknowledge messages"),
     (
         Required,
-        "{api}.CONSUMER.MSG.NEXT.{pulled}",
-        "to pull messages",
-    ),
-    (Required, "$JS.ACK.{durable}.>", "to acknowledge messages"),
-    (
-        Required,
-        "$JS.ACK.*.*.{durable}.>",
+        LongAck(Durable),
         "to acknowledge messages on servers that use the longer subject",
     ),
     (
         Required,
-        "{api}.CONSUMER.CREATE.{created}",
+        Api(ConsumerCreate, Durable),
         "to create or change the durable",
     ),
     (
         Required,
-        "{api}.CONSUMER.RESET.{reset}",
+        Api(Reset, Durable),
         "to reset the durable, as ack_policy all requires",
     ),
     (
         TellsMore,
-        "{api}.CONSUMER.UNPIN.{pinned}",
+        Api(Unpin, Durable),
         "to release the pin at shutdown, so that a standby takes over at once",
     ),
     (
         TellsMore,
-        "{api}.STREAM.INFO.{stream}",
+        Api(StreamInfo, Source),
         "to read the stream's configuration and state",
     ),
-    (
-        FeedsWatcher,
-        "{api}.STREAM.MSG.GET.{stream}",
-        FAILED_MESSAGES,
-    ),
-    (TellsMore, "{domain}.DIRECT.GET.{stream}", OVER_A_LEAF),
+    (FeedsWatcher, Api(MessageGet, Source), FAILED_MESSAGES),
+    (TellsMore, Api(DirectGet, Source), OVER_A_LEAF),
     (
         TellsMore,
-        "{api}.CONSUMER.LIST.{stream}",
+        Api(ConsumerList, Source),
         "to check the stream's other consumers",
     ),
-    (Informs, "{api}.INFO", "to read the account's limits"),
-    (Required, "{letters}", "to publish dead letters"),
+    (
+        Informs,
+        Api(AccountInfo, Account),
+        "to read the account's limits",
+    ),
+    (Required, Letters, "to publish dead letters"),
     (
         TellsMore,
-        "{api}.STREAM.NAMES",
+        Api(StreamNames, Account),
         "to find the streams that capture dead letters and advisories",
     ),
     (
         TellsMore,
-        "{api}.STREAM.INFO.{dead}",
+        Api(StreamInfo, LetterStream),
         "to check that the dead-letter stream keeps dead letters",
     ),
     (
         TellsMore,
-        "{api}.STREAM.MSG.GET.{dead}",
+        Api(MessageGet, LetterStream),
         "to recognize a dead letter that is already stored",
     ),
-    (TellsMore, "{domain}.DIRECT.GET.{dead}", OVER_A_LEAF),
-    (FeedsWatcher, "{api}.CONSUMER.INFO.{advisories}", ADVISORIES),
+    (TellsMore, Api(DirectGet, LetterStream), OVER_A_LEAF),
+    (FeedsWatcher, Api(ConsumerInfo, AdvisoryDurable), ADVISORIES),
+    (FeedsWatcher, Api(Pull, AdvisoryDurable), ADVISORIES),
     (
         FeedsWatcher,
-        "{api}.CONSUMER.MSG.NEXT.{advisories}",
+        Api(ConsumerCreate, AdvisoryDurable),
         ADVISORIES,
     ),
-    (
-        FeedsWatcher,
-        "{api}.CONSUMER.CREATE.{advisories}",
-        ADVISORIES,
-    ),
-    (
-        FeedsWatcher,
-        "{api}.STREAM.INFO.{advisory_stream}",
-        ADVISORIES,
-    ),
-    (FeedsWatcher, "$JS.ACK.{advisories}.>", ADVISORIES),
-    (FeedsWatcher, "$JS.ACK.*.*.{advisories}.>", ADVISORIES),
+    (FeedsWatcher, Api(StreamInfo, AdvisoryStream), ADVISORIES),
+    (FeedsWatcher, Ack(AdvisoryDurable), ADVISORIES),
+    (FeedsWatcher, LongAck(AdvisoryDurable), ADVISORIES),
 ];
 
 /// jetsink pulls and settles on the advisory stream too.
@@ -172,27 +170,27 @@ const LOCK: &str = "to keep two redrives from overlapping; omit for read-only us
 const CONSUMER: &[Row] = &[
     (
         Required,
-        "{api}.CONSUMER.INFO.{durable}",
+        Api(ConsumerInfo, Durable),
         "for show, plan and apply",
     ),
     (
         Required,
-        "{api}.CONSUMER.CREATE.{durable}",
+        Api(ConsumerCreate, Durable),
         "for apply; omit for users who only plan",
     ),
     (
         TellsMore,
-        "{api}.STREAM.MSG.GET.{stream}",
+        Api(MessageGet, Source),
         "to check whether new filters would skip messages",
     ),
     (
         TellsMore,
-        "{api}.STREAM.INFO.{stream}",
+        Api(StreamInfo, Source),
         "to check whether the server deletes an idle durable",
     ),
     (
         TellsMore,
-        "{api}.CONSUMER.LIST.{stream}",
+        Api(ConsumerList, Source),
         "to find overlapping consumers of a work queue",
     ),
 ];
@@ -200,95 +198,95 @@ const CONSUMER: &[Row] = &[
 const DEAD_LETTERS: &[Row] = &[
     (
         Required,
-        "{api}.STREAM.NAMES",
+        Api(StreamNames, Account),
         "to find the dead-letter stream",
     ),
     (
         Required,
-        "{api}.STREAM.INFO.{dead}",
+        Api(StreamInfo, LetterStream),
         "for ls, show, stats and tail",
     ),
     (
         Required,
-        "{api}.STREAM.MSG.GET.{dead}",
+        Api(MessageGet, LetterStream),
         "for ls, show, stats and tail",
     ),
     (
         Required,
-        "{api}.STREAM.MSG.DELETE.{dead}",
+        Api(MessageDelete, LetterStream),
         "for redrive and discard; omit for read-only users",
     ),
     (
         TellsMore,
-        "{letters}",
+        Letters,
         "for import; omit for users who do not import",
     ),
     (
         TellsMore,
-        "{api}.STREAM.INFO.{stream}",
+        Api(StreamInfo, Source),
         "for redrive, to check that the stream keeps what it confirms",
     ),
     (
         TellsMore,
-        "{api}.CONSUMER.LIST.{stream}",
+        Api(ConsumerList, Source),
         "for redrive, to see which durables get its copies",
     ),
     (
         TellsMore,
-        "{api}.STREAM.MSG.GET.{stream}",
+        Api(MessageGet, Source),
         "for redrive, to read signatures and payloads that a dead letter lacks",
     ),
-    (TellsMore, "{domain}.DIRECT.GET.{dead}", OVER_A_LEAF),
-    (TellsMore, "{domain}.DIRECT.GET.{stream}", OVER_A_LEAF),
+    (TellsMore, Api(DirectGet, LetterStream), OVER_A_LEAF),
+    (TellsMore, Api(DirectGet, Source), OVER_A_LEAF),
     (
         TellsMore,
-        "{api}.CONSUMER.INFO.{durable}",
+        Api(ConsumerInfo, Durable),
         "for redrive, to check that the durable gets its copies and has settled them",
     ),
-    (Required, "{api}.CONSUMER.INFO.{dead}.{lock}", LOCK),
-    (Required, "{api}.CONSUMER.CREATE.{dead}.{lock}", LOCK),
-    (Required, "{api}.CONSUMER.MSG.NEXT.{dead}.{lock}", LOCK),
-    (Required, "{api}.CONSUMER.DELETE.{dead}.{lock}", LOCK),
-    (TellsMore, "{api}.STREAM.INFO.JETSINK_DISCARDS", DISCARDS),
-    (TellsMore, "{api}.STREAM.CREATE.JETSINK_DISCARDS", DISCARDS),
-    (TellsMore, "$JETSINK.DISCARDS", DISCARDS),
+    (Required, Api(ConsumerInfo, RedriveLock), LOCK),
+    (Required, Api(ConsumerCreate, RedriveLock), LOCK),
+    (Required, Api(Pull, RedriveLock), LOCK),
+    (Required, Api(ConsumerDelete, RedriveLock), LOCK),
+    (TellsMore, Api(StreamInfo, DiscardStream), DISCARDS),
+    (TellsMore, Api(StreamCreate, DiscardStream), DISCARDS),
+    (TellsMore, Discard, DISCARDS),
 ];
 
 const AUDIT: &[Row] = &[
     (
         Required,
-        "{api}.CONSUMER.INFO.{durable}",
+        Api(ConsumerInfo, Durable),
         "to read the ack floor and the filters",
     ),
-    (Required, "{api}.STREAM.INFO.{stream}", "to read the stream"),
+    (Required, Api(StreamInfo, Source), "to read the stream"),
+    (Required, Api(MessageGet, Source), "to read the stream"),
     (
         Required,
-        "{api}.STREAM.MSG.GET.{stream}",
-        "to read the stream",
-    ),
-    (
-        Required,
-        "{search}.STREAM.NAMES",
+        Api(StreamNames, Account),
         "to find the dead-letter stream",
     ),
-    (Required, "{api}.STREAM.INFO.{dead}", "to read dead letters"),
     (
         Required,
-        "{api}.STREAM.MSG.GET.{dead}",
+        Api(StreamInfo, LetterStream),
+        "to read dead letters",
+    ),
+    (
+        Required,
+        Api(MessageGet, LetterStream),
         "to read dead letters",
     ),
     (
         TellsMore,
-        "{api}.STREAM.INFO.JETSINK_DISCARDS",
+        Api(StreamInfo, DiscardStream),
         "to read discards",
     ),
     (
         TellsMore,
-        "{api}.STREAM.MSG.GET.JETSINK_DISCARDS",
+        Api(MessageGet, DiscardStream),
         "to read discards",
     ),
-    (TellsMore, "{domain}.DIRECT.GET.{stream}", OVER_A_LEAF),
-    (TellsMore, "{domain}.DIRECT.GET.{dead}", OVER_A_LEAF),
+    (TellsMore, Api(DirectGet, Source), OVER_A_LEAF),
+    (TellsMore, Api(DirectGet, LetterStream), OVER_A_LEAF),
 ];
 
 /// The permissions that this configuration needs.
@@ -311,24 +309,28 @@ pub fn needed(plan: &Plan, command: For) -> Vec<Permission> {
         For::Consumer => (CONSUMER, &[], ""),
         For::Audit => (AUDIT, &[], ""),
     };
-    let rows = rows.iter().filter_map(|(need, subject, purpose)| {
+    let rows = rows
+        .iter()
+        .filter(|(_, access, _)| is_used(*access, plan, command));
+    let rows = rows.filter_map(|(need, access, purpose)| {
         let need = match need {
             Required => Need::Required,
             FeedsWatcher if plan.watches => Need::Required,
             FeedsWatcher | TellsMore => Need::TellsMore,
             Informs => Need::Informs,
         };
-        Some((need, expand_placeholders(subject, plan)?, *purpose))
+        Some((need, *access, access.subject(plan)?, *purpose))
     });
     let mut found: Vec<Permission> = Vec::new();
-    for (need, subject, purpose) in rows.chain(
+    for (need, access, subject, purpose) in rows.chain(
         subjects
             .iter()
-            .map(|subject| (Need::Required, subject.clone(), purpose)),
+            .map(|subject| (Need::Required, Configured, subject.clone(), purpose)),
     ) {
         if !found.iter().any(|permission| permission.subject == subject) {
             found.push(Permission {
                 direction: Direction::Publish,
+                access,
                 subject,
                 need,
                 purpose,
@@ -337,6 +339,7 @@ pub fn needed(plan: &Plan, command: For) -> Vec<Permission> {
     }
     found.push(Permission {
         direction: Direction::Subscribe,
+        access: Inbox,
         subject: format!("{}.>", plan.inbox),
         need: Need::Required,
         purpose: "to receive responses and deliveries",
@@ -344,53 +347,21 @@ pub fn needed(plan: &Plan, command: For) -> Vec<Permission> {
     found
 }
 
-/// The subject with the names of the configuration. `None`: the configuration has no such name, so the row does not count.
-fn expand_placeholders(subject: &str, plan: &Plan) -> Option<String> {
+/// Whether the command does this with such a configuration.
+fn is_used(access: Access, plan: &Plan, command: For) -> bool {
     let letters = plan.dead_letters.as_ref();
-    let advisories = letters.and_then(|letters| letters.advisories.as_ref());
-    let durable = format!("{}.{}", plan.stream, plan.durable);
-    let reader = advisories.map(|(stream, durable)| format!("{stream}.{durable}"));
-    let names = [
-        ("{api}", Some(plan.api.clone())),
-        (
-            "{domain}",
-            Some(plan.api.clone()).filter(|api| api.starts_with("$JS.") && api != OWN_API),
-        ),
-        // The API, if the dead-letter stream must be found by its subject.
-        (
-            "{search}",
-            letters
-                .filter(|letters| letters.stream.is_none())
-                .map(|_| plan.api.clone()),
-        ),
-        ("{stream}", Some(plan.stream.clone())),
-        ("{durable}", Some(durable.clone())),
-        ("{pulled}", (!plan.watches).then(|| durable.clone())),
-        ("{reset}", plan.resets.then(|| durable.clone())),
-        ("{pinned}", plan.unpins.then(|| durable.clone())),
-        ("{created}", plan.may_create.then_some(durable)),
-        ("{letters}", letters.map(|letters| letters.pattern.clone())),
-        // `*` stands there where the file does not name the stream.
-        (
-            "{dead}",
-            letters.map(|letters| letters.stream.clone().unwrap_or_else(|| "*".into())),
-        ),
-        ("{lock}", Some(REDRIVE_LOCK.to_owned())),
-        (
-            "{advisory_stream}",
-            advisories.map(|(stream, _)| stream.clone()),
-        ),
-        ("{advisories}", reader),
-    ];
-    names
-        .into_iter()
-        .try_fold(subject.to_owned(), |subject, (name, value)| {
-            if subject.contains(name) {
-                Some(subject.replace(name, &value?))
-            } else {
-                Some(subject)
-            }
-        })
+    match (access, command) {
+        (Api(Pull, Durable), _) => !plan.watches,
+        (Api(Reset, _), _) => plan.resets,
+        (Api(Unpin, _), _) => plan.unpins,
+        (Api(ConsumerCreate, Durable), For::Daemon | For::Check) => plan.may_create,
+        // Only the API of a domain.
+        (Api(DirectGet, _), _) => plan.api.starts_with("$JS.") && plan.api != OWN_API,
+        (Api(StreamNames, _), For::Audit) => {
+            letters.is_some_and(|letters| letters.stream.is_none())
+        }
+        _ => true,
+    }
 }
 
 /// The permissions as a block of the server's configuration.
@@ -433,17 +404,16 @@ pub fn block(permissions: &[Permission]) -> String {
 }
 
 /// Findings about denied permissions.
-pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
-    let is_silent = |subject: &str| expects_no_response(plan, facts, subject);
+pub(super) fn assess(facts: &Facts, findings: &mut Vec<Finding>) {
     for trial in &facts.trials {
         let permission = &trial.permission;
         let (verb, subject) = (permission.direction.as_str(), &permission.subject);
-        if subject.contains(".CONSUMER.CREATE.") && needs_no_creation(plan, facts, subject) {
+        if is_needless_creation(facts, permission.access) {
             continue;
         }
         let seen = match trial.outcome {
             Outcome::Granted => continue,
-            Outcome::NoAnswer if is_silent(subject) => continue,
+            Outcome::NoAnswer if expects_no_response(facts, permission.access) => continue,
             Outcome::Denied => format!(
                 "the user may not {verb} {subject}, which is needed {}",
                 permission.purpose
@@ -474,9 +444,12 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     }
 }
 
-/// Whether the durable exists and will not be changed, so that the permission to create it is not needed.
-fn needs_no_creation(plan: &Plan, facts: &Facts, subject: &str) -> bool {
-    if subject.ends_with(&format!(".{}.{}", plan.stream, plan.durable)) {
+/// Whether this would create a durable that exists and will not be changed.
+fn is_needless_creation(facts: &Facts, access: Access) -> bool {
+    let Api(ConsumerCreate, durable) = access else {
+        return false;
+    };
+    if durable == Durable {
         facts.durable.found().is_some() && facts.wanted.is_none()
     } else {
         facts.advisory_durable.found().is_some()
@@ -485,14 +458,14 @@ fn needs_no_creation(plan: &Plan, facts: &Facts, subject: &str) -> bool {
 
 /// Whether a missing response is normal: without JetStream, for a consumer that does not exist yet, and for a stream without direct gets.
 /// The server still reports a denial.
-fn expects_no_response(plan: &Plan, facts: &Facts, subject: &str) -> bool {
-    let durable = format!("{}.{}", plan.stream, plan.durable);
-    let is_source_durable = subject.trim_end_matches(".>").ends_with(&durable);
-    let needs_existing_consumer = subject.contains(".CONSUMER.MSG.NEXT.")
-        || subject.contains(".CONSUMER.RESET.")
-        || subject.starts_with("$JS.ACK.");
-    // The durable of the advisory stream may not exist yet. The daemon creates it.
-    facts.without_jetstream.is_some()
-        || subject.contains(".DIRECT.GET.")
-        || needs_existing_consumer && (!is_source_durable || facts.durable == FetchResult::Missing)
+fn expects_no_response(facts: &Facts, access: Access) -> bool {
+    let is_silent = match access {
+        Api(DirectGet, _) => true,
+        // The durable of the advisory stream may not exist yet. The daemon creates it.
+        Api(Pull | Reset, durable) | Ack(durable) | LongAck(durable) => {
+            durable != Durable || facts.durable == FetchResult::Missing
+        }
+        Api(..) | Letters | Discard | Configured | Inbox => false,
+    };
+    is_silent || facts.without_jetstream.is_some()
 }

@@ -42,6 +42,25 @@ impl ProposedColumn {
         }
     }
 
+    /// Returns the value of its entry in `columns`.
+    pub(crate) fn value(&self) -> toml::Value {
+        let mut table = toml::Table::new();
+        let data_type = self.options.data_type.as_ref();
+        table.extend(data_type.map(|name| ("type".to_owned(), name.to_string().into())));
+        for (option, value) in self.options_beside_type() {
+            let value = match value {
+                OptionValue::Text(text) => text.into(),
+                OptionValue::True => true.into(),
+            };
+            table.insert(option.to_owned(), value);
+        }
+        if table.is_empty() {
+            return self.from.as_str().into();
+        }
+        table.insert("from".to_owned(), self.from.as_str().into());
+        table.into()
+    }
+
     /// Returns a key of TOML with its value, or else the long name of each flag with its value.
     pub(crate) fn print(&self, syntax: ColumnSyntax<'_>) -> Vec<(String, String)> {
         let Self { name, from, .. } = self;

@@ -12,7 +12,9 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
-use crate::jetstream::preflight::{Direction, Outcome, Permission, Plan, Trial};
+use crate::jetstream::preflight::{
+    Access, Direction, Operation, Outcome, Permission, Plan, Resource, Trial,
+};
 use crate::nats::advisories::names::advisory_filter;
 use crate::nats::client::connect::Connection;
 use crate::nats::durable::create::create_operations;
@@ -41,9 +43,9 @@ pub async fn try_permissions(
 ) -> Vec<Trial> {
     // Direct gets are used only over a leaf link.
     let is_remote = connection.leaf_reads.may_cross_leaf(connection);
-    let permissions = permissions
-        .into_iter()
-        .filter(|permission| is_remote || !permission.subject.contains(".DIRECT.GET."));
+    let permissions = permissions.into_iter().filter(|permission| {
+        is_remote || !matches!(permission.access, Access::Api(Operation::DirectGet, _))
+    });
     let trials = join_all(permissions.map(|permission| async {
         let outcome = try_permission(connection, plan, &permission, deadline).await;
         Trial {
@@ -82,7 +84,7 @@ async fn try_permission(
             (Outcome::Granted, Outcome::Granted) => Outcome::Granted,
         };
     }
-    for subject in alternatives(plan, &permission.subject) {
+    for subject in alternatives(plan, permission.access) {
         let probe = Probe {
             subject,
             headers: None,
@@ -98,18 +100,15 @@ async fn try_permission(
 }
 
 /// Other subjects that serve as well as this one.
-fn alternatives(plan: &Plan, subject: &str) -> Vec<String> {
-    let names = subject.strip_prefix(&format!("{}.CONSUMER.CREATE.", plan.api));
-    let names = names
-        .and_then(|names| names.split_once('.'))
-        .filter(|(stream, _)| *stream != "*");
-    let Some((stream, durable)) = names else {
+fn alternatives(plan: &Plan, access: Access) -> Vec<String> {
+    let Access::Api(Operation::ConsumerCreate, consumer) = access else {
+        return Vec::new();
+    };
+    let Some(&[stream, durable]) = consumer.names(plan).as_deref() else {
         return Vec::new();
     };
     let filter = match plan.filters.as_slice() {
-        _ if stream != plan.stream || durable != plan.durable => {
-            Some(advisory_filter(&plan.stream, &plan.durable))
-        }
+        _ if consumer != Resource::Durable => Some(advisory_filter(&plan.stream, &plan.durable)),
         [only] => Some(only.clone()),
         _ => None,
     };
@@ -156,9 +155,7 @@ async fn send(connection: &Connection, plan: &Plan, probe: Probe, deadline: Dura
 /// The requests that test a permission. There is none for a subscription (the other responses show
 /// it) and for a subject with wildcards.
 fn probes(plan: &Plan, permission: &Permission) -> Vec<Probe> {
-    let Permission {
-        subject, direction, ..
-    } = permission;
+    let subject = &permission.subject;
     let plain = |subject: &str, payload: &'static str| {
         vec![Probe {
             subject: subject.to_owned(),
@@ -166,43 +163,29 @@ fn probes(plan: &Plan, permission: &Permission) -> Vec<Probe> {
             payload: Bytes::from_static(payload.as_bytes()),
         }]
     };
-    if *direction == Direction::Subscribe {
-        return Vec::new();
-    }
-    if plan
-        .dead_letters
-        .as_ref()
-        .is_some_and(|letters| letters.pattern == *subject)
-    {
-        return dead_letter_probes(plan);
-    }
     // The server responds to an unknown settlement and ignores it.
-    if let Some(start) = subject
-        .strip_suffix(".>")
-        .filter(|start| start.starts_with("$JS.ACK."))
-    {
-        return plain(
-            &format!("{}.1.1.1.0.0", start.replacen("*.*", "_.jetsink", 1)),
-            "+NOTHING",
-        );
+    let settlement = |prefix: &str, durable: Resource| {
+        let names = durable.names(plan).unwrap_or_default().join(".");
+        plain(&format!("{prefix}.{names}.1.1.1.0.0"), "+NOTHING")
+    };
+    match permission.access {
+        Access::Inbox => Vec::new(),
+        Access::Letters => dead_letter_probes(plan),
+        Access::Ack(durable) => settlement("$JS.ACK", durable),
+        Access::LongAck(durable) => settlement("$JS.ACK._.jetsink", durable),
+        _ if subject.contains(['*', '>']) => Vec::new(),
+        // The API would obey an empty message.
+        Access::Configured if !subject.starts_with(&plan.api) => vec![unstorable(subject)],
+        Access::Api(
+            Operation::StreamInfo
+            | Operation::StreamNames
+            | Operation::ConsumerInfo
+            | Operation::ConsumerList,
+            _,
+        ) => plain(subject, ""),
+        // The server refuses a malformed payload before it does anything.
+        Access::Api(..) | Access::Configured | Access::Discard => plain(subject, "{"),
     }
-    if subject.contains(['*', '>']) {
-        return Vec::new();
-    }
-    if plan.sink_subjects.contains(subject) && !subject.starts_with(&plan.api) {
-        return vec![unstorable(subject)];
-    }
-    // The server refuses a malformed payload before it does anything.
-    let is_read = [
-        "STREAM.INFO",
-        "STREAM.NAMES",
-        "CONSUMER.INFO",
-        "CONSUMER.LIST",
-    ];
-    let is_read = is_read
-        .iter()
-        .any(|operation| subject.starts_with(&format!("{}.{operation}", plan.api)));
-    plain(subject, if is_read { "" } else { "{" })
 }
 
 fn dead_letter_probes(plan: &Plan) -> Vec<Probe> {

@@ -136,7 +136,10 @@ fn a_configured_key_and_ledger_win() {
         ..FitScenario::default()
     };
     let proposal = case.propose("a primary, b", &[r#"{"a":1,"b":2}"#]);
-    let keys = proposal.settings().into_iter().map(|setting| setting.key);
+    let keys = proposal
+        .settings()
+        .into_iter()
+        .flat_map(|setting| setting.key);
     assert_eq!(Vec::from_iter(keys), ["existing_row"]);
 }
 

@@ -12,7 +12,7 @@
 //! mirror, `statements` their SQL, and `presence` the expressions that tell a null from an absent field.
 //! `replica` names what the copy of a source table will lack.
 //! `strays` keeps a few odd messages from spoiling the columns.
-//! `column_lines` and `text` hold and format the result, and `types` infers the types for `--column` flags.
+//! `column_lines`, `setting` and `text` hold and format the result, and `types` infers the types for `--column` flags.
 //!
 //! For `jetsink columns --add`, `plan_columns` plans further columns, and `config_edit` and
 //! `insert_columns` write their lines into a file.
@@ -37,6 +37,7 @@ mod plan_columns_tests;
 mod presence;
 mod proposal;
 mod replica;
+mod setting;
 mod statements;
 #[cfg(test)]
 mod statements_tests;
@@ -51,7 +52,7 @@ mod types;
 
 use std::sync::Arc;
 
-pub(crate) use self::column_lines::ColumnLines;
+pub(crate) use self::column_lines::{ColumnLine, ColumnLines};
 pub(crate) use self::config_edit::ConfigEdit;
 use self::existing::{TableFit, ledger_name, statement_ledger_name};
 pub(crate) use self::existing_row::{ChoiceObstacle, ExistingRow, ExplicitNull, PartialWrite};
@@ -59,9 +60,10 @@ pub(crate) use self::export::ExportProposal;
 pub(crate) use self::misfit::TableMisfit;
 pub(crate) use self::plan_columns::{AdditionError, AdditionPlan};
 use self::proposal::{MAX_DEPTH, MessageSample, SampledField};
+pub(crate) use self::setting::{Setting, dotted_key};
 pub(crate) use self::statements::ProposedStatements;
 use self::statements::StatementTarget;
-pub(crate) use self::text::{LEDGER_PURPOSE, Proposal, ProposedSetting};
+pub(crate) use self::text::{LEDGER_PURPOSE, Proposal};
 pub(crate) use self::trial::ProposalTrial;
 use self::types::completed_options;
 use super::preview::{PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck};

@@ -4,9 +4,12 @@
 //! An upsert would be shorter. But it fails for an existing row if the message lacks a `NOT NULL`
 //! column, and in MySQL it changes whichever row conflicts in any unique index.
 
+use toml::{Table, Value};
+
 use super::column_lines::{ColumnLine, ColumnLines};
 use super::existing_row::{ChoiceObstacle, ExplicitNull, PartialWrite};
 use super::presence::presence_expression;
+use super::setting::{Layout, Setting};
 use super::text::Proposal;
 use crate::base::value::{ColumnOptions, DataType};
 use crate::message::proposal::column::ProposedColumn;
@@ -35,8 +38,7 @@ pub(crate) struct ProposedStatements {
     /// The value of `merge_key`. Empty if no statement changes an existing row.
     pub(crate) merge_key: Vec<String>,
     pub(crate) ledger: String,
-    /// The value of `sql`, in TOML.
-    pub(crate) sql: String,
+    pub(crate) sql: Setting,
     pub(crate) parameters: ColumnLines,
     /// What the user should know about this table before the first run.
     pub(crate) notes: Vec<String>,
@@ -111,13 +113,14 @@ impl StatementTarget {
             PartialWrite::Merge | PartialWrite::Update => null,
         };
         add_presence(&mut parameters, write, null);
-        let insert = format!("  {},\n", toml::Value::from(self.insert(&parameters)));
-        let update = self.update(&parameters, null).map(toml::Value::from);
+        let insert = Value::from(self.insert(&parameters));
+        let update = self.update(&parameters, null).map(Value::from);
         let statements = match (write, update) {
-            (PartialWrite::Keep, _) | (PartialWrite::Merge, None) => insert,
-            (PartialWrite::Merge, Some(update)) => format!("{insert}  {update},\n"),
+            (PartialWrite::Keep, _) | (PartialWrite::Merge, None) => vec![insert],
+            (PartialWrite::Merge, Some(update)) => vec![insert, update],
             (PartialWrite::Update, Some(update)) => {
-                format!("  {{ must_match = true, run = {update} }},\n")
+                let options = [("must_match".into(), true.into()), ("run".into(), update)];
+                vec![Table::from_iter(options).into()]
             }
             (PartialWrite::Update, None) => return Err(ChoiceObstacle::OnlyKey),
         };
@@ -150,7 +153,7 @@ impl StatementTarget {
             merge_key,
             key: key.iter().map(|column| column.name.clone()).collect(),
             ledger: self.ledger.clone(),
-            sql: format!("[\n{statements}]"),
+            sql: Setting::new("sql", statements).with_layout(Layout::MemberPerLine),
             parameters: lines,
             notes: notes.into_iter().flatten().collect(),
         })

@@ -37,7 +37,7 @@ fn statements_with(
 
 /// The setting `sql`, read as TOML, with each statement on one line.
 fn sql_of(statements: &ProposedStatements) -> Vec<String> {
-    let file: toml::Table = format!("sql = {}", statements.sql).parse().unwrap();
+    let file: toml::Table = statements.sql.to_string().parse().unwrap();
     let on_one_line = |setting: &toml::Value| {
         let text = setting.get("run").unwrap_or(setting).as_str().unwrap();
         text.split_whitespace().collect::<Vec<_>>().join(" ")
@@ -65,7 +65,7 @@ fn each_choice_has_its_statements_and_all_have_the_same_parameters() {
             statements(write, "id primary, state default", TableOutline::default()).unwrap();
         assert_eq!(sql_of(&proposed), expected);
         assert_eq!(
-            proposed.sql.contains("must_match"),
+            proposed.sql.to_string().contains("must_match"),
             write == PartialWrite::Update
         );
         assert_eq!(proposed.merge_key.is_empty(), write == PartialWrite::Keep);

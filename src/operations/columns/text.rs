@@ -5,19 +5,16 @@ use super::column_lines::ColumnLines;
 use super::erasures::ErasedValues;
 use super::existing_row::{ChoiceObstacle, ExplicitNull, PartialWrite};
 use super::misfit::TableMisfit;
+use super::setting::{Layout, Setting};
 use super::statements::{ProposedStatements, StatementTarget};
-use crate::base::terminal::wrap;
 use crate::base::text::on_one_line;
 use crate::config;
 use crate::message::proposal::column::ProposedColumn;
-use crate::message::proposal::names::toml_string;
 use crate::sinks::TableOutline;
 use crate::sinks::catalog::ExistingTable;
 
 /// Explains the setting `ledger` in a file.
 pub(crate) const LEDGER_PURPOSE: &str = "jetsink records the applied messages in this table";
-
-const KNOWN_FIELDS_WIDTH: usize = 100;
 
 /// The columns of a table, and the other settings of the sink that they need.
 #[derive(Debug, Default)]
@@ -57,14 +54,6 @@ pub(crate) struct Proposal {
     pub(super) is_undecided: bool,
     /// What [`statements`](Self::statements) needs. `None` unless it is the result of a sample.
     pub(super) target: Option<Result<StatementTarget, ChoiceObstacle>>,
-}
-
-/// A setting that belongs in the sink's own section, next to `table`.
-pub(crate) struct ProposedSetting {
-    pub(crate) key: &'static str,
-    /// The value in TOML.
-    pub(crate) value: String,
-    pub(crate) purpose: &'static str,
 }
 
 impl Proposal {
@@ -151,67 +140,44 @@ impl Proposal {
 
     /// Returns the settings that the proposed columns need: any of `rows`, `key`, `ledger` and
     /// `existing_row`.
-    pub(crate) fn settings(&self) -> Vec<ProposedSetting> {
+    pub(crate) fn settings(&self) -> Vec<Setting> {
         let mut settings = Vec::new();
+        let mut add = |setting: Setting, purpose| {
+            settings.push(setting.with_remark(purpose).with_layout(Layout::Names));
+        };
         if self.has_rows {
-            settings.push(ProposedSetting {
-                key: "rows",
-                value: toml_string("payload"),
-                purpose: "a row for each item",
-            });
+            add(Setting::new("rows", "payload"), "a row for each item");
         }
         if !self.key.is_empty() {
-            let columns: Vec<_> = self.key.iter().map(|name| toml_string(name)).collect();
-            settings.push(ProposedSetting {
-                key: "key",
-                value: format!("[{}]", columns.join(", ")),
-                purpose: "a newer message replaces the row of its key",
-            });
+            let purpose = "a newer message replaces the row of its key";
+            add(Setting::new("key", self.key.clone()), purpose);
         }
         if let Some(ledger) = &self.ledger {
-            settings.push(ProposedSetting {
-                key: "ledger",
-                value: toml_string(ledger),
-                purpose: LEDGER_PURPOSE,
-            });
+            add(Setting::new("ledger", ledger.as_str()), LEDGER_PURPOSE);
         }
         if self.is_undecided {
-            settings.push(ProposedSetting {
-                key: "existing_row",
-                value: toml_string("undecided"),
-                purpose: "a message that lacks the field of a stored value becomes a dead letter",
-            });
+            let purpose = "a message that lacks the field of a stored value becomes a dead letter";
+            add(Setting::new("existing_row", "undecided"), purpose);
         }
         settings
     }
 
-    /// Returns the lines of the setting `known_fields`, if this sink has it.
-    pub(crate) fn known_fields_text(&self, sink: &str) -> Option<String> {
+    /// Returns the setting `known_fields`, if this sink has it.
+    pub(crate) fn known_fields(&self, sink: &str) -> Option<Setting> {
         if self.known_fields.is_empty() || !config::is_key(&format!("sink.{sink}.known_fields")) {
             return None;
         }
-        let paths: Vec<_> = self
-            .known_fields
-            .iter()
-            .map(|path| toml_string(path) + ",")
-            .collect();
-        let lines = wrap(paths.iter().map(String::as_str), KNOWN_FIELDS_WIDTH);
-        Some(format!(
-            "known_fields = [  # other fields are new, and get reported; this list stores nothing\n  {}\n]",
-            lines.join("\n  ")
-        ))
+        let setting = Setting::new("known_fields", self.known_fields.clone())
+            .with_remark("other fields are new, and get reported; this list stores nothing");
+        Some(setting.with_layout(Layout::WrappedNames))
     }
 
     /// Returns the TOML to append to a file whose last section is `[sink.<sink>]`.
     pub(crate) fn text(&self, sink: &str) -> String {
         let mut text = String::new();
-        for ProposedSetting {
-            key,
-            value,
-            purpose,
-        } in self.settings()
-        {
-            text.push_str(&format!("{key} = {value}  # in [sink.{sink}]: {purpose}\n"));
+        for setting in self.settings() {
+            let (assignment, purpose) = (setting.assignment(), setting.remark.unwrap_or_default());
+            text.push_str(&format!("{assignment}  # in [sink.{sink}]: {purpose}\n"));
         }
         if !text.is_empty() {
             text.insert(0, '\n');
@@ -221,7 +187,7 @@ impl Proposal {
 
     /// Returns the TOML to append to a file that ends in another section, where the sink's settings
     /// would be misplaced. Also returns those settings, for the user to add by hand.
-    pub(crate) fn text_without_settings(&self, sink: &str) -> (String, Vec<ProposedSetting>) {
+    pub(crate) fn text_without_settings(&self, sink: &str) -> (String, Vec<Setting>) {
         match &self.without_rows {
             Some(columns) => (self.section(sink, columns), Vec::new()),
             None => (self.section(sink, &self.columns), self.settings()),

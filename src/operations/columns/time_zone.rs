@@ -1,16 +1,16 @@
 //! Chooses the setting `time_zone` of a proposal for a table in MySQL.
 
-use super::ColumnProposer;
+use super::{ColumnProposer, Setting};
 use crate::config::Settings;
 use crate::jetstream::preflight::DestinationHistory;
 use crate::pipeline::check_sink;
 use crate::sinks::hazard::Hazard;
 
 impl ColumnProposer {
-    /// Returns the value of `time_zone` in TOML, if the `proposed` settings need the server's zone and
+    /// Returns the setting `time_zone`, if the `proposed` settings need the server's zone and
     /// that is surely right. Otherwise the first start makes the user choose, as where jetsink's earlier
     /// rows can be in UTC.
-    pub(crate) async fn time_zone(proposed: &Settings) -> Option<String> {
+    pub(crate) async fn time_zone(proposed: &Settings) -> Option<Setting> {
         let stream = &proposed.consumer.stream;
         let hazards = Box::pin(proposed.sink.hazards(stream, true)).await?;
         let [
@@ -24,11 +24,8 @@ impl ColumnProposer {
             return None;
         };
         let past = Box::pin(check_sink(proposed)).await.past;
-        let value = toml::Value::from(zone.as_str());
-        (past == DestinationHistory::New).then(|| {
-            format!(
-                "{value}  # the server's zone, for the columns that it fills with the current time"
-            )
-        })
+        let setting = Setting::new("time_zone", zone.as_str())
+            .with_remark("the server's zone, for the columns that it fills with the current time");
+        (past == DestinationHistory::New).then_some(setting)
     }
 }

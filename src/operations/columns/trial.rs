@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use super::ColumnProposer;
 use super::generated_key::OverwrittenRows;
+use super::setting::Setting;
 use super::text::Proposal;
 use crate::base::text::counted;
 use crate::config::Settings;
@@ -24,8 +25,8 @@ pub(crate) struct ProposalTrial {
     /// How many messages each cause refuses. A cause names its column.
     refusals: BTreeMap<String, u64>,
     pub(crate) overwritten: Option<OverwrittenRows>,
-    /// The value for the setting `time_zone`, in TOML, if the table needs that.
-    pub(crate) time_zone: Option<String>,
+    /// The setting `time_zone`, if the table needs it.
+    pub(crate) time_zone: Option<Setting>,
     /// What the sink says of the table.
     pub(crate) findings: Vec<Finding>,
 }

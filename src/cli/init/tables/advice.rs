@@ -1,17 +1,16 @@
 //! Names the triggers, constraints and columns that can make the copy of a table differ from its source.
 
 use crate::base::text::on_one_line;
-use crate::cli::init::directory::report;
 use crate::config::Settings;
 use crate::operations::subject_tables::SubjectTable;
 use crate::sinks::ReadBackError;
 use crate::sinks::catalog::TableCatalog;
 
-/// Prints the warnings for the tables that have just got a pipeline.
-pub(super) async fn report_differences(
+/// Returns the warnings and notes for the tables that have just got a pipeline.
+pub(crate) async fn differences(
     catalog: &dyn TableCatalog,
     copies: &[SubjectTable],
-) -> Result<(), ReadBackError> {
+) -> Result<Vec<String>, ReadBackError> {
     let mut warnings = Vec::new();
     let mut cascades = Vec::new();
     for table in copies {
@@ -31,17 +30,13 @@ pub(super) async fn report_differences(
         ));
     }
     warnings.extend(mysql_column_warnings(copies));
-    for warning in warnings {
-        report(&format!("Warning: {warning}"));
-    }
+    let mut lines = Vec::from_iter(warnings.iter().map(|text| format!("Warning: {text}")));
     let unseen = copies
         .iter()
         .filter(|table| table.is_replica)
         .find_map(|table| table.features.unseen_triggers_finding());
-    if let Some(finding) = unseen {
-        report(&format!("Note: {}", finding.text()));
-    }
-    Ok(())
+    lines.extend(unseen.map(|finding| format!("Note: {}", finding.text())));
+    Ok(lines)
 }
 
 /// Returns a warning for each kind of MySQL's columns whose values do not always arrive.
@@ -67,14 +62,13 @@ fn mysql_column_warnings(copies: &[SubjectTable]) -> Vec<String> {
     warnings.into_iter().flatten().collect()
 }
 
-/// Warns that these new pipelines of a replica skip events, which can be the only source of rows.
-pub(super) fn report_late_start(copies: &[SubjectTable], settings: &Settings) {
+/// The warning that these new pipelines of a replica skip events, which can be the only source of rows.
+pub(crate) fn late_start(copies: &[SubjectTable], settings: &Settings) -> Option<String> {
     let start = settings.consumer.start_sequence.filter(|start| *start > 1);
-    if let Some(start) = start.filter(|_| !copies.is_empty()) {
-        report(&format!(
-            "Warning: the new pipelines skip the events before sequence {start}, so their tables lack those rows \
-             unless a snapshot follows that sequence. For a new table, repeat this command with the number of its \
-             first use (docs/guides/replica.md#a-later-copy)."
-        ));
-    }
+    let start = start.filter(|_| !copies.is_empty())?;
+    Some(format!(
+        "Warning: the new pipelines skip the events before sequence {start}, so their tables lack those rows \
+         unless a snapshot follows that sequence. For a new table, repeat this command with the number of its \
+         first use (docs/guides/replica.md#a-later-copy)."
+    ))
 }

@@ -11,11 +11,11 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use self::subject::SubjectPipeline;
-use super::directory::{CLOSE_TIMEOUT, report};
+use self::subject::{SubjectError, SubjectPipeline};
+use super::directory::{CLOSE_TIMEOUT, report, report_all};
 use super::pipelines::PipelineDirectory;
 use crate::cli::flags::{EXIT_USAGE, PipelineFlags, SurveyError};
-use crate::cli::{Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail, output};
+use crate::cli::{Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail, output, refuse};
 use crate::nats::NatsError;
 use crate::operations::subject_tables::{
     SubjectExclusion, SubjectTable, TableSearch, TableSearchError,
@@ -168,11 +168,20 @@ async fn plan(
     let mut new = Vec::new();
     let mut copies = Vec::new();
     for table in tables {
-        let Some(pipeline) = SubjectPipeline::propose(&table, flags, search.connection).await?
-        else {
-            continue;
-        };
-        pipelines.plan(&table.subject, pipeline.text)?;
+        let mut document = flags.for_subject(&table.subject, &table.name)?.for_file();
+        let pipeline =
+            match SubjectPipeline::propose(&table, &mut document, search.connection).await {
+                Ok(pipeline) => pipeline,
+                Err(SubjectError::LeftOut(reason)) => {
+                    report(&format!("Left out {}: {reason}", table.subject));
+                    continue;
+                }
+                Err(SubjectError::Invalid(error)) => return Err(document.report(&error)),
+                Err(SubjectError::Unsuitable(error)) => return Err(refuse(error)),
+                Err(SubjectError::Server(error)) => return Err(server_failure(error)),
+            };
+        report_all(&pipeline.description);
+        pipelines.plan(&table.subject, document)?;
         new.push(table.name.clone());
         if pipeline.is_mirror && !table.is_replica {
             ordinary_mirrors.push(table.name.clone());
@@ -181,12 +190,11 @@ async fn plan(
             copies.push(table);
         }
     }
-    advice::report_differences(search.catalog, &copies)
-        .await
-        .map_err(|error| search_failure(error.into()))?;
+    let differences = advice::differences(search.catalog, &copies).await;
+    report_all(&differences.map_err(|error| search_failure(error.into()))?);
     copies.retain(|table| table.is_replica);
-    advice::report_late_start(&copies, &pipelines.settings);
-    source_settings::report_for(&copies);
+    report_all(advice::late_start(&copies, &pipelines.settings).as_slice());
+    output::to_stderr(&source_settings::advice_for(&copies));
     search
         .refuse_cascades(&ordinary_mirrors, &new)
         .await

@@ -1,8 +1,7 @@
-//! Prints what Debezium and the source database must be set to, so that a replica equals its source.
+//! Says what Debezium and the source database must be set to, so that a replica equals its source.
 //! The events do not show these settings.
 
-use crate::cli::init::directory::report;
-use crate::cli::output;
+use crate::base::text::on_one_line;
 use crate::operations::subject_tables::SubjectTable;
 
 const ALL_SOURCES: &str = "\
@@ -27,27 +26,29 @@ In the source, run ALTER TABLE ... REPLICA IDENTITY FULL for each table with val
 update omits such a value: with a vector or most arrays it becomes a dead letter, and a reload can miss rows.
 ";
 
-/// `copies` are the tables that have just got a replica's pipeline.
-pub(super) fn report_for(copies: &[SubjectTable]) {
+/// Returns whole lines. `copies` are the tables that have just got a replica's pipeline.
+pub(crate) fn advice_for(copies: &[SubjectTable]) -> String {
     let of_debezium = || copies.iter().filter(|table| table.debezium.is_some());
     if of_debezium().next().is_none() {
-        return;
+        return String::new();
     }
-    output::to_stderr(ALL_SOURCES);
+    let mut text = ALL_SOURCES.to_owned();
     if of_debezium().any(|table| table.origin.is_mysql) {
-        output::to_stderr(MYSQL);
+        text.push_str(MYSQL);
     }
     if of_debezium().any(|table| !table.origin.is_mysql) {
-        output::to_stderr(POSTGRES);
+        text.push_str(POSTGRES);
     }
     for table in of_debezium().filter(|table| table.has_unique_key && !table.origin.is_mysql) {
-        report(&format!(
+        let line = format!(
             "Table {} has no primary key, so its source refuses updates and deletes until you run there: \
              ALTER TABLE {} REPLICA IDENTITY FULL;",
             table.name,
             name_in_source(table)
-        ));
+        );
+        text += &format!("{}\n", on_one_line(&line));
     }
+    text
 }
 
 /// Debezium's subject ends with the name that the table has in the source.

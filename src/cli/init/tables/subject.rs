@@ -1,65 +1,70 @@
 //! Proposes the pipeline of one subject.
 
-use std::process::ExitCode;
-
-use super::server_failure;
-use crate::base::error::chain;
-use crate::cli::flags::{PipelineFlags, Text};
-use crate::cli::init::directory::report;
-use crate::cli::{EXIT_CONFIG, fail};
-use crate::config::Settings;
-use crate::nats::Connection;
+use crate::cli::flags::Document;
+use crate::config::{ConfigError, Settings};
+use crate::nats::{Connection, NatsError};
 use crate::operations::columns::{
-    ChoiceObstacle, ColumnProposer, DEFAULT_SAMPLE_SIZE, Proposal, SampleError, TableMisfit,
-    has_builtin_columns,
+    ChoiceObstacle, ColumnProposer, DEFAULT_SAMPLE_SIZE, Proposal, SampleError, Setting,
+    TableMisfit, UnsuitableConfiguration, has_builtin_columns,
 };
 use crate::operations::subject_tables::SubjectTable;
 use crate::sinks::table_features::ReplicaObstacle;
 use crate::stages::transform::DebeziumOrigin;
 
-const DEBEZIUM_RULES: &str = r#"[{ decode = "debezium" }]"#;
-const WAIT_FOR_PARENTS: &str = r#""24h"  # how long a row waits for the row that it refers to"#;
-const REPLICA: &str =
-    "true  # the source has already run the triggers and checked the foreign keys";
-const FOLLOW_SOURCE: &str = "true  # each field goes into the column of its name, and a field without a column waits for one";
-const LISTED_COLUMNS: &str = "false  # only the listed columns are stored";
+const WAIT_FOR_PARENTS: &str = "how long a row waits for the row that it refers to";
+const REPLICA: &str = "the source has already run the triggers and checked the foreign keys";
+const FOLLOW_SOURCE: &str =
+    "each field goes into the column of its name, and a field without a column waits for one";
+const LISTED_COLUMNS: &str = "only the listed columns are stored";
 const FLATTENED_DELETES: &str = "its events are flattened, so a delete (__deleted) would be stored as \
     a row; remove ExtractNewRecordState from Debezium, and publish a new snapshot to an empty stream";
 
-/// The configuration for one subject.
-pub(super) struct SubjectPipeline {
-    pub(super) text: Text,
+/// What jetsink has proposed for one subject.
+pub(crate) struct SubjectPipeline {
+    /// The lines that tell the user about it.
+    pub(crate) description: Vec<String>,
     /// Whether it has a key and a ledger, so that it can remove rows.
-    pub(super) is_mirror: bool,
+    pub(crate) is_mirror: bool,
+}
+
+/// Why a subject gets no pipeline.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SubjectError {
+    /// The other subjects can still get theirs.
+    #[error("{0}")]
+    LeftOut(String),
+    #[error(transparent)]
+    Invalid(#[from] ConfigError),
+    #[error(transparent)]
+    Unsuitable(#[from] UnsuitableConfiguration),
+    #[error(transparent)]
+    Server(#[from] NatsError),
 }
 
 impl SubjectPipeline {
-    /// Prints a line about the subject. `None`: the subject is left out.
-    pub(super) async fn propose(
+    /// Adds the proposal to the `document` of the subject's flags.
+    pub(crate) async fn propose(
         table: &SubjectTable,
-        flags: &PipelineFlags,
+        document: &mut Document,
         connection: &Connection,
-    ) -> Result<Option<Self>, ExitCode> {
+    ) -> Result<Self, SubjectError> {
         let (subject, is_replica) = (&table.subject, table.is_replica);
-        let leave_out = |reason: String| {
-            report(&format!("Left out {subject}: {reason}"));
-            Ok(None)
-        };
+        let leave_out = |reason: String| Err(SubjectError::LeftOut(reason));
         if is_replica && table.origin.is_flattened {
             return leave_out(FLATTENED_DELETES.to_owned());
         }
-        let draft = flags.for_subject(subject, &table.name)?;
-        let mut text = draft.for_file();
         if table.debezium.is_some() {
-            text.set_default("transform", "rules", DEBEZIUM_RULES);
+            let rule = toml::Table::from_iter([("decode".to_owned(), "debezium".into())]);
+            document
+                .section("transform")
+                .add_default(Setting::new("rules", vec![rule]));
         } else if table.existing.as_ref().is_some_and(has_builtin_columns) {
-            report(&format!("{subject}: table {}", table.name));
-            return Ok(Some(Self {
-                text,
+            return Ok(Self {
+                description: vec![format!("{subject}: table {}", table.name)],
                 is_mirror: false,
-            }));
+            });
         }
-        let settings = text.load()?.settings;
+        let settings = document.check()?.settings;
         let is_decoded = settings
             .gate
             .transform
@@ -68,13 +73,12 @@ impl SubjectPipeline {
         if table.debezium.is_some() && !is_decoded {
             return leave_out("its rule in transform.rules needs decode = \"debezium\"".to_owned());
         }
-        let section = format!("sink.{}", settings.sink.name());
+        let sink = settings.sink.name();
         // The setting needs the proposed key and ledger, so a value that has loaded is false.
-        let follows_source =
-            is_replica && table.debezium.is_some() && !text.has_key(&section, "follow_source");
-        let proposer = ColumnProposer::open(&settings)
-            .map_err(|error| fail(EXIT_CONFIG, &chain(&error)))?
-            .following_source(follows_source);
+        let follows_source = is_replica
+            && table.debezium.is_some()
+            && !document.sink_section(sink).has("follow_source");
+        let proposer = ColumnProposer::open(&settings)?.following_source(follows_source);
         let proposal = proposer.propose_for(
             table.existing.as_ref(),
             connection,
@@ -83,7 +87,7 @@ impl SubjectPipeline {
         );
         let proposal = match proposal.await {
             Ok(proposal) => proposal,
-            Err(SampleError::Nats(error)) => return Err(server_failure(error)),
+            Err(SampleError::Nats(error)) => return Err(error.into()),
             Err(
                 error
                 @ (SampleError::Empty(_) | SampleError::NonePasses(_) | SampleError::Table(_)),
@@ -103,8 +107,8 @@ impl SubjectPipeline {
                 format!("its events do not supply the primary key of table {name}")
             });
         }
-        text.add_proposal(settings.sink.name(), &proposal);
-        let proposed = text.load()?.settings;
+        document.add_proposal(sink, &proposal);
+        let proposed = document.check()?.settings;
         if table.origin.is_flattened && !recognizes_flattened_deletes(&proposed) {
             return leave_out(FLATTENED_DELETES.to_owned());
         }
@@ -112,11 +116,11 @@ impl SubjectPipeline {
         if !is_replica && table.existing.is_some() {
             let overwritten =
                 proposer.overwritten_rows(&proposal, connection, &proposed, DEFAULT_SAMPLE_SIZE);
-            if let Some(rows) = Box::pin(overwritten).await.map_err(server_failure)? {
+            if let Some(rows) = Box::pin(overwritten).await? {
                 return leave_out(rows.to_string());
             }
             if let Some(zone) = Box::pin(ColumnProposer::time_zone(&proposed)).await {
-                text.set_default(&section, "time_zone", &zone);
+                document.sink_section(sink).add_default(zone);
             }
         }
         let is_mirror = has_key && proposal.ledger.is_some();
@@ -124,18 +128,23 @@ impl SubjectPipeline {
             if let Err(obstacle) = check_replica(table, &proposed, &proposal) {
                 return leave_out(obstacle.to_string());
             }
-            text.set_default(&section, "replica", REPLICA);
-            let value = if proposal.follows_source {
+            let section = document.sink_section(sink);
+            section.add_default(Setting::new("replica", true).with_remark(REPLICA));
+            let remark = if proposal.follows_source {
                 FOLLOW_SOURCE
             } else {
                 LISTED_COLUMNS
             };
-            text.set_default(&section, "follow_source", value);
+            let follows = Setting::new("follow_source", proposal.follows_source);
+            section.add_default(follows.with_remark(remark));
         } else if table.existing.is_some() {
-            text.set_default("delivery", "give_up_after", WAIT_FOR_PARENTS);
+            let wait = Setting::new("give_up_after", "24h").with_remark(WAIT_FOR_PARENTS);
+            document.section("delivery").add_default(wait);
         }
-        report_proposal(table, &proposal);
-        Ok(Some(Self { text, is_mirror }))
+        Ok(Self {
+            description: describe(table, &proposal),
+            is_mirror,
+        })
     }
 }
 
@@ -169,7 +178,7 @@ fn check_replica(
     table.features.check_replica(&table.name, &columns)
 }
 
-fn report_proposal(table: &SubjectTable, proposal: &Proposal) {
+fn describe(table: &SubjectTable, proposal: &Proposal) -> Vec<String> {
     let kind = if table.existing.is_some() {
         "table"
     } else {
@@ -179,13 +188,14 @@ fn report_proposal(table: &SubjectTable, proposal: &Proposal) {
     if !proposal.key.is_empty() {
         line += &format!(", with the key {}", proposal.key.join(", "));
     }
-    report(&line);
+    let mut lines = vec![line];
     for note in proposal.notes.iter().chain(&proposal.own_columns_note()) {
-        report(&format!("Note: {note}"));
+        lines.push(format!("Note: {note}"));
     }
     if let Some(erased) = &proposal.erased {
-        report(&format!(
+        lines.push(format!(
             "Warning: {erased}. To keep the values, write this file with --subject, --propose-columns and --existing-row merge"
         ));
     }
+    lines
 }

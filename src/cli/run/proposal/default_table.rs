@@ -45,12 +45,8 @@ pub(super) fn begin(
     if request.will_ask() {
         confirm(request, settings)?;
     }
-    let text = draft.for_file();
-    let file = FileDraft {
-        toml: text.toml(),
-        loaded: text.load()?,
-    };
-    new_file::write(request, &file, &text)?;
+    let document = draft.for_file();
+    new_file::write(request, &FileDraft::new(&document)?, &document)?;
     add_columns(request, draft, settings, &plan)
 }
 
@@ -63,7 +59,7 @@ pub(super) fn continue_with(
 ) -> Result<(), ExitCode> {
     let survey = draft.survey()?.map_err(|error| error.report())?;
     let settings = draft.for_run().load()?.settings;
-    let is_unedited = *saved == SavedFile::of_text(&draft.for_file());
+    let is_unedited = *saved == SavedFile::of_document(&draft.for_file());
     let table = new_file::read_table(&settings)?;
     if !(is_unedited
         && survey.durable.is_some()
@@ -121,9 +117,9 @@ fn add_columns(
     };
     let edit =
         ConfigEdit::prepare(Input::File(path), sink, &plan.new_lines).map_err(cannot_edit)?;
-    let mut text = draft.for_run();
-    text.set_columns(sink, &plan.new_lines);
-    let mut extended = text.load()?.settings;
+    let mut document = draft.for_run();
+    document.set_columns(sink, &plan.new_lines);
+    let mut extended = document.load()?.settings;
     extend_table::alter_table(plan, &extended)?;
     // A value that its column refuses has been reported, and stays in the payload.
     extend_table::fill_rows(plan, &extended)?;

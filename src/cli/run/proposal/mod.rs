@@ -108,7 +108,7 @@ fn continue_with_saved_file(request: &ProposalFlags, draft: &mut Draft) -> Resul
             format!("{name} cannot be read as TOML; correct it, or name a new file with --output");
         return Err(fail(EXIT_CONFIG, &text));
     };
-    let command = SavedFile::of_text(&draft.for_file());
+    let command = SavedFile::of_document(&draft.for_file());
     let (choice, null) = (
         request.existing_row.choice,
         request.existing_row.chosen_null(),
@@ -125,7 +125,7 @@ fn continue_with_saved_file(request: &ProposalFlags, draft: &mut Draft) -> Resul
             "{name} exists, and is for {difference}. For a second pipeline, name a new file with --output. To propose \
              again, move the file away, and compare the new columns with its lines: a proposal matches an existing \
              table only by names. To run the file as it is:\n{}  jetsink run -c {name} --dlq-init",
-            missing_exports(draft.for_file().variables())
+            missing_exports(&draft.for_file().variables())
         );
         return Err(fail(EXIT_CONFIG, &text));
     }

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use super::question::{self, FileDraft};
 use super::{ProposalFlags, default_table};
 use crate::base::text::{on_one_line, shell_word};
-use crate::cli::flags::{Draft, PipelineFlags, Survey, Text};
+use crate::cli::flags::{Document, Draft, PipelineFlags, Survey};
 use crate::cli::init::{self, ProposalRequest};
 use crate::cli::{EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, fail, output, refuse, unavailable};
 use crate::config::Settings;
@@ -42,21 +42,18 @@ pub(super) fn save(
         out: request.path(),
         will_ask: request.will_ask(),
     };
-    let (text, proposal) = proposal_request.propose(draft)?;
+    let (document, proposal) = proposal_request.propose(draft)?;
     if !request.will_ask() {
         refuse_further_columns(&proposal, &survey, &settings)?;
     }
-    let proposed = FileDraft {
-        toml: text.toml(),
-        loaded: text.load()?,
-    };
+    let proposed = FileDraft::new(&document)?;
     let agreed = if request.will_ask() {
         question::ask_until_agreed(request.path(), draft, proposed, &proposal, &settings)?
     } else {
         proposed
     };
-    write(request, &agreed, &text)?;
-    Ok(agreed.toml == text.toml())
+    write(request, &agreed, &document)?;
+    Ok(agreed.toml == document.toml())
 }
 
 /// `None` if the table does not exist, or the sink has no catalog.
@@ -131,13 +128,13 @@ fn refuse_further_columns(
     Err(fail(EXIT_CONFIG, &on_one_line(&text)))
 }
 
-/// Saves the file. `text` is its origin, which knows the variables of its secrets.
+/// Saves the file. Its `origin` knows the variables of its secrets.
 pub(super) fn write(
     request: &ProposalFlags,
     file: &FileDraft,
-    text: &Text,
+    origin: &Document,
 ) -> Result<(), ExitCode> {
     init::save(request.path(), &file.toml, &file.loaded)?;
-    output::to_stderr(&init::secret_notes(text.variables()));
+    output::to_stderr(&init::secret_notes(&origin.variables()));
     Ok(())
 }

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use super::{editor, new_file};
 use crate::base::text::on_one_line;
 use crate::cli::columns::overview::{self, ColumnDetail};
-use crate::cli::flags::Draft;
+use crate::cli::flags::{Document, Draft};
 use crate::cli::run::dlq_init;
 use crate::cli::{columns, fail, output, refuse, report, unavailable, with_connection};
 use crate::config::{self, Environment, Loaded, Settings};
@@ -17,6 +17,15 @@ use crate::operations::columns::{ColumnProposer, DEFAULT_SAMPLE_SIZE, Proposal};
 pub(super) struct FileDraft {
     pub(super) toml: String,
     pub(super) loaded: Loaded,
+}
+
+impl FileDraft {
+    pub(super) fn new(document: &Document) -> Result<Self, ExitCode> {
+        Ok(Self {
+            toml: document.toml(),
+            loaded: document.load()?,
+        })
+    }
 }
 
 /// Returns the file to which the user has agreed. `settings` are those of the flags.
@@ -69,13 +78,10 @@ fn check_and_show(
 ) -> Option<FileDraft> {
     let mut environment = Environment::of_process();
     environment.change(draft.variables_for_file());
-    let load = |toml: &str| {
-        config::parse(toml, path, &environment)
-            .inspect_err(report)
-            .ok()
-    };
-    let loaded = load(toml)?;
-    let settings = load(draft.with_secrets(toml).expose())?.settings;
+    let loaded = config::parse(toml, path, &environment);
+    let loaded = loaded.inspect_err(report).ok()?;
+    let with_secrets = draft.check_with_secrets(toml, path, &environment);
+    let settings = with_secrets.inspect_err(report).ok()?.settings;
     if try_and_show(&settings, original).is_err() {
         output::to_stderr("The file is valid, but jetsink could not try its columns.\n");
     }

@@ -177,6 +177,7 @@ impl StreamProvisioner<'_> {
             is_named,
             watches,
             may_use_wildcard,
+            ..
         } = advisories;
         if !is_named
             && let Some(subject) = plan.subjects.first()

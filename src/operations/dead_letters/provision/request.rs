@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::creation::MIN_DEFAULT_BYTES;
 use super::streams::{
-    DEAD_LETTERS_NEED, SHARED_BY_PIPELINES, SHARED_BY_WATCHERS, StreamPlan, command, is_shared,
+    DEAD_LETTERS_NEED, SHARED_BY_PIPELINES, SHARED_BY_WATCHERS, StreamPlan, command,
 };
 use crate::base::subject::SubjectPattern;
 use crate::config::Settings;
@@ -66,6 +66,8 @@ pub(super) struct AdvisoryPlan<'a> {
     pub(super) is_named: bool,
     /// Whether the pipeline is a watcher.
     pub(super) watches: bool,
+    /// Whether other pipelines use the same stream.
+    is_shared: bool,
     /// Whether the stream may capture the advisories of all consumers of the source.
     pub(super) may_use_wildcard: bool,
 }
@@ -126,49 +128,54 @@ impl ProvisionRequest {
         &self,
         pipelines: impl Iterator<Item = &'a KnownPipeline>,
     ) -> Result<String, DlqError> {
-        let mut commands = String::new();
+        let mut commands = Vec::new();
         let mut captured = BTreeSet::new();
-        let mut printed = BTreeSet::new();
         let requests = self.for_each(pipelines)?;
         let advisories = requests
             .iter()
             .filter_map(|(pipeline, request)| request.advisories(Some(pipeline.settings()), 1));
         let mut shared = BTreeMap::<_, Vec<_>>::new();
-        for AdvisoryPlan { plan, .. } in advisories {
-            if is_shared(plan.description) {
-                shared.entry(plan.name).or_default().extend(plan.subjects);
-            }
+        for AdvisoryPlan { plan, .. } in advisories.filter(|advisories| advisories.is_shared) {
+            shared.entry(plan.name).or_default().extend(plan.subjects);
         }
         for (pipeline, mut request) in requests {
             if let Some(sharing) = &mut request.sharing {
                 sharing.advisory_subjects.clone_from(&shared);
             }
             let subjects: Vec<_> = request.subjects.iter().map(ToString::to_string).collect();
-            // The first command is that of the dead-letter stream.
-            let is_new_stream = captured.insert(subjects);
-            let skipped = usize::from(!is_new_stream);
-            let lines = request.commands(Some(pipeline.settings()))?;
-            let lines = lines.split_inclusive('\n').skip(skipped);
-            commands.extend(lines.filter(|line| printed.insert((*line).to_owned())));
+            let settings = Some(pipeline.settings());
+            let of_letters = request.dead_letter_command(settings)?;
+            commands.extend(captured.insert(subjects).then_some(of_letters));
+            commands.extend(request.advisory_commands(settings));
         }
-        Ok(commands)
+        let mut printed = BTreeSet::new();
+        commands.retain(|command| printed.insert(command.clone()));
+        Ok(commands.concat())
     }
 
     /// The `nats` commands that create the same streams, one on each line.
     pub(crate) fn commands(&self, settings: Option<&Settings>) -> Result<String, DlqError> {
-        let replicas = self.replicas.unwrap_or(1);
-        let plan = self.dead_letters(settings, None, replicas)?;
-        let mut commands = command("stream", &plan.name, &plan.config());
-        if let Some(advisories) = self.advisories(settings, replicas) {
-            let plan = &advisories.plan;
-            commands.push_str(&command("stream", &plan.name, &plan.config()));
-            for durable in &advisories.durables {
-                let durable =
-                    advisory_durable_configuration(advisories.source, durable, advisories.watches);
-                commands.push_str(&command("consumer", &plan.name, &durable));
-            }
+        Ok(self.dead_letter_command(settings)? + &self.advisory_commands(settings).concat())
+    }
+
+    fn dead_letter_command(&self, settings: Option<&Settings>) -> Result<String, DlqError> {
+        let plan = self.dead_letters(settings, None, self.replicas.unwrap_or(1))?;
+        Ok(command("stream", &plan.name, &plan.config()))
+    }
+
+    /// The commands for the advisory stream and its durables.
+    fn advisory_commands(&self, settings: Option<&Settings>) -> Vec<String> {
+        let Some(advisories) = self.advisories(settings, self.replicas.unwrap_or(1)) else {
+            return Vec::new();
+        };
+        let plan = &advisories.plan;
+        let mut commands = vec![command("stream", &plan.name, &plan.config())];
+        for durable in &advisories.durables {
+            let durable =
+                advisory_durable_configuration(advisories.source, durable, advisories.watches);
+            commands.push(command("consumer", &plan.name, &durable));
         }
-        Ok(commands)
+        commands
     }
 
     /// Plans the advisory stream. Returns `None` with `--without-advisories`, or without a
@@ -218,6 +225,7 @@ impl ProvisionRequest {
             plan,
             is_named,
             watches,
+            is_shared,
             may_use_wildcard: is_shared && sharing.is_some_and(|sharing| sharing.has_only_watchers),
         })
     }

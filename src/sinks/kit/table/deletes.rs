@@ -103,14 +103,15 @@ fn is_deleted_flag(column: &TableColumn) -> bool {
 }
 
 impl Dialect<'_> {
-    /// Returns the warnings and the advice about deletes in the table `name`, which is quoted
-    /// already. `layout` must come from [`TableLayout::for_table`].
+    /// Returns the warnings and the advice about deletes in the table that the setting `table`
+    /// calls `setting`. `layout` must come from [`TableLayout::for_table`].
     pub(in crate::sinks) fn delete_findings(
         &self,
-        name: &str,
+        setting: &str,
         table: Option<&TableSchema>,
         layout: &TableLayout,
     ) -> Vec<Finding> {
+        let name = &(self.syntax.table_name)(setting);
         let mut findings = Vec::from_iter(bucket_key_finding(layout));
         if layout.has_deletes {
             // With `parent_key`, a NOT NULL column prevents all writes, and is reported as an error
@@ -122,7 +123,8 @@ impl Dialect<'_> {
                 findings.push(problem.finding("run"));
             }
             findings.extend(if layout.marks_deleted() {
-                self.view_and_cleanup_advice(name, layout).into()
+                let view = (self.syntax.table_name)(&format!("{setting}_current"));
+                self.view_and_cleanup_advice(name, &view, layout).into()
             } else {
                 vec![self.missing_flag_finding(name, table)]
             });
@@ -204,12 +206,16 @@ impl Dialect<'_> {
 
     /// Returns two suggestions with their SQL: a view that hides deleted rows, and a statement that
     /// removes old deleted rows.
-    fn view_and_cleanup_advice(&self, name: &str, layout: &TableLayout) -> [Finding; 2] {
+    fn view_and_cleanup_advice(
+        &self,
+        name: &str,
+        view: &str,
+        layout: &TableLayout,
+    ) -> [Finding; 2] {
         let (modifier, merge) = match self.replacement {
             Replacement::Immediate => ("", String::new()),
             Replacement::OnMerge => (" FINAL", format!("OPTIMIZE TABLE {name} FINAL; ")),
         };
-        let view = format!("{}_current\"", name.strip_suffix('"').unwrap_or(name));
         // All databases can compare a boolean or an integer with '0' and '1'.
         let deleted = quoted(DELETED);
         let is_alive = format!("{deleted} IS NULL OR {deleted} = '0'");

@@ -138,7 +138,7 @@ async fn compare(
         past: DestinationHistory::New,
         ..DestinationCheck::default()
     };
-    let deletes = dialect.delete_findings(&name, database.table(), &layout);
+    let deletes = dialect.delete_findings(&settings.table, database.table(), &layout);
     check.findings.extend(deletes.into_iter().map(for_operator));
     check.findings.extend(type_findings(database).await);
     dialect.review(&name, database.table(), &settings, &mut check);

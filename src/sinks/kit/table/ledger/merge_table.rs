@@ -79,12 +79,16 @@ impl MergeTable {
         lists.into_iter().map(statement).collect()
     }
 
-    /// Returns statements that together need every privilege which jetsink uses on the table.
-    pub(super) fn privilege_tests(&self) -> [String; 2] {
+    /// Returns statements that together need every privilege which jetsink uses on the table, each
+    /// as its verb and the rest.
+    pub(super) fn privilege_tests(&self) -> [(&'static str, String); 2] {
         let table = &self.name_in_sql;
         [
-            format!("INSERT INTO {table} SELECT * FROM {table}"),
-            format!("UPDATE {table} SET writers = '' WHERE key_hash = ''"),
+            ("INSERT", format!("INTO {table} SELECT * FROM {table}")),
+            (
+                "UPDATE",
+                format!("{table} SET writers = '' WHERE key_hash = ''"),
+            ),
         ]
     }
 }

@@ -45,6 +45,8 @@ pub(super) struct LedgerTables {
     time: fn(&str) -> String,
     /// Wraps an SQL time expression so that it gives microseconds since 1970.
     microseconds: fn(&str) -> String,
+    /// Adapts SQL to the database's own client.
+    for_operator: fn(&str) -> String,
 }
 
 /// One of the tables.
@@ -92,6 +94,7 @@ impl LedgerTables {
             grammar,
             time: dialect.syntax.time_literal,
             microseconds: dialect.microseconds,
+            for_operator: dialect.syntax.for_operator,
         }
     }
 
@@ -169,26 +172,28 @@ impl LedgerTables {
     pub(super) fn privilege_tests(&self) -> Vec<Statement> {
         let Self { entries, state, .. } = self;
         let change = if self.has_key() {
-            format!("UPDATE {entries} SET stream_sequence = 0 WHERE stream_sequence = 0")
+            (
+                "UPDATE",
+                format!("{entries} SET stream_sequence = 0 WHERE stream_sequence = 0"),
+            )
         } else {
-            format!("DELETE FROM {entries} WHERE stream_sequence = 0")
+            (
+                "DELETE",
+                format!("FROM {entries} WHERE stream_sequence = 0"),
+            )
         };
-        let texts = [
-            format!("INSERT INTO {entries} SELECT * FROM {entries}"),
+        let tests = [
+            ("INSERT", format!("INTO {entries} SELECT * FROM {entries}")),
             change,
-            format!("UPDATE {state} SET pruned_until = pruned_until"),
+            ("UPDATE", format!("{state} SET pruned_until = pruned_until")),
         ];
-        let statement = |text: String| Statement {
-            name: format!(
-                "the {} for ledger {}",
-                text.split(' ').next().unwrap_or_default(),
-                self.name
-            ),
-            text,
+        let statement = |(verb, rest): (&str, String)| Statement {
+            name: format!("the {verb} for ledger {}", self.name),
+            text: format!("{verb} {rest}"),
             ..Statement::default()
         };
         let of_merge = self.merge.iter().flat_map(MergeTable::privilege_tests);
-        texts.into_iter().chain(of_merge).map(statement).collect()
+        tests.into_iter().chain(of_merge).map(statement).collect()
     }
 
     /// Returns the `INSERT` that makes this pipeline the owner. The primary key refuses a second
@@ -242,16 +247,10 @@ impl LedgerTables {
             );
         }
         if *durable != self.durable {
-            // An operator's client for MySQL takes double quotes for a string.
-            let quote = if self.grammar == Grammar::Mysql {
-                "`"
-            } else {
-                "\""
-            };
             let remedy = format!(
                 "if {} takes over that work, stop the daemons of {durable} and run: UPDATE {} SET durable = {};",
                 self.durable,
-                self.state.replace('"', quote),
+                (self.for_operator)(&self.state),
                 literal(&self.durable)
             );
             return refusal(

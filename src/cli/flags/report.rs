@@ -1,0 +1,129 @@
+//! Runs the checks of a draft, and reports their problems with the exit code.
+
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use super::default_table::kept_columns;
+use super::{CommandLine, Document, Draft, DraftError, EXIT_USAGE, Survey, SurveyError};
+use crate::base::error::chain;
+use crate::cli::output::to_stderr;
+use crate::cli::{CLOSE_TIMEOUT, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail, settings};
+use crate::config::{ConfigError, Loaded, Settings};
+use crate::diagnostics::Code;
+use crate::nats::NatsError;
+use crate::pipeline::check_sink;
+
+impl DraftError {
+    pub(super) fn report(self) -> ExitCode {
+        let code = match self {
+            Self::NeedsDurable(_) | Self::SeveralIds { .. } => EXIT_USAGE,
+            Self::PlainLogin { .. } => EXIT_CONFIG,
+        };
+        fail(code, &self.to_string())
+    }
+}
+
+impl SurveyError {
+    /// Reports it, and returns the exit code.
+    pub(in crate::cli) fn report(&self) -> ExitCode {
+        let code = match self {
+            Self::Server(error) if !error.is_configuration() => EXIT_UNAVAILABLE,
+            Self::Server(_)
+            | Self::WorkQueue(_)
+            | Self::OtherStart(_)
+            | Self::UnsettledBeforeStart { .. } => EXIT_CONFIG,
+        };
+        let hint = if matches!(self, Self::Server(NatsError::Connect(_))) {
+            " (without a file: by the flags of the same meaning, such as --server or --context)"
+        } else {
+            ""
+        };
+        fail(code, &format!("{}{hint}", chain(self)))
+    }
+}
+
+impl Document {
+    /// # Errors
+    /// The problems have been reported.
+    pub(in crate::cli) fn load(&self) -> Result<Loaded, ExitCode> {
+        self.check().map_err(|error| self.report(&error))
+    }
+
+    /// Reports why it is not valid, and returns the exit code.
+    pub(in crate::cli) fn report(&self, error: &ConfigError) -> ExitCode {
+        let ConfigError::Invalid(problems) = error else {
+            return fail(EXIT_CONFIG, &error.to_string());
+        };
+        let mut lines = self.describe(problems);
+        lines.extend(settings::pointer_for(problems));
+        fail(EXIT_CONFIG, &lines.join("\n"))
+    }
+}
+
+impl Draft {
+    /// The pipeline that `jetsink run` makes of the same flags.
+    pub(in crate::cli) fn settings(mut self) -> Result<Settings, ExitCode> {
+        let survey = self.survey()?.map_err(|error| error.report())?;
+        self.warn_of_destination();
+        let mut settings = self.load()?.settings;
+        survey.await_missing_dead_letter_stream(&mut settings);
+        Ok(settings)
+    }
+
+    /// Loads the pipeline, which then knows that flags describe it.
+    pub(in crate::cli) fn load(&self) -> Result<Loaded, ExitCode> {
+        let mut loaded = self.for_run().load()?;
+        let origin = CommandLine::of_draft(self).flag_origin(self);
+        loaded.settings.location.flags = Some(Box::new(origin));
+        Ok(loaded)
+    }
+
+    /// Checks the flags, and compares them with the server.
+    ///
+    /// # Errors
+    /// The flags are not valid. The problems have been reported.
+    pub(in crate::cli) fn survey(&mut self) -> Result<Result<Survey, SurveyError>, ExitCode> {
+        let mut settings = self.for_run().load()?.settings;
+        let exact_start = self.exact_start();
+        let survey = block_on(Box::pin(async {
+            let connection = connect(&mut settings, "setup", Arc::new(())).await?;
+            let survey = Survey::read(&connection, &settings, exact_start).await;
+            connection.close(CLOSE_TIMEOUT).await;
+            survey
+        }))?;
+        let durable = (survey.as_ref().ok()).and_then(|survey| survey.durable.as_ref());
+        let kept = block_on(Box::pin(kept_columns(&settings, durable)))?;
+        self.assignments.extend(kept);
+        Ok(match survey {
+            Ok(survey) => self.adapt(&survey, &settings.consumer).map(|()| survey),
+            Err(error) => Err(error.into()),
+        })
+    }
+
+    /// Warns on standard error if `--to` probably does not mean what the user expects.
+    pub(in crate::cli) fn warn_of_destination(&self) {
+        if let Some(warning) = self
+            .sink
+            .as_ref()
+            .and_then(|(_, destination)| destination.warning())
+        {
+            to_stderr(&format!("Warning: {warning}\n"));
+        }
+    }
+
+    /// With `--key`, refuses an index whose mapping would leave the documents unsearchable.
+    pub(in crate::cli) fn refuse_index_of_records(&self) -> Result<(), ExitCode> {
+        if !self.has_document_key() {
+            return Ok(());
+        }
+        let settings = self.for_run().load()?.settings;
+        let findings = block_on(Box::pin(check_sink(&settings)))?.findings;
+        match findings
+            .iter()
+            .find(|finding| finding.code == Code::IndexOfRecords)
+        {
+            Some(finding) => Err(fail(EXIT_CONFIG, &format!("--key: {}", finding.text()))),
+            None => Ok(()),
+        }
+    }
+}
