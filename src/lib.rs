@@ -103,7 +103,6 @@ pub mod message;
 pub mod stages;
 
 mod admin;
-mod conformance;
 mod console;
 mod daemon;
 mod operations;

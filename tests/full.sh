@@ -184,7 +184,7 @@ test_servers() {
         object_store _a_bucket parquet_objects parquet_has_only_envelopes restore::guide \
         --skip object_store::local --skip object_store::requests \
         --skip a_missing_bucket --skip a_folder_that_the_store_refuses || status=1
-    JETSINK_S3=seaweedfs run_programs compatibility a_bucket_is_continued || status=1
+    JETSINK_S3=seaweedfs run_programs stored a_bucket_is_continued || status=1
     return "$status"
 }
 

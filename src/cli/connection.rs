@@ -4,7 +4,6 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::flags::{Choice, PASSWORD_VARIABLE, TOKEN_VARIABLE, variables_name_server};
 use super::{heading, output};
 use crate::base::secret::SecretSource;
 use crate::base::value::Url;
@@ -13,6 +12,9 @@ use crate::config::{self, ConfigError, Environment};
 use crate::nats::{
     ConnectionSettings, JetStreamApi, NatsError, SignIn, TlsSettings, apply_context, apply_urls,
     selected_context,
+};
+use crate::operations::setup::flags::{
+    Choice, PASSWORD_VARIABLE, TOKEN_VARIABLE, variables_name_server,
 };
 
 #[derive(Clone, Debug, Default, PartialEq, Args)]

@@ -54,12 +54,13 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::error::ErrorKind;
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
-use self::flags::{Secrets, variables_alone};
+use self::flags::variables_alone;
 use crate::base::error::chain;
 use crate::base::secret::Secret;
 use crate::base::text::counted;
 use crate::config::{self, Assignment, ConfigError, Environment, Loaded, Settings};
 use crate::nats::{Connection, NatsError, Observer, apply_context};
+use crate::operations::setup::flags::Secrets;
 use crate::telemetry::VERSION;
 
 /// `EX_CONFIG` of sysexits.

@@ -20,12 +20,12 @@ use crate::operations::dead_letters::letter::Letter;
 use crate::operations::dead_letters::pipelines::{KnownPipeline, KnownPipelines};
 use crate::operations::dead_letters::previewed::PreviewedLetters;
 use crate::operations::dead_letters::reader::LetterReader;
-use crate::operations::dead_letters::redrive::{
+use crate::operations::dead_letters::selection::ChosenLetters;
+use crate::operations::dead_letters::session::DlqSession;
+use crate::operations::redrive::{
     self, DryRunCallback, Locking, PayloadEdit, Prediction, PublishOptions, RedriveRoute, Safety,
     SafetyCounts,
 };
-use crate::operations::dead_letters::selection::ChosenLetters;
-use crate::operations::dead_letters::session::DlqSession;
 
 /// Dead letters of one job. It bounds the memory for their sequences.
 pub(super) const MAX_LETTERS: u64 = 1_000_000;

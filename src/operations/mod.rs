@@ -10,7 +10,8 @@
 //! |---|---|
 //! | `preview/` | says what a configuration would do with one message. Its arguments choose the stages, the keys that it may read, and what the sink's settings are asked. |
 //! | `replay.rs` | opens a sink for messages that belong to no durable: those of a redrive, a repair or a restore |
-//! | `dead_letters/` | reads, selects, redrives, discards, exports and imports dead letters, and creates their stream |
+//! | `dead_letters/` | reads, selects, discards, exports and imports dead letters, and creates their stream |
+//! | `redrive/` | sends the originals of dead letters again, and deletes a letter only when its original is confirmed |
 //! | `audit/` | accounts for every message of a range, and repairs. It reads sinks through `sinks/read_back.rs`. |
 //! | `export/` | reads a range of a stream without a durable, runs the stages, and writes one file or a pipe |
 //! | `sample.rs` | reads messages of a durable without consuming them |
@@ -18,7 +19,8 @@
 //! | `restore/` | orders the records of an archive, which `sinks/archive.rs` reads, and publishes them or writes them into a sink |
 //! | `pacer.rs` | keeps a redrive or a restore at its rate |
 //! | `discards.rs` | writes and parses the record of a discard |
-//! | `columns/`, `cases/` | propose the columns of a table; run the cases of `jetsink test` |
+//! | `setup/` | drafts a configuration, and proposes the columns of a table |
+//! | `cases/` | runs the cases of `jetsink test` |
 //! | `watchable.rs`, `storable_streams.rs`, `subject_tables.rs` | find the durables, streams or subjects for which `init` writes a directory |
 //! | `capacity/` | compares the connections and consumers that a directory needs with the limits of its servers |
 //! | `config_import/` | translates a configuration of nats-sinks |
@@ -27,7 +29,6 @@ pub(crate) mod arguments;
 pub(crate) mod audit;
 pub(crate) mod capacity;
 pub(crate) mod cases;
-pub(crate) mod columns;
 pub(crate) mod config_import;
 pub(crate) mod dead_letters;
 pub(crate) mod discards;
@@ -37,9 +38,11 @@ pub(crate) mod message;
 mod pacer;
 pub(crate) mod preview;
 pub(crate) mod progress;
+pub(crate) mod redrive;
 pub(crate) mod replay;
 pub(crate) mod restore;
 pub(crate) mod sample;
+pub(crate) mod setup;
 pub(crate) mod signing;
 pub(crate) mod storable_streams;
 pub(crate) mod subject_tables;

@@ -3,7 +3,7 @@
 use super::table_advice::table_advice;
 use crate::config::Settings;
 use crate::sinks::TableOutline;
-use crate::sinks::sql_failure::SqlFailureCause;
+use crate::sinks::table::sql_failure::SqlFailureCause;
 
 /// The database responds, but refuses the login or has no suitable table.
 pub(super) struct SetupProblem {

@@ -4,8 +4,8 @@ use crate::base::text::on_one_line;
 use crate::config::Settings;
 use crate::diagnostics::{Advice, FlagCommands, PipelineForm};
 use crate::sinks::TableOutline;
-use crate::sinks::catalog::ExistingTable;
-use crate::sinks::table_repair::TableRepair;
+use crate::sinks::table::catalog::ExistingTable;
+use crate::sinks::table::repair::TableRepair;
 
 /// For a table that the sink has refused: the problem and its repair, if a change of the
 /// settings is enough.

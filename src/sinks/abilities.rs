@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::archive::ArchiveReader;
 use super::file_destination::{ColumnDifferences, UnrecognizedContents};
 use super::hazard::Hazard;
-use super::sql_sink::SqlSink;
+use super::table::sql_sink::SqlSink;
 use super::{
     LastWriteWins, OpenError, ReadBack, ReadBackError, Shorthand, TableOutline, TableRows,
 };

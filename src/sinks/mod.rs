@@ -8,10 +8,8 @@ mod abilities;
 mod absent;
 mod address;
 pub(crate) mod archive;
-pub(crate) mod catalog;
 #[cfg(feature = "clickhouse")]
 pub mod clickhouse;
-pub(crate) mod connection_limits;
 mod copy_route;
 pub mod custom;
 pub(crate) mod deletes;
@@ -26,7 +24,6 @@ mod facts;
 pub mod file;
 mod file_destination;
 pub mod files;
-mod fill;
 pub(crate) mod hazard;
 #[cfg(feature = "http")]
 pub mod http;
@@ -44,7 +41,6 @@ pub mod mysql;
 pub mod nats;
 #[cfg(feature = "object_store")]
 pub mod object_store;
-mod outline;
 #[cfg(feature = "postgres")]
 pub mod postgres;
 mod read_back;
@@ -53,17 +49,16 @@ mod rows;
 pub(crate) mod setting_flags;
 mod settings;
 mod shorthand;
-pub(crate) mod sql_failure;
-pub(crate) mod sql_sink;
-pub(crate) mod sql_text;
 #[cfg(feature = "sqlite")]
 pub mod sqlite;
 pub mod stdout;
 mod stored_sequences;
-pub(crate) mod table_features;
-pub(crate) mod table_repair;
+pub mod table;
 
 pub(crate) use self::nats::{RestoreTarget, StreamCopy};
+pub use self::table::fill::{ColumnFill, Filled};
+pub use self::table::outline::TableOutline;
+pub(crate) use self::table::outline::{ColumnLimits, LateMessageRisk};
 pub use abilities::Abilities;
 pub(crate) use absent::NO_SINK;
 pub(crate) use address::SinkAddress;
@@ -77,7 +72,6 @@ pub(crate) use facts::{
 };
 pub use facts::{FactsContext, SinkFacts};
 pub(crate) use file_destination::{ColumnDifferences, UnrecognizedContents};
-pub use fill::{ColumnFill, Filled};
 pub use kit::disk::Partition;
 pub(crate) use kit::disk::refresh_state_times;
 #[cfg(feature = "object_store")]
@@ -85,8 +79,6 @@ pub(crate) use kit::parquet::file::{ParquetFile, ParquetFileError};
 #[cfg(feature = "otlp")]
 pub(crate) use kit::web::plain_client;
 pub use last_write::LastWriteWins;
-pub use outline::TableOutline;
-pub(crate) use outline::{ColumnLimits, LateMessageRisk};
 pub use read_back::{
     ReadBack, ReadBackError, ReadScope, RecordShape, RecordTime, RecordVisitor, RowKey,
     StoredRecord,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::abilities::Abilities;
 use super::facts::{FactsContext, SinkFacts};
-use super::sql_failure::SqlFailureCause;
+use super::table::sql_failure::SqlFailureCause;
 use crate::base::value::Checks;
 use crate::delivery::{BoxFuture, Sink};
 use crate::diagnostics::{Code, Detail, Finding, KnownCause};

@@ -1,4 +1,4 @@
-//! The jetsink of today goes on with what version 0.1.0 wrote: tests/vectors/0.1.0.
+//! The jetsink of today goes on with what version 0.1.0 wrote: tests/stored/vectors/0.1.0.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use crate::support::{
 
 fn written(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("tests/vectors/0.1.0")
+        .join("tests/stored/vectors/0.1.0")
         .join(name)
 }
 

@@ -1,4 +1,4 @@
-//! The generated part of docs/reference/json-output.md: the fields that tests/compatibility has
+//! The generated part of docs/reference/json-output.md: the fields that tests/stored has
 //! recorded from the releases, and that it demands of today's program.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,7 +9,7 @@ use std::path::Path;
 const COMMANDS: [&str; 4] = ["check", "explain", "test", "consumer plan"];
 
 pub(crate) fn render() -> String {
-    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compatibility/releases");
+    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored/releases");
     // The releases before 0.10.0 have no such file.
     let facts: String = fs::read_dir(releases)
         .unwrap()

@@ -127,6 +127,8 @@ fn may_import(layer: &str) -> Option<&'static [&'static str]> {
 /// A layer is a top-level module, or one of the parts of `message` and `jetstream`.
 fn layer_of(path: &[String]) -> String {
     match path {
+        // The test messages know nothing of the sinks.
+        [_, _, part, ..] if part == "conformance" && path[0] == "sinks" => part.clone(),
         [top, part, ..] if top == "message" || top == "jetstream" => format!("{top}::{part}"),
         _ => path[0].clone(),
     }

@@ -63,9 +63,8 @@ fn references_to_pages_lead_somewhere() {
         .iter()
         .flat_map(|folder| files(folder));
     let mut broken = Vec::new();
-    let is_data = |path: &Path| {
-        path.starts_with("tests/fuzz") || path.starts_with("tests/compatibility/releases")
-    };
+    let is_data =
+        |path: &Path| path.starts_with("tests/fuzz") || path.starts_with("tests/stored/releases");
     for path in folders.filter(|path| !is_data(path)) {
         let text = text(&path);
         for (start, _) in text.match_indices(concat!("docs", "/")) {

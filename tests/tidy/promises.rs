@@ -95,7 +95,7 @@ fn tests_neither_sleep_nor_hide() {
     ];
     let mut broken = Vec::new();
     // The ignored function of this file is no test: it records a release.
-    let recorder = Path::new("tests/compatibility/release.rs");
+    let recorder = Path::new("tests/stored/release.rs");
     for path in rust_files("tests")
         .into_iter()
         .chain(rust_files("src"))

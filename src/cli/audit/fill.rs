@@ -11,7 +11,7 @@ use crate::cli::progress::TerminalProgress;
 use crate::config::Settings;
 use crate::operations::audit::{AuditError, AuditRequest, FillPlan, FillReport};
 use crate::pipeline::changes::check_writer;
-use crate::sinks::catalog::{ColumnFallback, ExistingTable};
+use crate::sinks::table::catalog::{ColumnFallback, ExistingTable};
 
 pub(super) async fn run(
     arguments: &Arguments,

@@ -16,14 +16,14 @@ use crate::base::error::chain;
 use crate::base::input::expand_home;
 use crate::base::subject::SubjectPattern;
 use crate::cli::connect;
-use crate::cli::init::existing_files::{self, ExistingFile, ExistingFilesError};
 use crate::config::Settings;
 use crate::config::directory::{is_generated, uses_same_account};
 use crate::diagnostics::{Code, Finding};
 use crate::nats::{Connection, NatsError};
+use crate::operations::setup::init::existing_files::{self, ExistingFile, ExistingFilesError};
 use crate::operations::storable_streams::{self, StreamChoice};
 use crate::operations::subject_tables::{TableSearch, TableSearchError};
-use crate::sinks::catalog::TableCatalog;
+use crate::sinks::table::catalog::TableCatalog;
 use crate::stages::transform::DebeziumKind;
 
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(30);

@@ -13,7 +13,7 @@ use crate::cli::flags::{CommandLine, EXIT_USAGE};
 use crate::cli::{Done, EXIT_CONFIG, fail, output, refuse, report};
 use crate::config::{self, Environment, Settings};
 use crate::operations::arguments::ColumnFlag;
-use crate::operations::columns::{AdditionPlan, ConfigEdit};
+use crate::operations::setup::columns::{AdditionPlan, ConfigEdit};
 
 const NEEDS_FILE: &str =
     "--add changes a configuration; save the flags with jetsink init, and name that file with -c";

@@ -2,7 +2,7 @@
 
 use crate::base::text::shell_word;
 use crate::config::Settings;
-use crate::operations::columns::AdditionPlan;
+use crate::operations::setup::columns::AdditionPlan;
 use crate::sinks::TableOutline;
 
 const NO_FILL: &str = "Earlier rows get no values, because no row says which message it is from.";

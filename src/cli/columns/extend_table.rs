@@ -19,10 +19,10 @@ use crate::message::proposal::column::ProposedColumn;
 use crate::nats::{NatsError, has_client};
 use crate::operations::arguments::ColumnFlag;
 use crate::operations::audit::{AuditError, AuditRequest, FillPlan, FillReport};
-use crate::operations::columns::{AdditionError, AdditionPlan, ColumnProposer};
+use crate::operations::setup::columns::{AdditionError, AdditionPlan, ColumnProposer};
 use crate::pipeline::changes;
 use crate::sinks::TableOutline;
-use crate::sinks::sql_sink::PayloadUpdate;
+use crate::sinks::table::sql_sink::PayloadUpdate;
 
 pub(in crate::cli) fn plan(
     settings: &Settings,

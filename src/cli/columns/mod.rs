@@ -16,7 +16,7 @@ use std::process::ExitCode;
 
 use clap::{ArgGroup, Args};
 
-use super::flags::{PipelineFlags, SurveyError};
+use super::flags::PipelineFlags;
 use super::{
     ConfigFile, Done, EXIT_CONFIG, directory, fail, help, output, refuse, report, unavailable,
     with_connection,
@@ -26,9 +26,10 @@ use crate::config::Settings;
 use crate::config::draft::Draft;
 use crate::diagnostics::LEDGER_STEPS;
 use crate::operations::arguments::ColumnFlag;
-use crate::operations::columns::{
+use crate::operations::setup::columns::{
     ColumnProposer, DEFAULT_SAMPLE_SIZE, Proposal, ProposalTrial, UnsuitableConfiguration,
 };
+use crate::operations::setup::flags::SurveyError;
 
 /// Stands for the name of the sink in a proposal without a destination.
 const ANY_SINK: &str = "TYPE";

@@ -7,8 +7,8 @@ use crate::base::text::on_one_line;
 use crate::cli::{refuse, unavailable, with_connection};
 use crate::config::Settings;
 use crate::message::proposal::column::ProposedColumn;
-use crate::operations::columns::ColumnProposer;
-use crate::sinks::catalog::ExistingTable;
+use crate::operations::setup::columns::ColumnProposer;
+use crate::sinks::table::catalog::ExistingTable;
 
 const MAX_EXAMPLE_WIDTH: usize = 40;
 

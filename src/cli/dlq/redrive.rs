@@ -22,13 +22,13 @@ use crate::delivery::Rejection;
 use crate::operations::arguments::parse_publish_subject;
 use crate::operations::dead_letters::KeepReason;
 use crate::operations::dead_letters::letter::Letter;
-use crate::operations::dead_letters::redrive::{
+use crate::operations::dead_letters::selection::ChosenLetters;
+use crate::operations::dead_letters::session::DlqSession;
+use crate::operations::redrive::{
     DEFAULT_MAX_REDRIVES, DirectRedrive, FailedLetters, Locking, PayloadEdit, PublishOptions,
     RedriveCounts, RedriveDestination, RedrivePlan, RedriveReport, RedriveRequest, RedriveRoute,
     RemainingLetters, Safety, VerdictCounts,
 };
-use crate::operations::dead_letters::selection::ChosenLetters;
-use crate::operations::dead_letters::session::DlqSession;
 
 /// No server accepts a larger message.
 const MAX_PAYLOAD_BYTES: u64 = 64 << 20;

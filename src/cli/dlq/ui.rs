@@ -16,7 +16,7 @@ use crate::cli::interrupt::SAME_SIGNAL_WINDOW;
 use crate::cli::output::to_stderr;
 use crate::console::{Options, Server};
 use crate::operations::dead_letters::discard::open_audit_file;
-use crate::operations::dead_letters::redrive::longest_write_timeout;
+use crate::operations::redrive::longest_write_timeout;
 
 /// How long a stop waits for a redrive or discard, beyond the timeout of the writes in flight.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::PipelineFlags;
 use super::command_line::CommandLine;
-use super::{Draft, PipelineFlags};
 use crate::base::error::chain;
 use crate::base::value::{ColumnOptions, DataType};
 use crate::cli::{EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail, output, refuse};
@@ -14,10 +14,11 @@ use crate::config::Settings;
 use crate::message::proposal::column::{ColumnSyntax, ProposedColumn};
 use crate::message::record::ValueType;
 use crate::operations::arguments::ColumnFlag;
-use crate::operations::columns::ColumnProposer;
+use crate::operations::setup::columns::ColumnProposer;
+use crate::operations::setup::flags::Draft;
 use crate::pipeline::proposal_advice;
-use crate::sinks::catalog::{ColumnContent, ExistingTable};
-use crate::sinks::table_repair::TableRepair;
+use crate::sinks::table::catalog::{ColumnContent, ExistingTable};
+use crate::sinks::table::repair::TableRepair;
 use crate::sinks::{ReadBackError, TableOutline};
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);

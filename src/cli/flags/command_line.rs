@@ -9,13 +9,14 @@ use std::path::Path;
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 
-use super::{Draft, SavedFile, parse_assignments};
+use super::parse_assignments;
 use crate::base::clock::Timestamp;
 use crate::base::secret::Secret;
 use crate::base::text::shell_word;
 use crate::cli::{DEFAULT_CONFIG, command};
 use crate::config::Environment;
 use crate::diagnostics::{FlagCommands, FlagOrigin};
+use crate::operations::setup::flags::{Draft, SavedFile};
 
 const PROPOSE_FLAG: &str = "propose-columns";
 

@@ -13,37 +13,14 @@
 //! | `command_line` | the user's command without its secrets, for advice |
 //! | `report` | runs the checks of a draft, and reports their problems |
 //!
-//! The other files neither parse nor print:
-//!
-//! | file | what it does |
-//! |---|---|
-//! | `draft`, `server` | the pipeline and the connection that the flags stand for |
-//! | `document/` | their configuration, which can be checked or saved |
-//! | `route` | the derived name of the durable |
-//! | `document_key` | `--key` for a search index |
-//! | `plain_login` | refuses a password for an address that has no TLS and does not say so |
-//! | `error` | why flags describe no pipeline |
-//! | `survey` | asks the server what the flags cannot say |
-//! | `default_table` | `--column` for an existing default table |
-//! | `saved_file`, `saved_statements` | compare the flags with the file that an earlier command has saved |
+//! `operations/setup/flags` has the draft and its checks.
 
 mod column_types;
 mod command_line;
-mod default_table;
-mod document;
-mod document_key;
-mod draft;
-mod error;
 mod offline;
-mod plain_login;
 mod report;
 mod reserved_names;
-mod route;
-mod saved_file;
-mod saved_statements;
-mod server;
 mod settings;
-mod survey;
 mod to_draft;
 mod variants;
 
@@ -54,16 +31,8 @@ use clap::Args;
 use clap::error::{ContextKind, ContextValue};
 
 pub(super) use self::command_line::CommandLine;
-pub(super) use self::document::Document;
-pub(super) use self::draft::Draft;
-use self::error::DraftError;
 pub(super) use self::offline::OfflineFlags;
-pub(super) use self::saved_file::SavedFile;
-pub(super) use self::server::{
-    Choice, PASSWORD_VARIABLE, Secrets, TOKEN_VARIABLE, variables_name_server,
-};
 pub(super) use self::settings::{FormatFlag, parse_assignments};
-pub(super) use self::survey::{Survey, SurveyError};
 pub(super) use self::to_draft::{usual_dead_letter_subject, variables_alone};
 use super::connection::ConnectionFlags;
 use super::{fail, heading, missing_stream};
@@ -73,6 +42,7 @@ pub(super) use crate::base::text::shell_word;
 use crate::base::value::Url;
 pub(super) use crate::operations::arguments::parse_time;
 use crate::operations::arguments::{ColumnFlag, WrittenTime};
+use crate::operations::setup::flags::Draft;
 
 /// The exit code of clap for wrong usage.
 pub(super) const EXIT_USAGE: u8 = 2;

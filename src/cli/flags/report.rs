@@ -3,14 +3,15 @@
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use super::default_table::kept_columns;
-use super::{CommandLine, Document, Draft, DraftError, EXIT_USAGE, Survey, SurveyError};
+use super::{CommandLine, EXIT_USAGE};
 use crate::base::error::chain;
 use crate::cli::output::to_stderr;
 use crate::cli::{CLOSE_TIMEOUT, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail, settings};
 use crate::config::{ConfigError, Loaded, Settings};
 use crate::diagnostics::Code;
 use crate::nats::NatsError;
+use crate::operations::setup::flags::default_table::kept_columns;
+use crate::operations::setup::flags::{Document, Draft, DraftError, Survey, SurveyError};
 use crate::pipeline::check_sink;
 
 impl DraftError {

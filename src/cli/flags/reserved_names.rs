@@ -1,9 +1,10 @@
 //! Renames each `--column` whose name jetsink or the database needs itself, as `jetsink columns` does.
 
-use super::{Draft, PipelineFlags};
+use super::PipelineFlags;
 use crate::message::proposal::names::{is_system_column, numbered};
 use crate::operations::arguments::ColumnFlag;
-use crate::sinks::table_repair::BOOKKEEPING_COLUMNS;
+use crate::operations::setup::flags::Draft;
+use crate::sinks::table::repair::BOOKKEEPING_COLUMNS;
 
 impl PipelineFlags {
     /// The names that keep the flags from being valid. Which names jetsink needs depends on other

@@ -5,13 +5,14 @@ use std::process::ExitCode;
 use clap::Args;
 use serde_json::{Map, Value, json};
 
-use super::document::HEADER_FLAG;
-use super::route::{WHERE_FLAG, changes_route};
-use super::{DraftError, EXIT_USAGE, PipelineFlags, document_key};
+use super::{EXIT_USAGE, PipelineFlags};
 use crate::base::secret::Secret;
 use crate::base::value::InvalidValue;
 use crate::cli::{EXIT_CONFIG, fail, heading};
 use crate::config::{self, Assignment};
+use crate::operations::setup::flags::document::HEADER_FLAG;
+use crate::operations::setup::flags::route::{WHERE_FLAG, changes_route};
+use crate::operations::setup::flags::{DraftError, document_key};
 use crate::sinks::setting_flags::{FORMATS, format_keys};
 use crate::sinks::{Destination, Forms};
 use crate::stages::transform::WHERE_KEY;
@@ -236,7 +237,7 @@ fn split(text: &str, separator: char) -> Option<(&str, &str)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::flags::route::lines;
+    use crate::operations::setup::flags::route::lines;
     use crate::sinks::Address;
 
     #[test]

@@ -3,14 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use super::draft::{Draft, Start, plain_name};
-use super::server::{Choice, Secrets, Server};
-use super::{Document, DraftError, PipelineFlags, plain_login, route};
+use super::PipelineFlags;
 use crate::base::value::{InvalidValue, Url};
 use crate::base::variable;
 use crate::cli::connection::ConnectionFlags;
 use crate::cli::{EXIT_CONFIG, fail};
 use crate::config::Assignment;
+use crate::operations::setup::flags::draft::{Draft, Start, plain_name};
+use crate::operations::setup::flags::server::{Choice, Secrets, Server};
+use crate::operations::setup::flags::{Document, DraftError, plain_login, route};
 use crate::sinks::Address;
 
 const LOCAL_SERVER: &str = "nats://127.0.0.1:4222";

@@ -2,8 +2,9 @@
 
 use std::process::ExitCode;
 
-use super::{Draft, EXIT_USAGE, PipelineFlags};
+use super::{EXIT_USAGE, PipelineFlags};
 use crate::cli::fail;
+use crate::operations::setup::flags::Draft;
 use crate::sinks::{Address, Forms};
 
 impl PipelineFlags {

@@ -4,14 +4,15 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use super::{create, portability};
+use super::create;
 use crate::base::text::on_one_line;
-use crate::cli::flags::Document;
 use crate::cli::{EXIT_CONFIG, fail, output};
 use crate::config::directory::uses_same_account;
 use crate::config::{Loaded, Settings};
 use crate::nats::{Connection, NatsError, find_capturing_stream};
 use crate::operations::dead_letters::pipelines::{KnownPipeline, KnownPipelines};
+use crate::operations::setup::flags::Document;
+use crate::operations::setup::init::portability;
 
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// File systems allow names of 255 bytes.

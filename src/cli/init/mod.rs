@@ -3,12 +3,8 @@
 //! With a `*` in a flag, it writes a `directory` instead: of `watchers`, or of `pipelines` for all
 //! `streams` or all `tables`. A second run adds only what the `existing_files` do not cover.
 
-mod capacity;
 mod directory;
-pub(super) mod existing_files;
-mod memory;
 mod pipelines;
-mod portability;
 mod proposal;
 mod streams;
 mod tables;
@@ -23,14 +19,13 @@ use clap::{Arg, Args};
 
 pub(super) use self::proposal::{ExistingRowFlag, ProposalRequest};
 pub(super) use self::watchers::is_turned_off;
-use super::flags::{
-    Document, Draft, EXIT_USAGE, FormatFlag, PipelineFlags, Secrets, Survey, SurveyError,
-    shell_word, variables_alone,
-};
+use super::flags::{EXIT_USAGE, FormatFlag, PipelineFlags, shell_word, variables_alone};
 use super::{DEFAULT_CONFIG, Done, EXIT_CONFIG, fail, heading, output, with_connection};
 use crate::base::error::chain;
 use crate::config::Loaded;
 use crate::jetstream::preflight::{never_exhausts, unwatchable};
+use crate::operations::setup::flags::{Document, Draft, Secrets, Survey, SurveyError};
+use crate::operations::setup::init::portability;
 use crate::pipeline::changes::{check_letters, check_meaning, check_settings};
 
 #[derive(Debug, Args)]

@@ -6,17 +6,19 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use super::directory::{CLOSE_TIMEOUT, GeneratedDirectory, report, report_all, safe_name};
-use super::existing_files::{self, ExistingFile, ExistingFilesError};
-use super::memory::NewPipeline;
-use super::{capacity, memory, next_steps, portability};
+use super::next_steps;
 use crate::base::error::chain;
 use crate::base::text::{counted, shell_word};
-use crate::cli::flags::{Document, Draft, EXIT_USAGE, PipelineFlags};
+use crate::cli::flags::{EXIT_USAGE, PipelineFlags};
 use crate::cli::{Done, EXIT_CONFIG, block_on, connect, fail, output};
 use crate::config::Settings;
 use crate::nats::NatsError;
 use crate::operations::capacity::nats::connections_of;
 use crate::operations::dead_letters::pipelines::{KnownPipeline, KnownPipelines};
+use crate::operations::setup::flags::{Document, Draft};
+use crate::operations::setup::init::existing_files::{self, ExistingFile, ExistingFilesError};
+use crate::operations::setup::init::memory::NewPipeline;
+use crate::operations::setup::init::{capacity, memory, portability};
 use crate::pipeline::memory::{Peak, in_mebibytes};
 use crate::sinks::Forms;
 

@@ -9,15 +9,16 @@ use clap::Args;
 
 use crate::base::text::{counted, on_one_line};
 use crate::base::value::ColumnOptions;
-use crate::cli::flags::{CommandLine, Document, Draft, EXIT_USAGE};
+use crate::cli::flags::{CommandLine, EXIT_USAGE};
 use crate::cli::{EXIT_CONFIG, columns, fail, one_of, output};
 use crate::config::Settings;
 use crate::diagnostics::{Code, Finding, Level};
 use crate::message::proposal::column::{ColumnSyntax, ProposedColumn};
-use crate::operations::columns::{
+use crate::operations::setup::columns::{
     ChoiceObstacle, ColumnProposer, DEFAULT_SAMPLE_SIZE, ExistingRow, ExplicitNull, PartialWrite,
     Proposal, ProposalTrial, ProposedStatements, TableMisfit,
 };
+use crate::operations::setup::flags::{Document, Draft};
 
 const FLAG: &str = "existing-row";
 const NULL_FLAG: &str = "null-clears";

@@ -7,9 +7,10 @@ use std::sync::Arc;
 
 use super::directory::{CLOSE_TIMEOUT, report, safe_name};
 use super::pipelines::PipelineDirectory;
-use crate::cli::flags::{Draft, EXIT_USAGE, PipelineFlags, SurveyError};
+use crate::cli::flags::{EXIT_USAGE, PipelineFlags};
 use crate::cli::{Done, block_on, connect, fail};
 use crate::nats::NatsError;
+use crate::operations::setup::flags::{Draft, SurveyError};
 use crate::operations::storable_streams::{self, ListedStream, StreamChoice, StreamExclusion};
 
 /// PostgreSQL cuts names at 63 bytes. This leaves room for a suffix.

@@ -8,12 +8,14 @@ use std::sync::Arc;
 use toml::Value;
 
 use super::directory::{self, CLOSE_TIMEOUT, GeneratedDirectory, safe_name};
-use super::{next_steps, portability, setup_commands};
+use super::{next_steps, setup_commands};
 use crate::base::text::counted;
-use crate::cli::flags::{PipelineFlags, SurveyError, shell_word};
+use crate::cli::flags::{PipelineFlags, shell_word};
 use crate::cli::{Done, block_on, connect, fail, output};
 use crate::config::Settings;
 use crate::nats::NatsError;
+use crate::operations::setup::flags::SurveyError;
+use crate::operations::setup::init::portability;
 use crate::operations::watchable::{self, Suitability, WatchCandidate};
 
 /// Also the default name of the directory.

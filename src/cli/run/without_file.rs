@@ -6,12 +6,13 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::{display, dlq_init};
-use crate::cli::flags::{Draft, Survey, shell_word};
+use crate::cli::flags::shell_word;
 use crate::cli::standard_output::stop_with_reader;
 use crate::cli::{EXIT_CONFIG, block_on, fail, output};
 use crate::config::{Loaded, Settings};
 use crate::diagnostics::{Advice, FlagCommands, PipelineForm};
 use crate::operations::dead_letters::provision::usual_stream_name;
+use crate::operations::setup::flags::{Draft, Survey};
 
 /// The start does not wait longer for a database, only to print a hint.
 const HINT_TIMEOUT: Duration = Duration::from_secs(2);

@@ -23,10 +23,10 @@ use crate::operations::dead_letters::cause::cause;
 use crate::operations::dead_letters::letter::Letter;
 use crate::operations::dead_letters::original::OriginalFinder;
 use crate::operations::dead_letters::reader::letter_at;
-use crate::operations::dead_letters::redrive::forecast;
 use crate::operations::dead_letters::session::DlqSession;
 use crate::operations::dead_letters::{DlqError, KeepReason, separate_kept};
 use crate::operations::preview::PreviewOutcome;
+use crate::operations::redrive::forecast;
 use crate::sinks::TableRows;
 
 const MAX_HEADERS: usize = 256;

@@ -14,8 +14,8 @@ use crate::console::transcript::Phase;
 use crate::operations::dead_letters::KeepReason;
 use crate::operations::dead_letters::letter::Letter;
 use crate::operations::dead_letters::pipelines::KnownPipelines;
-use crate::operations::dead_letters::redrive::Prediction;
 use crate::operations::preview::PreviewOutcome;
+use crate::operations::redrive::Prediction;
 
 /// Characters of a text in a list.
 const SHORT_CHARACTERS: usize = 200;

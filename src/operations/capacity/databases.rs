@@ -7,7 +7,7 @@ use crate::base::text::counted;
 use crate::base::value::Url;
 use crate::config::Settings;
 use crate::diagnostics::{Code, Finding, KnownCause};
-use crate::sinks::connection_limits::{ConnectionLimit, ServerLimits, SinkConnections};
+use crate::sinks::table::connection_limits::{ConnectionLimit, ServerLimits, SinkConnections};
 
 /// The connections that are still to be opened with one URL.
 pub(super) struct DatabaseDemand {

@@ -75,7 +75,7 @@ impl DlqError {
         Self::Refused(text.into())
     }
 
-    pub(super) fn kept(why: impl Into<String>) -> Self {
+    pub(in crate::operations) fn kept(why: impl Into<String>) -> Self {
         Self::Kept(KeepReason(why.into()))
     }
 

@@ -10,7 +10,6 @@ use bytes::Bytes;
 
 use super::durables::CountsByDurable;
 use super::export::ExportedLine;
-use super::redrive::destinations::{DestinationStreams, InvalidConfirmation};
 use super::session::DlqSession;
 use super::{DlqError, KeepReason, separate_kept};
 use crate::base::clock::Timestamp;
@@ -24,6 +23,7 @@ use crate::nats::{
     Answer, NatsError, ReadAhead, Requests, StreamMessage, Ticket, WrongStream,
     find_capturing_stream, found,
 };
+use crate::operations::redrive::destinations::{DestinationStreams, InvalidConfirmation};
 
 /// The longest line. No server accepts a message above 64 MiB, which is 86 MiB in base64. The rest
 /// is room for the escapes of JSON.

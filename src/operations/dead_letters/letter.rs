@@ -25,9 +25,9 @@ pub(crate) struct Letter {
     /// The sequences of its other parts that were found.
     pub(crate) others: Vec<u64>,
     /// The part that has to come next; `None` where no part is missing.
-    pub(super) next: Option<PartId>,
+    pub(in crate::operations) next: Option<PartId>,
     /// Another dead letter claims the same parts. Only one of the two can be genuine.
-    pub(super) shares_parts: bool,
+    pub(in crate::operations) shares_parts: bool,
     /// When the dead-letter stream stored it.
     pub(crate) stored_at: Timestamp,
     pub(crate) summary: Summary,

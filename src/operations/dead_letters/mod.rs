@@ -15,11 +15,11 @@
 //! | `durables`, `frequent` | count dead letters by durable, and by any value |
 //!
 //! The other modules are one operation each. Those that read create no consumer and need only read
-//! permissions. `redrive` and `discard` return a plan first, so that the caller can ask the
-//! operator. `redrive` deletes a letter only when its original is confirmed.
+//! permissions. `discard` returns a plan first, so that the caller can ask the operator. The redrive is
+//! in `operations/redrive`.
 
 pub(crate) mod cause;
-mod delete;
+pub(in crate::operations) mod delete;
 pub(crate) mod discard;
 pub(crate) mod durables;
 mod error;
@@ -33,7 +33,6 @@ pub(crate) mod pipelines;
 pub(crate) mod previewed;
 pub(crate) mod provision;
 pub(crate) mod reader;
-pub(crate) mod redrive;
 pub(crate) mod selection;
 pub(crate) mod session;
 pub(crate) mod stats;

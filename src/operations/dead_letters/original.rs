@@ -74,7 +74,7 @@ impl OriginalFinder {
 
     /// Plans to read the originals of the upcoming letters if the last letter needed its source
     /// stream, since the next letters probably do too.
-    pub(super) fn read_ahead(&mut self, letters: &LetterReader) {
+    pub(in crate::operations) fn read_ahead(&mut self, letters: &LetterReader) {
         if std::mem::take(&mut self.has_read) && self.reads.is_finished() {
             let unreadable = self.unreadable.as_ref().map(|(stream, _)| stream);
             self.reads.plan(letters.upcoming().filter_map(|letter| {
@@ -124,7 +124,7 @@ impl OriginalFinder {
     }
 
     /// Whether the source stream is known to have the original.
-    pub(super) async fn is_stored(&mut self, letter: &Recovered) -> bool {
+    pub(in crate::operations) async fn is_stored(&mut self, letter: &Recovered) -> bool {
         self.stored(letter).await.is_ok()
     }
 

@@ -58,7 +58,7 @@ impl KnownPipeline {
     }
 
     /// Returns instructions for stopping only this pipeline in a daemon that runs a directory.
-    pub(super) fn how_to_stop(&self) -> String {
+    pub(in crate::operations) fn how_to_stop(&self) -> String {
         let file = self.file.to_string_lossy();
         let file = file.strip_suffix(".off").unwrap_or(&file);
         format!(

@@ -149,7 +149,7 @@ impl DlqSession {
 
     /// Awaits the responses to all sent requests. Returns those that arrived, by their tickets, and
     /// an error if the wait failed or a permission was denied.
-    pub(super) async fn responses(
+    pub(in crate::operations) async fn responses(
         &self,
         requests: &mut Requests,
     ) -> (BTreeMap<Ticket, Answer>, Result<(), NatsError>) {
@@ -177,7 +177,7 @@ impl DlqSession {
     }
 
     /// Reports what has become of one dead letter.
-    pub(super) fn note(&self, sequence: u64, text: String) {
+    pub(in crate::operations) fn note(&self, sequence: u64, text: String) {
         self.reporter.note_letter(&LetterNote {
             sequence,
             text,

@@ -14,8 +14,8 @@ use crate::message::proposal::names::snake_case;
 use crate::message::record::{FieldPath, Record};
 use crate::nats::Batch;
 use crate::operations::arguments::ColumnFlag;
-use crate::operations::columns::{DEFAULT_SAMPLE_SIZE, ExportProposal};
 use crate::operations::progress::ProgressReporter;
+use crate::operations::setup::columns::{DEFAULT_SAMPLE_SIZE, ExportProposal};
 use crate::sinks::TableOutline;
 use crate::stages::watch::unmapped::UnmappedFields;
 

@@ -14,8 +14,8 @@ use crate::base::subject::SubjectPattern;
 use crate::message::proposal::names::{numbered, snake_case};
 use crate::nats::{Connection, NatsError, stream_subjects};
 use crate::sinks::ReadBackError;
-use crate::sinks::catalog::{ExistingTable, TableCatalog};
-use crate::sinks::table_features::TableFeatures;
+use crate::sinks::table::catalog::{ExistingTable, TableCatalog};
+use crate::sinks::table::features::TableFeatures;
 use crate::stages::transform::{DebeziumKind, DebeziumOrigin};
 
 /// More subjects suggest that they have ids in them.

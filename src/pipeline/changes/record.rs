@@ -10,7 +10,7 @@ use super::destination::{DestinationRecord, differ};
 use crate::base::text::{digested_name, names_match, short_digest};
 use crate::config::Settings;
 use crate::jetstream::api::{ConsumerInfo, RECORD_KEY};
-use crate::sinks::table_repair::BUILTIN_COLUMNS;
+use crate::sinks::table::repair::BUILTIN_COLUMNS;
 use crate::sinks::{LateMessageRisk, LateWrite};
 use crate::stages::protection::Protection;
 

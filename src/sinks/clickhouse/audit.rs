@@ -8,12 +8,12 @@ use super::schema::Schema;
 use super::session::Server;
 use crate::disposition::Fault;
 use crate::sinks::ReadBackError;
-use crate::sinks::kit::table::ledger::ConnectionPurpose;
-use crate::sinks::kit::table::{
+use crate::sinks::kit::web;
+use crate::sinks::table::ledger::ConnectionPurpose;
+use crate::sinks::table::{
     AuditConnection, IntegerRow, RowVisitor, TableLayout, TableSchema, TableSettings, Update,
     next_in_time,
 };
-use crate::sinks::kit::web;
 
 /// `final` hides the rows that a `ReplacingMergeTree` has not merged away yet. Without the overflow
 /// modes, a limit in the user's profile could end the result early and without an error.

@@ -2,8 +2,8 @@
 
 use super::types::{TimeSupport, column_type, inner_type, sql_type};
 use super::views::string_literal;
-use crate::sinks::kit::table::Dependence::{Certain, Named, NamedTwice, Reader};
-use crate::sinks::kit::table::{
+use crate::sinks::table::Dependence::{Certain, Named, NamedTwice, Reader};
+use crate::sinks::table::{
     Dialect, PayloadSyntax, Repertoire, Replacement, RetypedColumn, Syntax, TextRules,
     TimePrecision, literal, number_pattern,
 };

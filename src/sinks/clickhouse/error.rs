@@ -5,7 +5,7 @@ use reqwest::StatusCode;
 
 use crate::diagnostics::{Detail, KnownCause};
 use crate::disposition::{Fault, Refusal};
-use crate::sinks::sql_failure::SqlFailureCause;
+use crate::sinks::table::sql_failure::SqlFailureCause;
 
 /// Why a request failed.
 #[derive(Debug)]

@@ -6,9 +6,9 @@ use super::schema::{Schema, create, json_rows};
 use super::session::Server;
 use super::views::Views;
 use crate::diagnostics::Finding;
-use crate::sinks::kit::table::lifecycle::TableInspector;
-use crate::sinks::kit::table::{SqlSettings, TableLayout, TableSchema};
-use crate::sinks::sql_failure::SqlFailure;
+use crate::sinks::table::lifecycle::TableInspector;
+use crate::sinks::table::sql_failure::SqlFailure;
+use crate::sinks::table::{SqlSettings, TableLayout, TableSchema};
 
 const SYNCS_BY_DEFAULT: &str =
     "SELECT value FROM system.merge_tree_settings WHERE name = 'fsync_after_insert'";

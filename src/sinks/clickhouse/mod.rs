@@ -34,11 +34,11 @@ use self::error::Failure;
 use self::session::Session;
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
-use crate::sinks::kit::table::{
+use crate::sinks::kit::web_client::WebClient;
+use crate::sinks::table::sql_failure::SqlFailure;
+use crate::sinks::table::{
     BatchRows, Database, IntegerRows, Literals, RowVersion, StoredMessage, WarnedColumns, qualified,
 };
-use crate::sinks::kit::web_client::WebClient;
-use crate::sinks::sql_failure::SqlFailure;
 
 struct Clickhouse {
     settings: ClickhouseSettings,

@@ -2,7 +2,7 @@
 //! their defaults.
 
 use crate::base::json;
-use crate::sinks::kit::table::{BatchRows, ColumnValue, Lack, TableLayout, TableSchema};
+use crate::sinks::table::{BatchRows, ColumnValue, Lack, TableLayout, TableSchema};
 
 /// Returns the positions of the `Nullable` columns that would get a default in place of a NULL.
 pub(super) fn nullable_with_default(layout: &TableLayout, table: &TableSchema) -> Vec<usize> {

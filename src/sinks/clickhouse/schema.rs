@@ -8,7 +8,7 @@ use super::session::Server;
 use super::types::{TimeSupport, column_type};
 use crate::diagnostics::{Code, Finding};
 use crate::disposition::Fault;
-use crate::sinks::kit::table::{
+use crate::sinks::table::{
     Dialect, ITEM_INDEX, NormalForm, TableColumn, TableLayout, TableProblem, TableSchema, list,
     literal, qualified, quoted,
 };

@@ -21,14 +21,14 @@ use super::views::{DEFAULT_QUERY_SIZE, Views};
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::error::chain;
 use crate::disposition::{Fault, Refusal};
-use crate::sinks::kit::table::lifecycle::{self, TableInspector as _};
-use crate::sinks::kit::table::{
-    BatchRows, Literals, RowConverter, TableLayout, WarnedColumns, qualified,
-};
 use crate::sinks::kit::url::UrlSettings as _;
 use crate::sinks::kit::web;
 use crate::sinks::kit::web_client::{Auth, WebClient};
-use crate::sinks::sql_failure::{SqlFailure, SqlFailureCause};
+use crate::sinks::table::lifecycle::{self, TableInspector as _};
+use crate::sinks::table::sql_failure::{SqlFailure, SqlFailureCause};
+use crate::sinks::table::{
+    BatchRows, Literals, RowConverter, TableLayout, WarnedColumns, qualified,
+};
 
 /// Settings of each insert. jetsink makes the batches itself, and ClickHouse confirms them when all
 /// shards have them.

@@ -16,15 +16,15 @@ use crate::base::value::{Checks, ConfigDuration, Password, Url};
 use crate::delivery::BacklogStrategy;
 use crate::diagnostics::Detail;
 use crate::disposition::Fault;
-use crate::sinks::kit::table::ledger::ConnectionPurpose;
-use crate::sinks::kit::table::{
-    AuditConnection, Database, Dialect, SqlSettings, SqlSinkProfile, TableSettings, lifecycle,
-};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::kit::web;
 use crate::sinks::kit::web_client::{Protocol, WebClient};
-use crate::sinks::sql_failure::SqlFailure;
+use crate::sinks::table::ledger::ConnectionPurpose;
+use crate::sinks::table::sql_failure::SqlFailure;
+use crate::sinks::table::{
+    AuditConnection, Database, Dialect, SqlSettings, SqlSinkProfile, TableSettings, lifecycle,
+};
 use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError, SinkAddress};
 
 /// Writes each message as a row of a ClickHouse table. See docs/guides/databases.md#clickhouse.

@@ -4,7 +4,7 @@
 use jiff::civil::{DateTime, datetime};
 
 use crate::base::value::{DataType, Digits};
-use crate::sinks::kit::table::{
+use crate::sinks::table::{
     ColumnType, DurationKind, Elements, Entries, IntegerRange, TimeLimits, TimeReader, TupleElement,
 };
 

@@ -10,8 +10,8 @@ use super::error::Failure;
 use super::schema::{Schema, json_rows};
 use super::session::Server;
 use crate::diagnostics::{Code, Finding};
-use crate::sinks::kit::table::{TableSchema, quoted};
-use crate::sinks::sql_text::Grammar;
+use crate::sinks::table::sql_text::Grammar;
+use crate::sinks::table::{TableSchema, quoted};
 
 /// ClickHouse's default for `max_query_size`.
 pub(super) const DEFAULT_QUERY_SIZE: usize = 256 << 10;

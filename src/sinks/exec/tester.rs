@@ -13,10 +13,10 @@ use super::protocol::{FailureKind, Response};
 use super::settings::ExecSettings;
 use super::stderr::LineBudget;
 use crate::base::value::duration;
-use crate::conformance::{REDELIVERIES, Redelivery, large_message, message, messages};
 use crate::delivery::Guarantee;
 use crate::message::envelope::{Envelope, Identity, SourceNames};
 use crate::message::record::{PayloadMode, RecordContent, RecordEncoder};
+use crate::sinks::kit::conformance::{REDELIVERIES, Redelivery, large_message, message, messages};
 
 /// Each case has a stream of its own, whose name begins with this.
 pub(crate) const STREAM_PREFIX: &str = "JETSINK_TEST_";

@@ -16,7 +16,7 @@ use crate::sinks::kit::parquet::{
     IDENTITY_COLUMNS, ParquetField, Type as FieldType, builtin_fields, declared_fields,
     stream_field,
 };
-use crate::sinks::kit::table::DeclaredColumns;
+use crate::sinks::table::DeclaredColumns;
 
 /// With the current one, these are ten metadata files.
 const PREVIOUS_METADATA_FILES: &str = "9";

@@ -23,7 +23,7 @@ use crate::sinks::deletes::DeleteHandling;
 use crate::sinks::kit::parquet::{
     BUILTIN_COLUMNS, IDENTITY_COLUMNS, ParquetEncoder, check_columns, outline,
 };
-use crate::sinks::kit::table::DeclaredColumns;
+use crate::sinks::table::DeclaredColumns;
 use crate::sinks::{
     Abilities, BatchDefaults, DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext,
     LateWrite, OpenError, ReadBack, ReadBackError, Sharing, SinkAddress, SinkFacts, SinkSettings,

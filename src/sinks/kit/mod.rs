@@ -4,13 +4,13 @@
 //! |---|---|---|
 //! | `driver` | every sink | the write loop: requests, order, pacing, timeouts |
 //! | `aws_signature` | sinks that call AWS | signatures of HTTP requests |
+//! | `conformance` | every sink | the test messages of the conformance suite and of `jetsink plugin test` |
 //! | `disk` | sinks that write files | the locked directory, file names, syncs |
 //! | `bucket` | sinks that write objects | the clients of S3, Google Cloud Storage and Azure |
 //! | `forwarding` | brokers | which headers are passed on |
 //! | `format` | sinks that write files or objects | reading records back |
 //! | `oauth` | network sinks | access tokens by OAuth 2.0 client credentials |
 //! | `parquet` | sinks that write Parquet | typed columns, row groups, files |
-//! | `table` | databases | columns, rows, SQL, the sink around a connection |
 //! | `url` | network sinks | the `url` setting and its secret forms |
 //! | `tls` | network sinks | certificates and the TLS client |
 //! | `web` | sinks that speak HTTP | connections, and reading responses |
@@ -25,6 +25,7 @@ pub(super) mod aws_signature;
 pub(super) mod bucket;
 #[cfg(any(feature = "elasticsearch", feature = "object_store"))]
 pub(super) mod cloud_variables;
+pub(crate) mod conformance;
 #[cfg(any(feature = "elasticsearch", feature = "mqtt"))]
 pub(super) mod discarded;
 pub(super) mod disk;
@@ -36,7 +37,6 @@ pub(super) mod forwarding;
 pub(super) mod oauth;
 #[cfg(feature = "object_store")]
 pub(super) mod parquet;
-pub mod table;
 #[cfg(feature = "_tls")]
 pub mod tls;
 #[cfg(feature = "_url")]

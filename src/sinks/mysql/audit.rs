@@ -11,8 +11,8 @@ use super::literal::Spelling;
 use super::schema::Schema;
 use crate::disposition::{Fault, Refusal};
 use crate::sinks::ReadBackError;
-use crate::sinks::kit::table::ledger::ConnectionPurpose;
-use crate::sinks::kit::table::{
+use crate::sinks::table::ledger::ConnectionPurpose;
+use crate::sinks::table::{
     AuditConnection, RowConverter, RowVisitor, TableLayout, TableSchema, TableSettings, Update,
     next_in_time, qualified,
 };

@@ -16,9 +16,9 @@ use crate::base::error::chain;
 use crate::base::secret::SecretError;
 use crate::base::variable::without_final_line_break;
 use crate::diagnostics::{Code, Detail, Finding};
-use crate::sinks::kit::table::literal;
 use crate::sinks::kit::url::UrlSettings as _;
-use crate::sinks::sql_failure::{SqlFailure, SqlFailureCause};
+use crate::sinks::table::literal;
+use crate::sinks::table::sql_failure::{SqlFailure, SqlFailureCause};
 
 /// The timeout for everything from resolving the host name to setting up the session.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

@@ -3,8 +3,8 @@
 use super::MysqlSettings;
 use super::connect::{Connection, cell};
 use super::error::cannot_use;
-use crate::sinks::connection_limits::{ConnectionLimit, ServerLimits};
-use crate::sinks::sql_failure::SqlFailure;
+use crate::sinks::table::connection_limits::{ConnectionLimit, ServerLimits};
+use crate::sinks::table::sql_failure::SqlFailure;
 
 /// Two rows, which need no privilege. In a session, `max_user_connections` is the account's own
 /// limit if it has one.

@@ -7,7 +7,7 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 
 use super::schema::Schema;
-use crate::sinks::kit::table::{TableLayout, list, quoted};
+use crate::sinks::table::{TableLayout, list, quoted};
 
 /// How many keys one query looks up. The server compares each row that it finds with all of them.
 pub(super) const KEYS_PER_QUERY: usize = 128;

@@ -6,11 +6,11 @@ use super::catalog::{
     select_cascade_removals, select_cascades, select_dependents, select_features,
 };
 use super::types::{TypeName, column_type, sql_type};
-use crate::sinks::kit::table::{
+use crate::sinks::table::sql_text::Grammar;
+use crate::sinks::table::{
     Dialect, KeySyntax, LedgerDialect, PayloadSyntax, Repertoire, Replacement, Syntax, TextRules,
     TimePrecision, json_path, literal, number_pattern,
 };
-use crate::sinks::sql_text::Grammar;
 
 /// An index has at most 3,072 bytes, and a character takes four. The rest is for short columns.
 const INDEX_CHARACTERS: usize = 750;

@@ -8,9 +8,9 @@ use super::schema::Schema;
 use crate::base::value::size;
 use crate::diagnostics::{Detail, KnownCause};
 use crate::disposition::{Fault, Refusal};
-use crate::sinks::kit::table::TableLayout;
 use crate::sinks::kit::url::UrlSettings as _;
-use crate::sinks::sql_failure::{SqlFailure, SqlFailureCause};
+use crate::sinks::table::TableLayout;
+use crate::sinks::table::sql_failure::{SqlFailure, SqlFailureCause};
 
 pub(super) const NO_SUCH_TABLE: u16 = 1146;
 pub(super) const UNSUPPORTED_AUTHENTICATION: &str = "the user has an authentication plugin that \

@@ -4,7 +4,7 @@
 use super::catalog::{quoted, schema_and_table};
 use super::connect::{Connection, cell};
 use super::dialect::Flavor;
-use crate::sinks::sql_text::{Grammar, quoted_name};
+use crate::sinks::table::sql_text::{Grammar, quoted_name};
 
 /// Returns the `GRANT` that the user lacks for this table. `None` also if the server does not tell.
 pub(super) async fn missing_trigger_grant(

@@ -9,11 +9,11 @@ use super::error::{cannot_use, is_denied};
 use super::schema::Schema;
 use super::time_zone::{self, Writer};
 use crate::sinks::hazard::Hazard;
-use crate::sinks::kit::table::lifecycle::in_time;
-use crate::sinks::kit::table::{SqlSettings, qualified};
 use crate::sinks::kit::url::UrlSettings as _;
-use crate::sinks::sql_failure::SqlFailure;
-use crate::sinks::sql_text::Grammar;
+use crate::sinks::table::lifecycle::in_time;
+use crate::sinks::table::sql_failure::SqlFailure;
+use crate::sinks::table::sql_text::Grammar;
+use crate::sinks::table::{SqlSettings, qualified};
 
 /// See [`SqlSettings::find_hazards`]. A pipeline that has run without
 /// `time_zone` goes on in UTC, as its earlier rows are.

@@ -12,7 +12,7 @@ use super::literal::{Spelling, Unfit};
 use super::schema::Schema;
 use super::types::TypeName;
 use crate::disposition::Refusal;
-use crate::sinks::kit::table::{
+use crate::sinks::table::{
     BatchRows, ColumnType, ColumnValue, Lack, Literals, Lookup, LookupQueries, RowConverter,
     TableLayout, list, quoted,
 };

@@ -4,7 +4,7 @@
 use super::types::TypeName;
 use crate::base::json;
 use crate::base::json::StringTracker;
-use crate::sinks::kit::table::{ColumnType, ColumnValue};
+use crate::sinks::table::{ColumnType, ColumnValue};
 
 /// How the values of a column are written.
 #[derive(Debug)]

@@ -41,12 +41,12 @@ use self::error::{Failure, Verdict};
 use self::session::{Ending, Inserted, LeaveOut, Session};
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
-use crate::sinks::kit::table::locks::LockContention;
-use crate::sinks::kit::table::{
+use crate::sinks::table::locks::LockContention;
+use crate::sinks::table::sql_failure::SqlFailure;
+use crate::sinks::table::{
     BatchRows, Database, InsertLimit, IntegerRows, Literals, RowVersion, SessionSlot,
     StoredMessage, TableLayout, TakenSession, TestRow, qualified,
 };
-use crate::sinks::sql_failure::SqlFailure;
 
 /// One connection, and the settings to open another one.
 struct Mysql {

@@ -12,13 +12,13 @@ use super::schema::{Column, Schema};
 use super::time_zone;
 use super::types::TypeName;
 use crate::diagnostics::{Finding, Level};
-use crate::sinks::kit::table::lifecycle::{TableInspector, in_time};
-use crate::sinks::kit::table::{
+use crate::sinks::kit::url::UrlSettings as _;
+use crate::sinks::table::lifecycle::{TableInspector, in_time};
+use crate::sinks::table::sql_failure::{SqlFailure, SqlFailureCause};
+use crate::sinks::table::{
     ColumnType, Dependence, Dialect, RowConverter, SqlSettings, TableLayout, TableProblem,
     TableSchema, first_texts, literal, nullable_warning, qualified, quoted,
 };
-use crate::sinks::kit::url::UrlSettings as _;
-use crate::sinks::sql_failure::{SqlFailure, SqlFailureCause};
 
 /// A table of the settings, as the server has it now.
 pub(super) struct Inspection<'a> {

@@ -7,7 +7,7 @@ use super::connect::{Connection, TextRow, cell};
 use super::error::{NO_SUCH_TABLE, code_of};
 use super::time_zone::reads_clock;
 use super::types::{TypeName, column_type};
-use crate::sinks::kit::table::{ColumnType, NormalForm, TableColumn, TableSchema, quoted};
+use crate::sinks::table::{ColumnType, NormalForm, TableColumn, TableSchema, quoted};
 
 /// An existing table.
 #[derive(Debug)]

@@ -15,11 +15,11 @@ use super::insert::{Insert, Tuples};
 use super::requirements::Inspection;
 use super::schema::definition;
 use crate::disposition::Fault;
-use crate::sinks::kit::table::locks::LOCK_TIMEOUT;
-use crate::sinks::kit::table::{
+use crate::sinks::table::locks::LOCK_TIMEOUT;
+use crate::sinks::table::sql_failure::SqlFailure;
+use crate::sinks::table::{
     BatchRows, IntegerRows, Literals, RefusalSearch, RowVersion, StoredMessage, lifecycle,
 };
-use crate::sinks::sql_failure::SqlFailure;
 
 /// The usual size of a statement. A larger statement costs more to repeat after a refused row.
 pub(super) const STATEMENT_BYTES: usize = 256 << 10;

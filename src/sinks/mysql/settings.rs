@@ -14,16 +14,16 @@ use super::time_zone;
 use crate::base::value::{Checks, Password, Url};
 use crate::base::variable;
 use crate::delivery::BacklogStrategy;
-use crate::sinks::connection_limits::ServerLimits;
 use crate::sinks::hazard::Hazard;
-use crate::sinks::kit::table::ledger::{ConnectionPurpose, LedgerConnection};
-use crate::sinks::kit::table::{
-    AuditConnection, Database, Dialect, SqlSettings, SqlSinkProfile, TableSettings, lifecycle,
-};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
-use crate::sinks::outline::DecimalStorage;
-use crate::sinks::sql_failure::SqlFailure;
+use crate::sinks::table::connection_limits::ServerLimits;
+use crate::sinks::table::ledger::{ConnectionPurpose, LedgerConnection};
+use crate::sinks::table::outline::DecimalStorage;
+use crate::sinks::table::sql_failure::SqlFailure;
+use crate::sinks::table::{
+    AuditConnection, Database, Dialect, SqlSettings, SqlSinkProfile, TableSettings, lifecycle,
+};
 use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError, SinkAddress};
 
 /// Writes each message as a row of a table in MySQL or MariaDB. See docs/guides/databases.md#mysql-and-mariadb.

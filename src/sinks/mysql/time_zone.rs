@@ -8,8 +8,8 @@ use super::schema::{Column, Schema};
 use super::types::TypeName;
 use crate::base::value::Checks;
 use crate::sinks::hazard::Hazard;
-use crate::sinks::kit::table::{TableLayout, TableProblem};
-use crate::sinks::sql_text::Grammar;
+use crate::sinks::table::sql_text::Grammar;
+use crate::sinks::table::{TableLayout, TableProblem};
 
 /// The beginnings of the functions that give the current time in the zone of the session.
 const CLOCK_FUNCTIONS: [&str; 7] = [

@@ -12,7 +12,7 @@ use crate::message::expression::RowExpression;
 use crate::message::record::FieldPath;
 use crate::sinks::TableOutline;
 use crate::sinks::kit::parquet::{BUILTIN_COLUMNS, check_columns, outline};
-use crate::sinks::kit::table::{ColumnOptions, DeclaredColumn, DeclaredColumns};
+use crate::sinks::table::{ColumnOptions, DeclaredColumn, DeclaredColumns};
 
 /// A column as the configuration has it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]

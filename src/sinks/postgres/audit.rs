@@ -17,7 +17,7 @@ use super::schema::Schema;
 use super::session::InsertMethod;
 use crate::disposition::Fault;
 use crate::sinks::ReadBackError;
-use crate::sinks::kit::table::{
+use crate::sinks::table::{
     AuditConnection, RowVisitor, TableLayout, TableSchema, TableSettings, Update, next_in_time,
     qualified,
 };

@@ -21,7 +21,7 @@ use crate::base::error::chain;
 use crate::diagnostics::Detail;
 use crate::sinks::kit::tls::VerifyMode;
 use crate::sinks::kit::url::UrlSettings as _;
-use crate::sinks::sql_failure::{SqlFailure, SqlFailureCause};
+use crate::sinks::table::sql_failure::{SqlFailure, SqlFailureCause};
 
 /// Connects to the first host that takes writes, without looking at the table.
 pub(super) async fn connect(

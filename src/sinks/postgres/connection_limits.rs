@@ -6,8 +6,8 @@ use super::PostgresSettings;
 use super::connect::connect;
 use super::error::cannot_use;
 use super::query::rows;
-use crate::sinks::connection_limits::{ConnectionLimit, ServerLimits};
-use crate::sinks::sql_failure::SqlFailure;
+use crate::sinks::table::connection_limits::{ConnectionLimit, ServerLimits};
+use crate::sinks::table::sql_failure::SqlFailure;
 
 /// The id of the session's process, and its age in seconds.
 const PROCESS: &str = "SELECT pid, extract(epoch FROM clock_timestamp() - backend_start) \

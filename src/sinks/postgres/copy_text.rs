@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::base::json;
 use crate::disposition::Refusal;
-use crate::sinks::kit::table::{BatchRows, ColumnValue, RowConverter};
+use crate::sinks::table::{BatchRows, ColumnValue, RowConverter};
 
 /// Lines are sent in chunks of about this size, so that the server stores one while jetsink
 /// converts the next.

@@ -6,12 +6,12 @@ use super::copy_text::text_literal;
 use super::ledger::replica::select_features;
 use super::payload;
 use super::types::{column_type, sql_type};
-use crate::sinks::kit::table::Dependence::{Certain, Reader};
-use crate::sinks::kit::table::{
+use crate::sinks::table::Dependence::{Certain, Reader};
+use crate::sinks::table::sql_text::Grammar;
+use crate::sinks::table::{
     Dialect, KeySyntax, LedgerDialect, PADDED_NUMBER, PayloadSyntax, Repertoire, Replacement,
     RetypedColumn, Syntax, TextRules, TimePrecision, number_pattern, qualified,
 };
-use crate::sinks::sql_text::Grammar;
 
 pub(super) const DIALECT: Dialect<'_> = Dialect {
     number: "bigint",

@@ -15,10 +15,10 @@ use super::types::max_length;
 use crate::base::secret::REDACTED;
 use crate::diagnostics::{Detail, KnownCause};
 use crate::disposition::{Fault, Refusal};
-use crate::sinks::kit::table::ledger::{Execution, SavepointFailure};
-use crate::sinks::kit::table::{ColumnValue, TableLayout};
 use crate::sinks::kit::url::UrlSettings as _;
-use crate::sinks::sql_failure::{SqlFailure, SqlFailureCause};
+use crate::sinks::table::ledger::{Execution, SavepointFailure};
+use crate::sinks::table::sql_failure::{SqlFailure, SqlFailureCause};
+use crate::sinks::table::{ColumnValue, TableLayout};
 
 /// Why a transaction failed. It has stored nothing, but a write that commits in parts keeps its
 /// earlier parts.

@@ -9,9 +9,9 @@ use super::query::rows;
 use super::schema::Schema;
 use super::session::set_lock_timeout;
 use crate::diagnostics::Finding;
-use crate::sinks::kit::table::lifecycle::TableInspector;
-use crate::sinks::kit::table::{SqlSettings, TableLayout, TableSchema, quoted};
-use crate::sinks::sql_failure::SqlFailure;
+use crate::sinks::table::lifecycle::TableInspector;
+use crate::sinks::table::sql_failure::SqlFailure;
+use crate::sinks::table::{SqlSettings, TableLayout, TableSchema, quoted};
 
 /// The table of the settings, as the server has it now.
 pub(super) struct Inspection<'a> {

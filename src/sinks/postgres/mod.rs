@@ -47,13 +47,13 @@ use self::error::Failure;
 use self::session::{InsertMethod, Progress, Session};
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
-use crate::sinks::kit::table::locks::LockContention;
-use crate::sinks::kit::table::{
+use crate::sinks::kit::url::UrlSettings as _;
+use crate::sinks::table::locks::LockContention;
+use crate::sinks::table::sql_failure::SqlFailure;
+use crate::sinks::table::{
     BatchRows, Database, InsertLimit, IntegerRows, Literals, RowVersion, SessionSlot,
     StoredMessage, TableLayout, TestRow, lifecycle, qualified,
 };
-use crate::sinks::kit::url::UrlSettings as _;
-use crate::sinks::sql_failure::SqlFailure;
 
 /// How often a write is repeated because another program behind the same pooler has used the name
 /// of its prepared statement.

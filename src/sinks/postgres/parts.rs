@@ -9,7 +9,7 @@ use serde::Deserialize;
 use super::copy_text::text_literal;
 use super::error::RowError;
 use super::stage::{NUMBER_COLUMNS, insert, no_rows};
-use crate::sinks::kit::table::{TableLayout, TableSchema};
+use crate::sinks::table::{TableLayout, TableSchema};
 
 /// The temporary table. Its rows must outlast a commit, so each batch creates and drops it.
 pub(super) const PARTS_TABLE: &str = "jetsink_parts";

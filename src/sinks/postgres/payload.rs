@@ -4,7 +4,7 @@
 
 use crate::base::time::Unit;
 use crate::base::value::DataType;
-use crate::sinks::kit::table::{ColumnOptions, literal};
+use crate::sinks::table::{ColumnOptions, literal};
 
 const DATE: &str = "(?!0000)[0-9]{4}-(0[1-9]|1[0-2])-(0[1-9]|[12][0-9]|3[01])";
 const TIME_WITH_ZONE: &str = "[T ]([01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9]([.][0-9]{1,9})?(Z|[+-](0[0-9]|1[0-5]):[0-5][0-9])";

@@ -5,7 +5,7 @@ use std::pin::pin;
 use futures_util::StreamExt as _;
 use tokio_postgres::{Client, Error, SimpleQueryMessage};
 
-use crate::sinks::kit::table::IntegerRows;
+use crate::sinks::table::IntegerRows;
 
 /// The responses to the statements of one request.
 #[derive(Default)]

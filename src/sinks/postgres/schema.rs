@@ -6,7 +6,7 @@ use super::dialect::DIALECT;
 use super::query::rows;
 use super::types::column_type;
 use crate::diagnostics::{Code, Finding};
-use crate::sinks::kit::table::{
+use crate::sinks::table::{
     NormalForm, TableColumn, TableLayout, TableProblem, TableSchema, literal, nullable_warning,
     qualified, quoted,
 };

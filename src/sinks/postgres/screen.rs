@@ -13,7 +13,7 @@ use tokio_postgres::{Client, Error};
 use super::copy_text::text_literal;
 use super::error::RowError;
 use super::query::rows;
-use crate::sinks::kit::table::TableLayout;
+use crate::sinks::table::TableLayout;
 
 // The SQLSTATEs that the insert would report.
 const NOT_NULL_VIOLATION: &str = "23502";

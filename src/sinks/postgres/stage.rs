@@ -4,7 +4,7 @@
 use sha2::{Digest as _, Sha256};
 
 use super::dialect::DIALECT;
-use crate::sinks::kit::table::{TableLayout, TableSchema, list, quoted};
+use crate::sinks::table::{TableLayout, TableSchema, list, quoted};
 
 /// The name of the staged rows within a statement, and the beginning of their table's name.
 pub(super) const STAGE: &str = "jetsink_rows";

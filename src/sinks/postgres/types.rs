@@ -1,7 +1,7 @@
 //! PostgreSQL's names for types.
 
 use crate::base::value::{DataType, Digits};
-use crate::sinks::kit::table::{
+use crate::sinks::table::{
     ColumnType, DurationKind, Elements, IntegerRange, TimeLimits, TimeReader,
 };
 

@@ -12,8 +12,8 @@ use super::error::{cannot_use, fault_of};
 use super::insert::bind;
 use crate::disposition::Fault;
 use crate::sinks::ReadBackError;
-use crate::sinks::kit::table::ledger::ConnectionPurpose;
-use crate::sinks::kit::table::{
+use crate::sinks::table::ledger::ConnectionPurpose;
+use crate::sinks::table::{
     AuditConnection, IntegerRow, RowVisitor, SqlSettings as _, TableSchema, TableSettings, Update,
     quoted,
 };
@@ -131,8 +131,8 @@ fn select(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sinks::catalog::read_configured_table;
-    use crate::sinks::sql_sink::SqlSink as _;
+    use crate::sinks::table::catalog::read_configured_table;
+    use crate::sinks::table::sql_sink::SqlSink as _;
 
     #[tokio::test(flavor = "current_thread")]
     async fn a_runtime_with_a_single_thread_can_describe_a_table() {

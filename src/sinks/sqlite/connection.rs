@@ -15,8 +15,8 @@ use super::insert::{Insert, execute, sql_literal};
 use super::types::{flexible_type, strict_type};
 use crate::disposition::Fault;
 use crate::sinks::kit::disk::with_archive_mode;
-use crate::sinks::kit::table::ledger::ConnectionPurpose;
-use crate::sinks::kit::table::{
+use crate::sinks::table::ledger::ConnectionPurpose;
+use crate::sinks::table::{
     BatchRows, IntegerRows, Literals, NormalForm, RowVersion, StoredMessage, TableColumn,
     TableSchema, TableSettings, TestRow, literal,
 };

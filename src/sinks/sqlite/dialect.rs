@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use super::types::{sql_type, strict_type};
-use crate::sinks::kit::table::Dependence::{Certain, Named, NamedTwice, Reader};
-use crate::sinks::kit::table::{
+use crate::sinks::table::Dependence::{Certain, Named, NamedTwice, Reader};
+use crate::sinks::table::features::TableFeature::{Name, Router, View};
+use crate::sinks::table::sql_text::Grammar;
+use crate::sinks::table::{
     Dialect, KeySyntax, LedgerDialect, PayloadSyntax, Repertoire, Replacement, RetypedColumn,
     Syntax, TextRules, TimePrecision, json_path, literal, quoted,
 };
-use crate::sinks::sql_text::Grammar;
-use crate::sinks::table_features::TableFeature::{Name, Router, View};
 
 pub(super) const DIALECT: Dialect<'_> = Dialect {
     number: "integer",

@@ -9,7 +9,7 @@ use super::dialect::DIALECT;
 use super::error::cannot_use;
 use crate::base::json;
 use crate::disposition::Fault;
-use crate::sinks::kit::table::{
+use crate::sinks::table::{
     BatchRows, ColumnValue, Lookup, RowConverter, RowVersion, TableLayout, quoted,
 };
 

@@ -10,9 +10,9 @@ use super::settings::SqliteSettings;
 use crate::diagnostics::{Code, Finding};
 use crate::disposition::Fault;
 use crate::sinks::DestinationCheck;
-use crate::sinks::kit::table::lifecycle::{self, TableInspector};
-use crate::sinks::kit::table::{SqlSettings, TableSchema, nullable_warning};
-use crate::sinks::sql_failure::{SqlFailure, SqlFailureCause};
+use crate::sinks::table::lifecycle::{self, TableInspector};
+use crate::sinks::table::sql_failure::{SqlFailure, SqlFailureCause};
+use crate::sinks::table::{SqlSettings, TableSchema, nullable_warning};
 
 /// Inspects the file without changing it.
 pub(super) async fn inspect(

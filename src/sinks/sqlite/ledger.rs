@@ -20,12 +20,12 @@ use super::insert::bind;
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::value::DataType;
 use crate::disposition::{Fault, Refusal};
-use crate::sinks::kit::table::ledger::{
+use crate::sinks::table::ledger::{
     ConnectionPurpose, Execution, FailureCause, LedgerConnection, SavepointFailure, Statement,
     TableDescription, TextRows,
 };
-use crate::sinks::kit::table::{ColumnValue, Dialect, TableLayout, TableSettings};
-use crate::sinks::sql_failure::{SqlFailure, SqlFailureCause};
+use crate::sinks::table::sql_failure::{SqlFailure, SqlFailureCause};
+use crate::sinks::table::{ColumnValue, Dialect, TableLayout, TableSettings};
 
 /// If taking the lock needs longer than this, another connection has held it.
 const NOTICEABLE_WAIT: Duration = Duration::from_millis(5);

@@ -23,10 +23,10 @@ pub use settings::SqliteSettings;
 use self::connection::{Connection, Stored};
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
-use crate::sinks::kit::table::{
+use crate::sinks::table::sql_failure::SqlFailure;
+use crate::sinks::table::{
     BatchRows, Database, IntegerRows, Literals, RowVersion, StoredMessage, TestRow, quoted,
 };
-use crate::sinks::sql_failure::SqlFailure;
 
 /// The database file. One thread uses it at a time.
 struct Sqlite {

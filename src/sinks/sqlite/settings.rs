@@ -13,13 +13,13 @@ use super::ledger::SqliteLedger;
 use crate::base::value::{Checks, is_not_set};
 use crate::delivery::BacklogStrategy;
 use crate::diagnostics::Finding;
-use crate::sinks::kit::table::ledger::{ConnectionPurpose, LedgerConnection};
-use crate::sinks::kit::table::{
+use crate::sinks::table::ledger::{ConnectionPurpose, LedgerConnection};
+use crate::sinks::table::outline::DecimalStorage;
+use crate::sinks::table::sql_failure::SqlFailure;
+use crate::sinks::table::{
     AuditConnection, Database, Dialect, SqlSettings, SqlSinkProfile, TableLayout, TableSchema,
     TableSettings, quoted,
 };
-use crate::sinks::outline::DecimalStorage;
-use crate::sinks::sql_failure::SqlFailure;
 use crate::sinks::{
     BatchDefaults, ColumnLimits, DestinationCheck, DestinationKind, ReadBackError, SinkAddress,
 };

@@ -21,13 +21,13 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::builders::OpenGate;
-pub use crate::conformance::{EPOCH, large_message, message, messages};
-use crate::conformance::{REDELIVERIES, Redelivery};
 use crate::delivery::{
     Admitted, BatchOrder, Guarantee, Received, Sink, Turn, TurnQueue, WriteOutcome, write,
 };
 use crate::disposition::Fault;
 use crate::message::envelope::{Envelope, Incarnation};
+pub use crate::sinks::kit::conformance::{EPOCH, large_message, message, messages};
+use crate::sinks::kit::conformance::{REDELIVERIES, Redelivery};
 
 /// The deadline of a write, however slow the machine is.
 pub const DEADLINE: Duration = Duration::from_secs(120);

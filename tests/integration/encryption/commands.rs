@@ -12,7 +12,7 @@ use crate::support::{Daemon, Rig, Settings};
 const GUIDE: &str = include_str!("../../../docs/guides/encryption.md");
 /// Envelopes that nats-sinks 0.4.3 (https://pypi.org/project/nats-sinks/) has made with test keys,
 /// some of them changed afterwards, each with the verdict of nats-sinks.
-const VECTORS: &str = include_str!("../../vectors/encryption.jsonl");
+const VECTORS: &str = include_str!("../../stored/vectors/encryption.jsonl");
 const PIPELINE: &str =
     "nats.servers = ['nats://127.0.0.1:1']\nconsumer.stream = 'S'\nconsumer.durable = 'd'\n";
 

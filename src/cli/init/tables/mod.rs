@@ -1,22 +1,17 @@
 //! `jetsink init --table '*'`: writes a directory with a pipeline for each subject of a stream.
-//!
-//! `subject` proposes each pipeline, and `advice` names what can make a copy differ from its source.
-//! `source_settings` says what a replica needs of Debezium and of its source.
-
-mod advice;
-mod source_settings;
-mod subject;
 
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use self::subject::{SubjectError, SubjectPipeline};
 use super::directory::{CLOSE_TIMEOUT, report, report_all};
 use super::pipelines::PipelineDirectory;
-use crate::cli::flags::{EXIT_USAGE, PipelineFlags, SurveyError};
+use crate::cli::flags::{EXIT_USAGE, PipelineFlags};
 use crate::cli::{Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail, output, refuse};
 use crate::nats::NatsError;
+use crate::operations::setup::flags::SurveyError;
+use crate::operations::setup::tables::subject::{SubjectError, SubjectPipeline};
+use crate::operations::setup::tables::{advice, source_settings};
 use crate::operations::subject_tables::{
     SubjectExclusion, SubjectTable, TableSearch, TableSearchError,
 };

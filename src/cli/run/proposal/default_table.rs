@@ -10,12 +10,12 @@ use super::{ProposalFlags, new_file};
 use crate::base::input::Input;
 use crate::base::text::shell_word;
 use crate::cli::columns::{self, extend_table};
-use crate::cli::flags::{Draft, SavedFile, Survey};
 use crate::cli::{EXIT_CONFIG, fail, output};
 use crate::config::{Location, Settings};
-use crate::operations::columns::{
+use crate::operations::setup::columns::{
     AdditionPlan, ConfigEdit, DEFAULT_SAMPLE_SIZE, has_builtin_columns,
 };
+use crate::operations::setup::flags::{Draft, SavedFile, Survey};
 
 const NO_FIELDS: &str = "the table exists and keeps each payload as JSON, and no message in the stream shows a field for a \
     column. Save the flags with jetsink init, and name the fields, as in: jetsink columns --add id:integer=payload.id";

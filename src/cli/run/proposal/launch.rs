@@ -8,8 +8,8 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 
 use crate::cli::fail;
-use crate::cli::flags::Draft;
 use crate::cli::run::Arguments;
+use crate::operations::setup::flags::Draft;
 use crate::pipeline::Until;
 
 /// `tokens` are those that the flags accept. Returns only if that fails, which has been reported.

@@ -23,11 +23,12 @@ use clap::Args;
 
 use super::Arguments;
 use crate::base::text::{on_one_line, shell_word};
-use crate::cli::flags::{Draft, EXIT_USAGE, SavedFile};
+use crate::cli::flags::EXIT_USAGE;
 use crate::cli::init::{ExistingRowFlag, missing_exports};
 use crate::cli::{ConfigFile, DEFAULT_CONFIG, Done, EXIT_CONFIG, columns, fail, output, report};
 use crate::config::{self, Environment};
-use crate::operations::columns::ExistingRow;
+use crate::operations::setup::columns::ExistingRow;
+use crate::operations::setup::flags::{Draft, SavedFile};
 use crate::pipeline::Until;
 use crate::pipeline::changes::lost_protection;
 

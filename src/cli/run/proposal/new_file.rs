@@ -6,16 +6,19 @@ use std::process::ExitCode;
 use super::question::{self, FileDraft};
 use super::{ProposalFlags, default_table};
 use crate::base::text::{on_one_line, shell_word};
-use crate::cli::flags::{Document, Draft, PipelineFlags, Survey};
+use crate::cli::flags::PipelineFlags;
 use crate::cli::init::{self, ProposalRequest};
 use crate::cli::{EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, fail, output, refuse, unavailable};
 use crate::config::Settings;
 use crate::message::proposal::column::ProposedColumn;
 use crate::message::proposal::names::parameter_name;
-use crate::operations::columns::{ColumnProposer, Proposal, SampleError, has_builtin_columns};
+use crate::operations::setup::columns::{
+    ColumnProposer, Proposal, SampleError, has_builtin_columns,
+};
+use crate::operations::setup::flags::{Document, Draft, Survey};
 use crate::pipeline::changes::PipelineRecord;
 use crate::sinks::ReadBackError;
-use crate::sinks::catalog::ExistingTable;
+use crate::sinks::table::catalog::ExistingTable;
 
 /// Returns whether the file is as it was proposed.
 pub(super) fn save(

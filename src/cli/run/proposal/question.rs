@@ -6,12 +6,12 @@ use std::process::ExitCode;
 use super::{editor, new_file};
 use crate::base::text::on_one_line;
 use crate::cli::columns::overview::{self, ColumnDetail};
-use crate::cli::flags::{Document, Draft};
 use crate::cli::run::dlq_init;
 use crate::cli::{columns, fail, output, refuse, report, unavailable, with_connection};
 use crate::config::{self, Environment, Loaded, Settings};
 use crate::diagnostics::Level;
-use crate::operations::columns::{ColumnProposer, DEFAULT_SAMPLE_SIZE, Proposal};
+use crate::operations::setup::columns::{ColumnProposer, DEFAULT_SAMPLE_SIZE, Proposal};
+use crate::operations::setup::flags::{Document, Draft};
 
 /// A valid configuration that is not saved yet.
 pub(super) struct FileDraft {

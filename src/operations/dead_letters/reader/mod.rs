@@ -92,7 +92,7 @@ impl LetterReader {
     }
 
     /// Creates a reader for these sequences, in this order. It skips deleted letters.
-    pub(super) fn in_order(sequences: Vec<u64>) -> Self {
+    pub(in crate::operations) fn in_order(sequences: Vec<u64>) -> Self {
         Self {
             total: sequences.len() as u64,
             named: sequences.into(),
@@ -102,7 +102,7 @@ impl LetterReader {
     }
 
     /// Creates a reader for all dead letters that match the selection.
-    pub(super) async fn selected(
+    pub(in crate::operations) async fn selected(
         selection: &LetterSelection,
         session: &mut DlqSession,
     ) -> Result<Self, DlqError> {

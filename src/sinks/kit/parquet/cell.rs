@@ -6,7 +6,7 @@ use jiff::civil::{Date, DateTime, Time, date};
 use uuid::Uuid;
 
 use super::field::Type;
-use crate::sinks::kit::table::ColumnValue;
+use crate::sinks::table::ColumnValue;
 
 const EPOCH: Date = date(1970, 1, 1);
 const SECONDS_PER_DAY: i64 = 86_400;

@@ -4,7 +4,7 @@ use super::builtin::BUILTIN_COLUMNS;
 use super::field::{MAX_PRECISION, ParquetField, Type};
 use crate::base::value::{Checks, DataType};
 use crate::sinks::TableOutline;
-use crate::sinks::kit::table::{DeclaredColumn, DeclaredColumns};
+use crate::sinks::table::{DeclaredColumn, DeclaredColumns};
 
 /// Returns the fields for new columns. All are nullable, since a message without a required value
 /// is refused when its columns are read.

@@ -17,7 +17,7 @@ use crate::disposition::Refusal;
 use crate::message::record::payload::require_json;
 use crate::message::record::{HeaderFilter, PayloadMode, Record};
 use crate::sinks::RowValue;
-use crate::sinks::kit::table::{DeclaredColumns, ValueBuffer, ValueReader};
+use crate::sinks::table::{DeclaredColumns, ValueBuffer, ValueReader};
 
 /// Turns messages into rows, and rows into files, for one list of fields.
 #[derive(Debug)]

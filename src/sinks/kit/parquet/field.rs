@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::base::value::{DataType, Digits};
-use crate::sinks::kit::table::{ColumnType, DurationKind, Elements, IntegerRange, TimeLimits};
+use crate::sinks::table::{ColumnType, DurationKind, Elements, IntegerRange, TimeLimits};
 
 /// The most digits of a decimal in Iceberg, and in most readers of Parquet.
 pub(super) const MAX_PRECISION: u8 = 38;

@@ -12,7 +12,7 @@ use super::{
 use crate::disposition::Refusal;
 use crate::message::record::{PayloadMode, Record};
 use crate::sinks::TableOutline;
-use crate::sinks::kit::table::{DeclaredColumn, DeclaredColumns};
+use crate::sinks::table::{DeclaredColumn, DeclaredColumns};
 
 /// A row group is written when its rows take this much memory.
 const ROW_GROUP_BYTES: usize = 16 << 20;

@@ -9,7 +9,7 @@ use crate::base::reason::ReasonCode;
 use crate::base::value::{Checks, Digits};
 use crate::disposition::Refusal;
 use crate::message::record::{PayloadMode, Record};
-use crate::sinks::kit::table::DeclaredColumns;
+use crate::sinks::table::DeclaredColumns;
 use crate::testing::builders::envelope;
 
 fn columns(text: &str) -> DeclaredColumns {

@@ -13,12 +13,12 @@ use super::schema::{Schema, definition};
 use super::session::{STATEMENT_BYTES, set_lock_timeout};
 use super::{MysqlSettings, grants, time_zone};
 use crate::disposition::Fault;
-use crate::sinks::kit::table::ledger::{
+use crate::sinks::table::ledger::{
     Execution, FailureCause, LEDGER_LOCK_TIMEOUT, LedgerConnection, SavepointFailure, Statement,
     TableDescription, TextRows,
 };
-use crate::sinks::kit::table::{Dialect, TableLayout, qualified, unfit_table};
-use crate::sinks::sql_failure::SqlFailure;
+use crate::sinks::table::sql_failure::SqlFailure;
+use crate::sinks::table::{Dialect, TableLayout, qualified, unfit_table};
 
 pub(super) struct MysqlLedger {
     connection: Connection,

@@ -5,10 +5,10 @@ use mysql_async::prelude::Queryable as _;
 use mysql_async::{Conn, Error};
 
 use crate::disposition::{Fault, Refusal};
-use crate::sinks::kit::table::ColumnValue;
-use crate::sinks::kit::table::ledger::{Execution, Parameter, Statement};
 use crate::sinks::mysql::error::Verdict;
 use crate::sinks::mysql::literal::{Spelling, write_quoted};
+use crate::sinks::table::ColumnValue;
+use crate::sinks::table::ledger::{Execution, Parameter, Statement};
 
 #[derive(Default)]
 pub(super) struct Request {

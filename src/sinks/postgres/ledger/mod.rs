@@ -26,12 +26,12 @@ use super::session::{SET_UP, set_lock_timeout};
 use super::{MAX_NAME_COLLISIONS, PostgresSettings};
 use crate::diagnostics::Finding;
 use crate::disposition::{Fault, Refusal};
-use crate::sinks::kit::table::ledger::{
+use crate::sinks::table::ledger::{
     Execution, FailureCause, LEDGER_LOCK_TIMEOUT, LedgerConnection, SavepointFailure, Statement,
     TableDescription, TextRows,
 };
-use crate::sinks::kit::table::{ColumnValue, Dialect, TableLayout, qualified, unfit_table};
-use crate::sinks::sql_failure::SqlFailure;
+use crate::sinks::table::sql_failure::SqlFailure;
+use crate::sinks::table::{ColumnValue, Dialect, TableLayout, qualified, unfit_table};
 
 /// A stricter isolation would hide the entries that the previous holder of the lock has added. The
 /// timeout frees the ledger if this process freezes.

@@ -6,8 +6,8 @@ use std::fmt;
 use bytes::BytesMut;
 use tokio_postgres::types::{Format, IsNull, Kind, ToSql, Type, to_sql_checked};
 
-use crate::sinks::kit::table::ColumnValue;
 use crate::sinks::postgres::copy_text::input_text;
+use crate::sinks::table::ColumnValue;
 
 /// A value that is bound as text, so that the server reads it as `COPY` would.
 pub(super) struct TextParameter<'a>(pub(super) &'a ColumnValue<'a>);

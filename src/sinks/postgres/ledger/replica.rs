@@ -7,13 +7,13 @@ use tokio_postgres::{Client, Error};
 use super::{from_sequences, own_fault};
 use crate::diagnostics::{Code, Finding};
 use crate::disposition::{Fault, Refusal};
-use crate::sinks::kit::table::ledger::{Execution, SavepointFailure};
-use crate::sinks::kit::table::{TableLayout, qualified};
 use crate::sinks::postgres::copy_text::text_literal;
 use crate::sinks::postgres::query::{Responses, rows};
-use crate::sinks::table_features::TableFeature::{
+use crate::sinks::table::features::TableFeature::{
     Ancestor, Filling, Grant, Inheritable, Name, Required, Router, View,
 };
+use crate::sinks::table::ledger::{Execution, SavepointFailure};
+use crate::sinks::table::{TableLayout, qualified};
 
 /// Sets the role until the transaction ends, so a pooler passes it on to nobody. A user who has the
 /// role by default needs no privilege.

@@ -32,12 +32,12 @@ use super::screen::screen;
 use super::stage::{NUMBER_COLUMNS, Stage, version_conflict_query};
 use super::types::max_length;
 use crate::disposition::Fault;
-use crate::sinks::kit::table::lifecycle::{self, TableInspector as _};
-use crate::sinks::kit::table::locks::LOCK_TIMEOUT;
-use crate::sinks::kit::table::{
+use crate::sinks::table::lifecycle::{self, TableInspector as _};
+use crate::sinks::table::locks::LOCK_TIMEOUT;
+use crate::sinks::table::sql_failure::SqlFailure;
+use crate::sinks::table::{
     BatchRows, IntegerRows, Literals, Lookup, RowConverter, RowVersion, StoredMessage, qualified,
 };
-use crate::sinks::sql_failure::SqlFailure;
 
 /// The smallest batch for a search method. It is cheaper to split a smaller batch around its bad
 /// message.

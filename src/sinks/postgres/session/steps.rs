@@ -5,11 +5,11 @@ use tokio_postgres::Error;
 
 use super::{Abort, InsertMethod, Session};
 use crate::disposition::Fault;
-use crate::sinks::kit::table::BatchRows;
 use crate::sinks::postgres::copy_text::Lines;
 use crate::sinks::postgres::error::Failure;
 use crate::sinks::postgres::parts::{Parts, Step};
 use crate::sinks::postgres::query::{Responses, query};
+use crate::sinks::table::BatchRows;
 
 /// What a write has achieved so far, whatever fails later.
 pub(in crate::sinks::postgres) struct Progress<'a> {

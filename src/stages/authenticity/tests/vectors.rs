@@ -14,7 +14,7 @@ struct Vector {
 }
 
 fn vectors() -> Vec<Vector> {
-    let lines = include_str!("../../../../tests/vectors/authenticity.jsonl").lines();
+    let lines = include_str!("../../../../tests/stored/vectors/authenticity.jsonl").lines();
     lines
         .map(|line| vector(&serde_json::from_str(line).unwrap()))
         .collect()

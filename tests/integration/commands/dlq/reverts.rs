@@ -302,7 +302,7 @@ async fn overwrite_sends_letters_in_the_order_of_their_originals() {
     }
 }
 
-/// A few seeds of the model test in `src/operations/dead_letters/redrive/`, at a real server.
+/// A few seeds of the model test in `src/operations/redrive/`, at a real server.
 #[tokio::test]
 async fn seeded_histories_end_with_every_safe_letter_sent_in_order() {
     let streams = [

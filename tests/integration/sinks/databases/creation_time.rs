@@ -1,5 +1,5 @@
 //! Tables with a key that version 0.1.0 wrote before the server changed the creation time of the stream:
-//! tests/vectors/0.1.0-created-changed.
+//! tests/stored/vectors/0.1.0-created-changed.
 
 use std::fs;
 

@@ -149,7 +149,7 @@ async fn the_printed_statement_ends_the_rows_of_an_earlier_bucket(database: &Dat
 
 /// The table has the messages 1 to 6, of the keys 1, 2, 3, 1, 2, 3.
 async fn a_table_of_release_d1fd5cf_is_continued(database: &Database) {
-    let written = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compatibility/keyed/d1fd5cf");
+    let written = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored/keyed/d1fd5cf");
     let script = written.join(format!("{}.sql", database.kind()));
     database
         .sql(&std::fs::read_to_string(script).unwrap())

@@ -8,7 +8,7 @@ use super::{Database, apply};
 /// Each dump has two ledgers after the messages 1 and 2 of this test. Never change a dump.
 pub(super) async fn version_1_is_continued(database: &Database) {
     let name = database.pick(["postgres", "mysql", "sqlite"]);
-    let dump = std::fs::read_to_string(format!("tests/compatibility/ledger/{name}.sql")).unwrap();
+    let dump = std::fs::read_to_string(format!("tests/stored/ledger/{name}.sql")).unwrap();
     for statement in dump.trim().split_terminator(';') {
         database.sql(statement).await;
     }

@@ -1,5 +1,5 @@
 //! The sink continues a bucket of version 0.1.0, whose folders had other names, after the server has changed the creation time of the
-//! stream: tests/vectors/0.1.0-created-changed.
+//! stream: tests/stored/vectors/0.1.0-created-changed.
 
 use std::path::{Path, PathBuf};
 
@@ -12,7 +12,7 @@ use crate::support::{Client, Daemon, Rig, RigPlan, Server, ServerPlan, copy_fold
 /// A file or folder of the vector.
 pub(crate) fn written(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("tests/vectors/0.1.0-created-changed")
+        .join("tests/stored/vectors/0.1.0-created-changed")
         .join(name)
 }
 

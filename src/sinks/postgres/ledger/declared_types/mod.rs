@@ -24,8 +24,8 @@ use super::parameter::type_name;
 use super::{PostgresLedger, lasting_cause};
 use crate::base::value::DataType;
 use crate::diagnostics::{Code, Finding};
-use crate::sinks::kit::table::ledger::Statement;
-use crate::sinks::sql_text::Grammar;
+use crate::sinks::table::ledger::Statement;
+use crate::sinks::table::sql_text::Grammar;
 
 /// A type without operators. The server's reaction to a parameter of this type shows what the
 /// statement does with the parameter.

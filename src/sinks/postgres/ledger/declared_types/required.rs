@@ -11,7 +11,7 @@ use super::{
     with_type,
 };
 use crate::base::value::DataType;
-use crate::sinks::kit::table::ledger::Statement;
+use crate::sinks::table::ledger::Statement;
 
 /// The errors that a parameter without a type can cause.
 const LACK_OF_TYPES: [SqlState; 4] = [

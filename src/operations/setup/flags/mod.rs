@@ -1,0 +1,34 @@
+//! The pipeline that flags describe, and its checks. `cli/flags` parses those flags.
+//!
+//! | file | what it does |
+//! |---|---|
+//! | `draft`, `server` | the pipeline and the connection that the flags stand for |
+//! | `document/` | their configuration, which can be checked or saved |
+//! | `route` | the derived name of the durable |
+//! | `document_key` | `--key` for a search index |
+//! | `plain_login` | refuses a password for an address that has no TLS and does not say so |
+//! | `error` | why flags describe no pipeline |
+//! | `survey` | asks the server what the flags cannot say |
+//! | `default_table` | `--column` for an existing default table |
+//! | `saved_file`, `saved_statements` | compare the flags with the file that an earlier command has saved |
+
+pub(crate) mod default_table;
+pub(crate) mod document;
+pub(crate) mod document_key;
+pub(crate) mod draft;
+pub(crate) mod error;
+pub(crate) mod plain_login;
+pub(crate) mod route;
+pub(crate) mod saved_file;
+pub(crate) mod saved_statements;
+pub(crate) mod server;
+pub(crate) mod survey;
+
+pub(crate) use self::document::Document;
+pub(crate) use self::draft::Draft;
+pub(crate) use self::error::DraftError;
+pub(crate) use self::saved_file::SavedFile;
+pub(crate) use self::server::{
+    Choice, PASSWORD_VARIABLE, Secrets, TOKEN_VARIABLE, variables_name_server,
+};
+pub(crate) use self::survey::{Survey, SurveyError};

@@ -1,0 +1,226 @@
+//! Encodes the messages of one batch into rows, and stores the rows in their tables.
+//!
+//! The write loop that all sinks share drives this code through [`Writer`]. It groups the messages
+//! by `partition`, which here means by table. For each group it calls `begin`, then `encode` for
+//! each message, and then `store`. After a failure, it can call `store` again for some of the
+//! messages.
+//!
+//! With the setting `key`, a message replaces the row of its key only if its *rank*
+//! (`stream_created`, sequence) is higher. Without `key`, ranks and histories have no effect.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+
+use super::attempt::StoreAttempt;
+use super::keyed::{KeyedTable, lost_original_refusal};
+use super::{BoundStream, OpenTable, TableSink};
+use crate::delivery::{BoxFuture, WriteBatch};
+use crate::disposition::{Destination, Fault, Refusal};
+use crate::message::envelope::Identity;
+use crate::message::record::Record;
+use crate::sinks::kit::driver::{Call, Grouping, Writer};
+use crate::sinks::table::encoder::RowEncoder;
+use crate::sinks::table::history::TableHistory;
+use crate::sinks::table::rows::BatchRows;
+use crate::sinks::table::version::Rank;
+
+/// The approximate memory limit for the rows of a batch. It applies if expressions or the setting
+/// `rows` can make rows larger than their messages. Further messages wait for the next write.
+const MAX_BATCH_BYTES: usize = 32 << 20;
+
+/// Writes one batch.
+pub(super) struct TableBatchWriter<'a> {
+    sink: &'a TableSink,
+    /// For each table, the record of lost and reused stream sequences, from which each message gets
+    /// its rank.
+    histories: &'a [TableHistory],
+    /// The redriven dead letters to refuse. They would rank with the sequence of their original,
+    /// which the stream has lost and may have reused.
+    lost_originals: HashSet<Identity>,
+    /// The ranks of the messages from `jetsink restore`, which are the ranks of their originals.
+    restored: HashMap<Identity, Rank>,
+    /// The messages must be stored in order.
+    is_strict: bool,
+    /// The messages of each subject must be stored in order.
+    keeps_key_order: bool,
+    /// The size of the rows so far. `None` if [`MAX_BATCH_BYTES`] does not apply.
+    expanded_bytes: Option<AtomicUsize>,
+}
+
+/// The rows of one batch for one table.
+pub(super) struct TableRequest<'a> {
+    table: &'a OpenTable,
+    history: &'a TableHistory,
+    encoder: RowEncoder<'a>,
+    rows: BatchRows,
+    /// How many messages are encoded. Those beyond `MAX_BATCH_BYTES` follow without rows, and are
+    /// deferred to the next write.
+    encoded: usize,
+    /// The finished rows. The first call of `store` moves `rows` here, so that another thread can
+    /// read them.
+    shared: Option<Arc<BatchRows>>,
+}
+
+impl<'a> TableBatchWriter<'a> {
+    /// Prepares the write. With `key`, this can query the tables and the stream to rank the
+    /// messages.
+    pub(super) async fn new(
+        sink: &'a TableSink,
+        stream: &'a BoundStream,
+        batch: &WriteBatch,
+    ) -> Result<Self, Fault> {
+        let histories = sink.histories(stream).await?;
+        Ok(Self {
+            sink,
+            histories,
+            lost_originals: sink.lost_originals(batch, histories).await?,
+            restored: Box::pin(sink.restored_ranks(batch, histories)).await?,
+            is_strict: batch.stops_at_first_failure(),
+            keeps_key_order: batch.keeps_key_order(),
+            expanded_bytes: sink.layout.can_expand().then(AtomicUsize::default),
+        })
+    }
+}
+
+impl<'sink> Writer for TableBatchWriter<'sink> {
+    /// `None` for messages without a table, which [`partition`](Self::partition) refuses.
+    type Request = Option<TableRequest<'sink>>;
+
+    fn grouping(&self) -> Grouping {
+        match self.sink.router {
+            Some(_) => Grouping::Partition,
+            None => Grouping::Batch,
+        }
+    }
+
+    fn concurrency(&self) -> usize {
+        self.sink.profile.concurrency
+    }
+
+    fn partition(&self, record: &Record) -> Result<Arc<str>, Refusal> {
+        let table = self.sink.route(record)?;
+        // With `strict`, no message may overtake a message for another table. The sequence makes
+        // each partition unique, and `have_same_partition` joins only consecutive messages.
+        let run = if self.is_strict {
+            record.stream_sequence
+        } else {
+            0
+        };
+        Ok(format!("{table}.{run}").into())
+    }
+
+    fn have_same_partition(&self, previous: &Record, next: &Record) -> bool {
+        self.is_strict && self.sink.route(previous) == self.sink.route(next)
+    }
+
+    fn begin(&self, messages: &[&Record]) -> Self::Request {
+        let (tables, layout) = (&self.sink.tables, &self.sink.row_layout);
+        let table = self.sink.route(messages.first()?).ok()?;
+        let history = self.histories.get(table)?;
+        let mut rows = BatchRows::new(layout);
+        rows.is_strict = self.is_strict;
+        rows.keeps_key_order = self.keeps_key_order;
+        if let Some(parents) = &mut rows.parents {
+            parents.is_strict = self.is_strict;
+        }
+        Some(TableRequest {
+            table: tables.get(table)?,
+            history,
+            encoder: RowEncoder::new(layout, self.sink.payload_mode, history.epochs()),
+            rows,
+            encoded: 0,
+            shared: None,
+        })
+    }
+
+    fn encode(&self, request: &mut Self::Request, record: &Record) -> Result<Destination, Refusal> {
+        let request = request.as_mut().ok_or_else(no_table)?;
+        if self
+            .expanded_bytes
+            .as_ref()
+            .is_some_and(|size| size.load(Relaxed) >= MAX_BATCH_BYTES)
+        {
+            request.rows.end_message();
+            return Ok(request.table.destination);
+        }
+        if self.lost_originals.contains(&record.identity()) {
+            return Err(lost_original_refusal());
+        }
+        let before = request.rows.size();
+        match self.restored.get(&record.identity()) {
+            Some(rank) => request
+                .encoder
+                .write_ranked(record, *rank, &mut request.rows)?,
+            None => request.encoder.write(record, &mut request.rows)?,
+        }
+        request.encoded += 1;
+        if let Some(size) = &self.expanded_bytes {
+            size.fetch_add(request.rows.size() - before, Relaxed);
+        }
+        Ok(request.table.destination)
+    }
+
+    fn store<'a>(
+        &'a self,
+        request: &'a mut Self::Request,
+        call: &'a Call<'a>,
+    ) -> BoxFuture<'a, Result<(), Fault>> {
+        Box::pin(async move {
+            let TableRequest {
+                table,
+                history,
+                encoder,
+                rows,
+                encoded,
+                shared,
+            } = request.as_mut().ok_or_else(|| Fault::Refused(no_table()))?;
+            let layout = &self.sink.row_layout;
+            let rows = &*shared
+                .get_or_insert_with(|| Arc::new(std::mem::replace(rows, BatchRows::new(layout))));
+            for deferred in *encoded..call.positions().end {
+                call.report(deferred, Err(Fault::Deferred));
+            }
+            // With `parent_key`, a message with an empty array still has a parent row to store.
+            let needed = rows.parents.as_deref().unwrap_or(rows);
+            if needed.of_messages(call.positions()).is_empty() {
+                return Ok(());
+            }
+            let mut attempt = StoreAttempt::new(call, &table.earlier_attempts);
+            // With `key`, the write must also watch for sequences that the stream has reused.
+            match self.sink.followed_stream() {
+                Some(stream) => {
+                    let keyed = KeyedTable {
+                        sink: self.sink,
+                        target: table,
+                        history,
+                        stream: &*stream,
+                    };
+                    keyed
+                        .store(rows, &encoder.epochs, &self.restored, &mut attempt)
+                        .await?;
+                }
+                None => drop(table.store(self.sink, rows, &mut attempt).await?),
+            }
+            attempt.finish();
+            // Keep a stored row as a sample. After later failures, inserting the sample shows
+            // whether the table or the messages are at fault.
+            let stored = call
+                .positions()
+                .zip(call.messages())
+                .filter(|(position, _)| !call.has_failed(*position))
+                .find_map(|(position, record)| Some((rows.of_message(position).next()?, record)));
+            if let Some(row) =
+                stored.and_then(|(row, record)| rows.as_test_row(row, layout, record))
+            {
+                *table.accepted_row.lock() = Some(Arc::new(row));
+            }
+            Ok(())
+        })
+    }
+}
+
+fn no_table() -> Refusal {
+    Refusal::by_sink("the message has no table")
+}

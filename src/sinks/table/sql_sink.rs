@@ -1,0 +1,58 @@
+//! The hooks that only an SQL sink has.
+
+use std::fmt;
+use std::sync::Arc;
+
+use super::catalog::{ExistingTable, TableCatalog, read_configured_table};
+use super::connection_limits::SinkConnections;
+use super::sql_failure::SqlFailure;
+use crate::delivery::BoxFuture;
+use crate::message::envelope::SourceNames;
+use crate::sinks::{ColumnFill, ReadBackError, ReadScope, SinkTable};
+
+/// What the daemon and the commands can ask of the settings of an SQL sink.
+pub(crate) trait SqlSink: Send + Sync + fmt::Debug {
+    /// `None` if the sink has `sql`, and so names no table.
+    fn catalog(&self) -> Option<Arc<dyn TableCatalog>>;
+
+    fn connections(&self) -> SinkConnections;
+
+    /// Gives the table each configured column that it lacks, as a start with `add_columns` does.
+    fn add_columns<'a>(&'a self, source: &'a SourceNames) -> BoxFuture<'a, Result<(), SqlFailure>>;
+
+    /// The statement with which an operator sets the NULLs of `column` from the stored payloads.
+    /// `None` if no column has the payload, or if SQL cannot convert the field as jetsink does.
+    /// `type_name` is the column's type, unless jetsink has just added the column.
+    fn update_from_payload(&self, column: &str, type_name: Option<&str>) -> Option<PayloadUpdate>;
+
+    /// Prepares to give this column its values in the stored rows of `scope`. It changes nothing yet.
+    fn open_fill<'a>(
+        &'a self,
+        source: &'a SourceNames,
+        column: &'a str,
+        scope: &'a ReadScope,
+    ) -> BoxFuture<'a, Result<Box<dyn ColumnFill>, ReadBackError>>;
+
+    /// What a repair can spoil, because the database removes or merges rows by itself.
+    fn repair_risks(&self) -> BoxFuture<'_, Vec<String>>;
+}
+
+/// The result of [`SqlSink::update_from_payload`].
+#[derive(Debug)]
+pub(crate) struct PayloadUpdate {
+    pub(crate) sql: String,
+    /// The values that jetsink would store, and that the statement skips or stores differently.
+    pub(crate) limit: Option<&'static str>,
+}
+
+impl SinkTable {
+    /// `None` unless the chosen sink names a table of an SQL database.
+    pub(crate) fn catalog(&self) -> Option<Arc<dyn TableCatalog>> {
+        self.abilities().sql?.catalog()
+    }
+
+    /// Reads the table of the chosen sink, as [`read_configured_table`] does.
+    pub(crate) async fn existing_table(&self) -> Result<Option<ExistingTable>, ReadBackError> {
+        read_configured_table(self.catalog().as_deref()).await
+    }
+}
