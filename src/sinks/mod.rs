@@ -1,8 +1,11 @@
 //! Sinks: where jetsink stores records.
 //!
 //! A sink is a directory here and one line in the list below. A sink with a driver of its own also
-//! has a Cargo feature, which enables the parts of [`kit`] that it needs. [`kit`] is not a sink: it
-//! holds what sinks share. docs/guides/writing-a-sink.md builds a sink.
+//! has a Cargo feature, which enables the parts of [`kit`] that it needs. [`kit`] and [`table`] are no
+//! sinks: they hold what sinks share. docs/guides/writing-a-sink.md builds a sink.
+//!
+//! The rest of jetsink knows a sink by three things: the [`SinkSettings`] that every sink implements,
+//! the [`SinkFacts`] that it states, and the [`Abilities`] that only some have.
 
 mod abilities;
 mod absent;

@@ -17,7 +17,7 @@ use crate::message::envelope::Identity;
 use crate::message::record::{Record, RecordContent};
 use crate::sinks::{ReadBack, ReadBackError, ReadScope, RecordShape, RecordVisitor, RowKey};
 
-/// The name under which `SinkSettings::rows` gives the key.
+/// The name under which `Tabular::rows` gives the key.
 pub(super) const KEY_COLUMN: &str = "_id";
 const PAGE_SIZE: usize = 2000;
 const KEEP_ALIVE: &str = "2m";

@@ -59,7 +59,7 @@ fn precision(data_type: &DataType) -> u8 {
 }
 
 /// Describes the columns for
-/// [`SinkSettings::table_outline`](crate::sinks::SinkSettings::table_outline).
+/// [`Tabular::outline`](crate::sinks::abilities::Tabular::outline).
 pub(in crate::sinks) fn outline(columns: &DeclaredColumns) -> TableOutline {
     let value = |column: &DeclaredColumn| (column.name.clone(), column.from.clone());
     let options = |column: &DeclaredColumn| (column.name.clone(), column.options.clone());
