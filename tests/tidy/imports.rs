@@ -288,7 +288,7 @@ fn settings_of(layer: &str) -> BTreeSet<String> {
                 .or_else(|| line.strip_prefix("pub(crate) enum "))
                 .or_else(|| line.strip_prefix("pub enum "));
             types.extend(
-                name.and_then(|name| name.split([' ', '(', '{', ';']).next())
+                name.and_then(|name| name.split([' ', '(', '{', ';', '<']).next())
                     .map(str::to_owned),
             );
         }
