@@ -11,17 +11,12 @@ pub use crate::sinks::{CustomSink as Sink, Message, SinkError};
 /// `sink.type = "custom"`. Call it from `main`, outside a runtime.
 ///
 /// `open` gets the table `[sink.custom]` as your type. jetsink calls it for each pipeline, after a
-/// reload, and after a failed write. If it fails, jetsink tries again, and the messages wait in the
+/// reload, and after a failed write. If it fails or takes 30 seconds, jetsink tries again, and the messages wait in the
 /// stream. docs/guides/writing-a-sink.md has a whole program.
 #[must_use]
-pub fn main_with_sink<Settings, S, Opening>(
-    open: impl Fn(Settings) -> Opening + Send + Sync + 'static,
-) -> ExitCode
-where
-    Settings: DeserializeOwned + 'static,
-    S: Sink,
-    Opening: Future<Output = Result<S, SinkError>> + Send + 'static,
-{
+pub fn main_with_sink<Settings: DeserializeOwned + 'static, S: Sink>(
+    open: impl AsyncFn(Settings) -> Result<S, SinkError> + Send + Sync + 'static,
+) -> ExitCode {
     crate::sinks::register_custom_sink(open);
     crate::cli::main()
 }

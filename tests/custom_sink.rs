@@ -29,7 +29,7 @@ async fn open(settings: Settings) -> Result<Lines, SinkError> {
 }
 
 impl Sink for Lines {
-    async fn write(&mut self, messages: &[Message<'_>]) -> Result<(), SinkError> {
+    async fn write(&mut self, messages: &[Message]) -> Result<(), SinkError> {
         let mut lines = String::new();
         for message in messages {
             match message.json() {

@@ -101,6 +101,8 @@ impl<'a> Checks<'a> {
     pub fn path_of(&self, key: &str) -> String {
         if self.section.is_empty() {
             key.to_owned()
+        } else if key.is_empty() {
+            self.section.to_owned()
         } else {
             format!("{}.{key}", self.section)
         }

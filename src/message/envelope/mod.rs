@@ -192,8 +192,7 @@ impl Envelope {
     }
 
     /// The idempotency key (docs/reference/formats.md#idempotency-key).
-    #[must_use]
-    pub fn idempotency_key(&self) -> String {
+    pub(crate) fn idempotency_key(&self) -> String {
         format!(
             "stream-sequence:{}:{}",
             self.source.stream, self.stream_sequence

@@ -9,7 +9,7 @@ use super::harm::{Harm, HarmKind};
 use super::record::PipelineRecord;
 use crate::base::mount::mount_point_of;
 use crate::base::text::{on_one_line, short_digest};
-use crate::config::Settings;
+use crate::config::{self, Environment, Settings};
 use crate::sinks::{DestinationKind, SinkAddress, SinkFacts};
 
 /// An address can have a secret. So short a digest notices a change, but confirms no guess.
@@ -219,12 +219,8 @@ pub(super) fn other_destination(
         location.derives(&settings.consumer.durable) || differ(&recorded.file, &current.file);
     // A keyed destination is wrong without the earlier messages, whoever has chosen it.
     let must_stay = is_borrowed || earlier.filled;
-    // If nothing tells the destinations apart, a copy of the file is taken to have another.
-    let is_unknown_copy =
-        settings.sink_facts().address.is_unknown && current.is_beside_file_of(recorded);
-    let is_same = earlier.is_shared_with(present)
-        && !differ(&earlier.environment, &present.environment)
-        && !is_unknown_copy;
+    let is_same =
+        earlier.is_shared_with(present) && !differ(&earlier.environment, &present.environment);
     // A URL from outside the file can have the address of the node on which a pod runs.
     let has_other_address = match (&present.url, &present.route) {
         (None, Some(_)) => differ(&earlier.route, &present.route),
@@ -234,14 +230,21 @@ pub(super) fn other_destination(
     };
     let has_moved = (must_stay && has_other_address)
         || (is_borrowed && earlier.has_other_cluster(present))
-        || is_unknown_copy
         || differ(&earlier.url, &present.url)
         || differ(&earlier.host, &present.host);
     let is_elsewhere = match (&earlier.relative, &present.relative) {
         (Some([written, resolved]), Some([same, other])) => written == same && resolved != other,
         _ => false,
     };
-    let (seen, remedy) = if is_elsewhere {
+    let (seen, remedy) = if let Some(original) = changed_copy_of(recorded, current, settings) {
+        let seen = format!(
+            "this file has other settings in sink.{} than {}, which has the same durable and still exists",
+            settings.sink.name(),
+            on_one_line(original)
+        );
+        let remedy = "give a second pipeline its own consumer.durable, or remove that file if this one replaces it";
+        (seen, remedy.to_owned())
+    } else if is_elsewhere {
         let path = written_path(settings)?;
         let path = path.display();
         let seen = format!("the relative path {path} leads elsewhere from this working directory");
@@ -270,6 +273,28 @@ pub(super) fn other_destination(
         ),
         remedy,
     })
+}
+
+/// For a sink whose address is unknown: the recorded file, if it exists beside this pipeline's file,
+/// and has other settings of the sink.
+fn changed_copy_of<'a>(
+    recorded: &'a PipelineRecord,
+    current: &PipelineRecord,
+    settings: &Settings,
+) -> Option<&'a str> {
+    let file = recorded.file.as_deref()?;
+    let is_copy = current.is_beside_file_of(recorded) && Path::new(file).is_file();
+    if !(is_copy && settings.sink_facts().address.is_unknown) {
+        return None;
+    }
+    let original = config::load(Path::new(file), &Environment::of_process());
+    let has_same_sink = original.is_ok_and(|original| {
+        let pipelines = original.settings.pipelines();
+        pipelines
+            .iter()
+            .any(|pipeline| pipeline.sink == settings.sink)
+    });
+    (!has_same_sink).then_some(file)
 }
 
 fn describe_move(recorded: &PipelineRecord, present: &DestinationRecord) -> String {

@@ -12,36 +12,44 @@ pub type SinkError = Box<dyn Error + Send + Sync>;
 
 /// A destination of your own, for [`main_with_sink`](crate::app::main_with_sink).
 ///
-/// It gets each message at least once, and one write at a time. After a write that has failed or
-/// exceeded `delivery.write_timeout`, jetsink drops the sink and opens another.
-pub trait Sink: Send + 'static {
+/// It gets each message at least once, and one write at a time. It has a thread and a runtime of its
+/// own, so it may block. After a write that has failed, panicked or exceeded `delivery.write_timeout`,
+/// jetsink drops the sink, waits for its blocking calls, and opens another.
+pub trait Sink: 'static {
     /// Stores the messages in their order, apart from those that it [refuses](Message::refuse).
     ///
     /// **jetsink acknowledges them when this returns `Ok`**, so return only once a power cut can lose
-    /// none. Do not block the thread.
+    /// none.
     ///
     /// # Errors
     /// Some may not be stored. jetsink writes them again, and finds out by further writes whether a
     /// message or the destination is to blame.
-    fn write(
-        &mut self,
-        messages: &[Message<'_>],
-    ) -> impl Future<Output = Result<(), SinkError>> + Send;
+    fn write(&mut self, messages: &[Message]) -> impl Future<Output = Result<(), SinkError>>;
 }
 
 /// One message of a write, as the transform and the encryption have left it.
 #[derive(Debug)]
-pub struct Message<'a> {
-    record: &'a Record,
+pub struct Message {
+    record: Record,
     refusal: OnceLock<String>,
 }
 
-impl<'a> Message<'a> {
-    pub(super) const fn new(record: &'a Record) -> Self {
+impl Message {
+    pub(super) const fn new(record: Record) -> Self {
         Self {
             record,
             refusal: OnceLock::new(),
         }
+    }
+
+    /// A text that is the same for each delivery of this message, and differs for every other message,
+    /// also after its stream was created again: `ORDERS.42.1796078187322511484`.
+    #[must_use]
+    pub fn id(&self) -> String {
+        format!(
+            "{}.{}.{}",
+            self.source.stream, self.stream_sequence, self.stored_at.0
+        )
     }
 
     /// Says that the sink can never store this message, so that it becomes a dead letter. The reason
@@ -55,10 +63,10 @@ impl<'a> Message<'a> {
     }
 }
 
-impl Deref for Message<'_> {
+impl Deref for Message {
     type Target = Record;
 
     fn deref(&self) -> &Record {
-        self.record
+        &self.record
     }
 }

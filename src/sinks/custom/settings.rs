@@ -7,10 +7,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
-use tokio::sync::Mutex;
 
 use super::Driver;
-use super::opener::{UnfitSettings, registered};
+use super::opener::registered;
+use super::typed_settings::UnfitSettings;
 use crate::base::value::Checks;
 use crate::delivery::{BoxFuture, Sink};
 use crate::diagnostics::{Code, Finding};
@@ -57,7 +57,7 @@ impl SinkSettings for CustomSettings {
     /// Only the program knows what its sink does, so these are the cautious answers.
     fn facts(&self, _pipeline: &FactsContext<'_>) -> SinkFacts {
         SinkFacts {
-            destination: "to the custom sink".to_owned(),
+            destination: "to the destination of sink.custom".to_owned(),
             address: SinkAddress::unknown("custom"),
             kind: DestinationKind::Plain,
             sharing: Sharing::OneWriter,
@@ -96,11 +96,8 @@ impl SinkSettings for CustomSettings {
         _source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
         Box::pin(async move {
-            let driver = Driver {
-                opener: registered().ok_or_else(|| OpenError::Refused(NO_OPENER.into()))?,
-                settings: self.to_value(),
-                sink: Mutex::default(),
-            };
+            let opener = registered().ok_or_else(|| OpenError::Refused(NO_OPENER.into()))?;
+            let driver = Driver::new(opener, self.to_value());
             let opened = driver.probe().await;
             opened.map_err(|fault| OpenError::Down((&fault).into()))?;
             Ok(Arc::new(driver) as _)

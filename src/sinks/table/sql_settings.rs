@@ -175,7 +175,7 @@ fn can_set_rows_back(settings: &impl SqlSettings) -> bool {
 fn misread_table(settings: &impl SqlSettings, outline: &TableOutline) -> Option<Misreading> {
     let sink = settings.profile().name;
     let is_plain_name = outline.names_sql_table && !outline.has_several_tables;
-    (is_plain_name && has_path_in_braces(&settings.table().shown_name())).then(|| Misreading {
+    (is_plain_name && has_path_in_braces(settings.table().shown_name())).then(|| Misreading {
         seen: format!(
             "sink.{sink}.table has braces around a field, which would be part of the name of one table"
         ),

@@ -6,13 +6,13 @@ use crate::support::shell::assert_ended;
 use crate::support::{Jetsink, RigPlan};
 
 #[tokio::test]
-async fn a_copied_file_and_a_second_durable_are_refused_but_a_moved_file_runs() {
+async fn a_changed_copy_and_a_second_durable_are_refused_but_an_equal_copy_runs() {
     let rig = RigPlan::unlimited_deliveries().start().await;
-    let run = async |name: &str, durable: &str| {
+    let run = async |name: &str, durable: &str, path: &str| {
         let text = format!(
             "nats.servers = ['{}']
             consumer = {{ stream = 'SRC', durable = '{durable}', mode = 'create_if_missing' }}
-            sink = {{ type = 'custom', custom.path = 'lines' }}",
+            sink = {{ type = 'custom', custom.path = '{path}' }}",
             rig.server.url()
         );
         fs::write(rig.folder().join(name), text).unwrap();
@@ -24,13 +24,20 @@ async fn a_copied_file_and_a_second_durable_are_refused_but_a_moved_file_runs() 
             .await
     };
     rig.client.publish("src.a", "[1]").await;
-    run("a.toml", "one").await.assert_success();
+    run("a.toml", "one", "lines").await.assert_success();
     rig.client.publish("src.a", "[2]").await;
 
-    assert_ended(&run("b.toml", "one").await, 78, "destination_changed");
-    assert_ended(&run("a.toml", "two").await, 78, "would send messages again");
-    fs::remove_file(rig.folder().join("a.toml")).unwrap();
-    run("b.toml", "one").await.assert_success();
+    assert_ended(
+        &run("b.toml", "one", "other").await,
+        78,
+        "destination_changed",
+    );
+    assert_ended(
+        &run("a.toml", "two", "lines").await,
+        78,
+        "would send messages again",
+    );
+    run("b.toml", "one", "lines").await.assert_success();
     let lines = fs::read_to_string(rig.folder().join("lines")).unwrap();
     assert_eq!(Vec::from_iter(lines.split_whitespace()), ["[1]", "[2]"]);
 }
