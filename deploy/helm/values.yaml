@@ -1,6 +1,6 @@
 # README.md shows how to use this chart.
 
-# The image, which you have built and pushed. One string, such as "registry.example/jetsink:0.10.0", works too.
+# The image, which you have built and pushed. One string, such as "registry.example/jetsink:0.11.0", works too.
 image:
   # Required.
   repository: ""

@@ -201,7 +201,6 @@ impl ConnectionFlags {
         let mut flags = self.with_variables();
         flags.add_certificate_variables();
         flags.apply_tls(&mut settings.tls)?;
-        super::warn_of_optional_tls(&settings);
         settings.inbox_prefix = flags.inbox_prefix.clone().or(settings.inbox_prefix);
         settings.api = flags
             .domain

@@ -20,7 +20,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
 /// The flags that `-h` shows, for the commands that have many.
 #[rustfmt::skip]
 const COMMON_FLAGS: &[(&str, &str)] = &[
-    ("jetsink run", "config stream to table subject where propose-columns column format since until-end dlq-init set server"),
+    ("jetsink run", "config stream to table subject where propose-columns column format since until-end load-again dry-run dlq-init set server"),
     ("jetsink init", "stream to table subject format propose-columns watch admin output set server"),
     ("jetsink columns", "config add yes stream to table messages server"),
     ("jetsink check", "config connect verbose format stream to server"),

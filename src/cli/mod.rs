@@ -7,6 +7,7 @@
 mod audit;
 mod check;
 mod columns;
+mod command_connection;
 mod completions;
 mod component_template;
 mod config_import;
@@ -53,12 +54,15 @@ use std::time::Duration;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::error::ErrorKind;
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use tokio::runtime::{Builder, Runtime};
 
+use self::command_connection::CommandConnection;
 use self::flags::variables_alone;
 use crate::base::error::chain;
 use crate::base::secret::Secret;
 use crate::base::text::counted;
 use crate::config::{self, Assignment, ConfigError, Environment, Loaded, Settings};
+use crate::daemon::survive_file_size_limit;
 use crate::nats::{Connection, NatsError, Observer, apply_context};
 use crate::operations::setup::flags::Secrets;
 use crate::telemetry::VERSION;
@@ -74,6 +78,8 @@ const EXIT_UNAVAILABLE: u8 = 69;
 const DEFAULT_CONFIG: &str = "jetsink.toml";
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the end of some work waits for its threads.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Moves messages from NATS JetStream into durable places without losing one
 #[derive(Debug, Parser)]
@@ -121,7 +127,7 @@ enum Command {
     Verify(verify::Arguments),
     /// Compare the results of test messages with expected ones
     Test(test_cases::Arguments),
-    /// Explain what a configuration does with a message
+    /// Explain what happens to a message, and what the sink gets
     Explain(Box<explain::Arguments>),
     /// Propose typed columns, or add columns for new fields
     Columns(Box<columns::Arguments>),
@@ -172,6 +178,7 @@ fn or_directory(config: clap::Arg) -> clap::Arg {
 /// Runs the command in the arguments of this process.
 #[must_use]
 pub fn main() -> ExitCode {
+    survive_file_size_limit();
     match parse() {
         Ok(cli) => dispatch(&cli.command).unwrap_or_else(|failed| failed),
         Err(response) => {
@@ -289,31 +296,44 @@ impl ConfigFile {
     }
 }
 
-/// Runs the work of one command. The connection has threads of its own, so it stays alive while jetsink waits for the operator's
-/// answer.
+/// Runs the work of one command.
 fn block_on<T>(work: impl Future<Output = T>) -> Result<T, ExitCode> {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .enable_all()
-        .build();
-    let runtime = runtime.map_err(|error| fail(1, &format!("cannot start: {error}")))?;
+    let runtime = command_runtime().map_err(cannot_start)?;
     let done = runtime.block_on(work);
-    runtime.shutdown_timeout(Duration::from_millis(500));
+    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     Ok(done)
 }
 
-/// Connects as the daemon would, with the command in the name of the connection. The NATS context, if there is one, is added to
-/// the settings.
+/// A connection has threads of its own, so it stays alive while jetsink waits for the operator's answer.
+fn command_runtime() -> std::io::Result<Runtime> {
+    Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()
+}
+
+fn cannot_start(error: impl std::error::Error) -> ExitCode {
+    fail(1, &format!("cannot start: {error}"))
+}
+
+/// As [`open`], with the command in the name of the connection.
 async fn connect(
     settings: &mut Settings,
     command: &str,
     observer: Arc<dyn Observer>,
 ) -> Result<Connection, NatsError> {
+    settings.connection.name = format!("{} {command}", settings.connection.name);
+    open(settings, observer).await
+}
+
+/// Connects as the daemon would. The NATS context, if there is one, is added to the settings.
+async fn open(
+    settings: &mut Settings,
+    observer: Arc<dyn Observer>,
+) -> Result<Connection, NatsError> {
     if let Some(context) = settings.context.clone() {
         apply_context(&context, &mut settings.connection)?;
-        warn_of_optional_tls(&settings.connection);
     }
-    settings.connection.name = format!("{} {command}", settings.connection.name);
     Connection::open(&settings.connection, observer).await
 }
 
@@ -321,24 +341,10 @@ async fn connect(
 /// been reported.
 fn with_connection<T>(
     settings: &Settings,
-    command: &str,
+    command: &'static str,
     work: impl AsyncFnOnce(&Connection) -> T,
 ) -> Result<T, ExitCode> {
-    let mut settings = settings.clone();
-    let done = block_on(Box::pin(async {
-        let connection = connect(&mut settings, command, Arc::new(())).await?;
-        let done = work(&connection).await;
-        connection.close(CLOSE_TIMEOUT).await;
-        Ok::<_, NatsError>(done)
-    }))?;
-    done.map_err(unavailable)
-}
-
-/// For certificates from a context or a flag, which the check of the configuration does not see.
-fn warn_of_optional_tls(connection: &crate::nats::ConnectionSettings) {
-    if let Some(warning) = connection.optional_tls_warning() {
-        output::to_stderr(&format!("warning: {warning}\n"));
-    }
+    CommandConnection::new(command)?.run(settings, work)
 }
 
 /// The parser of an argument that takes one of these values, by its name.

@@ -43,7 +43,12 @@ pub(super) fn json_to_stdout(result: &impl Serialize) -> ExitCode {
 
 /// Writes a message to standard error. If that fails, there is no other place to report it.
 pub(super) fn to_stderr(text: &str) {
-    drop(io::stderr().lock().write_all(text.as_bytes()));
+    drop(try_to_stderr(text));
+}
+
+/// Writes a text that must not get lost to standard error.
+pub(super) fn try_to_stderr(text: &str) -> io::Result<()> {
+    io::stderr().lock().write_all(text.as_bytes())
 }
 
 /// Writes an error to standard error. A terminal shows it with a label.

@@ -11,7 +11,7 @@ use super::written::Places;
 use crate::base::value::{ByteSize, ConfigDuration, Defaulted};
 use crate::nats::{AckPolicy, ConsumerSettings};
 use crate::runner::{BacklogStrategy, DeliverySettings, Order, TemporaryFailureAction};
-use crate::sinks::SinkFacts;
+use crate::sinks::DeliveryNeeds;
 use crate::stages::SizeLimits;
 
 /// The ack wait that the server uses if the durable sets none.
@@ -51,54 +51,82 @@ pub(super) fn give_way(
     fitting.retry(&mut sections.delivery);
     fitting.order(&mut sections.delivery, warnings);
     fitting.sizes(&mut sections.size_policy);
+    fitting.switches(sections);
     fitting.fitted
 }
 
 /// The defaults that can give way later, when the limits of the server and the durable are known.
-pub(super) fn defaulted(places: &Places, needs_large_batches: bool) -> Defaulted {
-    let is_default = |key: &str| !places.contains_key(key);
+pub(super) fn defaulted(sections: &Sections, places: &Places, sink: &DeliveryNeeds) -> Defaulted {
+    let delivery = &sections.delivery;
+    let defaults = of_sink(sink, backlog_strategy(sections, sink));
+    let defaults: DeliverySettings = serde_json::from_value(defaults).unwrap_or_default();
+    let is_unset = |key: &str| !places.contains_key(key);
+    let has_default_size =
+        is_unset("delivery.batch_size") || delivery.batch_size == defaults.batch_size;
     Defaulted {
-        mode: is_default("consumer.mode"),
-        max_ack_pending: is_default("consumer.max_ack_pending"),
-        expires: is_default("consumer.expires"),
+        mode: is_unset("consumer.mode"),
+        max_ack_pending: is_unset("consumer.max_ack_pending"),
+        expires: is_unset("consumer.expires")
+            || sections.consumer.expires == ConsumerSettings::default().expires,
         // The size still gives way, but with the warning that a written size gets.
-        batch_size: is_default("delivery.batch_size") && !needs_large_batches,
-        batch_bytes: is_default("delivery.batch_bytes"),
-        linger: is_default("delivery.linger"),
-        max_in_flight_batches: is_default("delivery.max_in_flight_batches"),
-        watch_interval: is_default("delivery.watch_interval"),
+        batch_size: has_default_size && !sink.needs_large_batches,
+        batch_bytes: delivery.batch_bytes == defaults.batch_bytes,
+        linger: delivery.linger == defaults.linger,
+        max_in_flight_batches: delivery.max_in_flight_batches == defaults.max_in_flight_batches,
+        watch_interval: delivery.watch_interval == defaults.watch_interval,
     }
 }
 
-/// The sink's strategy for a backlog, unless the user has set something that it would change.
-pub(super) fn backlog_strategy(
-    sections: &Sections,
-    places: &Places,
-    sink: &SinkFacts,
-) -> BacklogStrategy {
-    const KEYS_THAT_SHAPE_BATCHES: [&str; 11] = [
-        "delivery.ack_confirmation.enabled",
-        "delivery.batch_size",
-        "delivery.in_progress",
-        "delivery.in_progress_cap",
-        "delivery.linger",
-        "delivery.max_in_flight_batches",
-        "delivery.order",
-        "delivery.rate_limit",
-        "delivery.strict",
-        "delivery.write_timeout",
-        "size_policy.max_batch_messages",
-    ];
-    let has_own_batches = KEYS_THAT_SHAPE_BATCHES
-        .iter()
-        .any(|key| places.contains_key(*key));
+/// The defaults of `[delivery]` that the sink declares. Where batches grow, the default of their
+/// size is the ceiling.
+pub(super) fn of_sink(sink: &DeliveryNeeds, strategy: BacklogStrategy) -> Value {
+    let mut batches = sink.batches;
+    batches.batch_size = strategy.default_ceiling().or(batches.batch_size);
+    let mut defaults = json!(batches);
+    if let Some(defaults) = defaults.as_object_mut() {
+        defaults.retain(|_, value| !value.is_null());
+    }
+    defaults
+}
+
+/// The sink's strategy for a backlog, unless the value of a setting rules it out.
+pub(super) fn backlog_strategy(sections: &Sections, sink: &DeliveryNeeds) -> BacklogStrategy {
+    let (consumer, delivery) = (&sections.consumer, &sections.delivery);
     // These durables get a `max_ack_pending` that has no room beyond the ordinary batches.
-    let has_tight_durable = sections.consumer.priority_group.is_some()
-        || sections.consumer.ack_policy == AckPolicy::All;
-    if has_own_batches || has_tight_durable {
-        BacklogStrategy::Ordinary
+    let has_tight_durable = consumer.priority_group.is_some()
+        || consumer.partitions.count.is_some()
+        || consumer.ack_policy == AckPolicy::All
+        || delivery.strict;
+    let suits_delivery = match sink.backlog_strategy {
+        BacklogStrategy::Ordinary => false,
+        // The lanes of subjects have fixed shares of the memory, and a rate limit counts batches.
+        BacklogStrategy::LargeBatches => {
+            delivery.order != Order::Subject && delivery.rate_limit.is_none()
+        }
+        BacklogStrategy::Window => delivery.order == Order::Any,
+    };
+    // Without in-progress, the additional messages would outlast the ack wait if the sink turned slow.
+    if suits_delivery && delivery.in_progress && !has_tight_durable {
+        sink.backlog_strategy
     } else {
-        sink.delivery.backlog_strategy
+        BacklogStrategy::Ordinary
+    }
+}
+
+/// Lets the batches grow from the sink's ordinary size, if `delivery.batch_size` is above that.
+pub(super) fn allow_growth(sections: &mut Sections, sink: &DeliveryNeeds) {
+    let strategy = backlog_strategy(sections, sink);
+    let of_sink = sink
+        .batches
+        .batch_size
+        .and_then(|size| size.try_into().ok());
+    // Even a slow endpoint needs a message for each concurrent request.
+    let ordinary = of_sink.max(sink.max_requests_in_flight);
+    let delivery = &mut sections.delivery;
+    let has_room = ordinary.is_some_and(|size| size < delivery.batch_size);
+    if strategy != BacklogStrategy::Ordinary && has_room {
+        delivery.backlog_strategy = strategy;
+        delivery.grows_from = ordinary;
     }
 }
 
@@ -128,6 +156,31 @@ impl Fitting<'_> {
             });
         }
         is_default
+    }
+
+    /// A section with rules is on.
+    fn switches(&mut self, sections: &mut Sections) {
+        let (signatures, policy, labels) = (
+            &mut sections.message_authenticity,
+            &mut sections.pre_sink_policy,
+            &mut sections.security_labels,
+        );
+        let mut turns_on = |key, rules, count: usize| count > 0 && self.try_fit(key, rules, true);
+        signatures.enabled |= turns_on(
+            "message_authenticity.enabled",
+            "message_authenticity.rules",
+            signatures.rules.len(),
+        );
+        policy.enabled |= turns_on(
+            "pre_sink_policy.enabled",
+            "pre_sink_policy.rules",
+            policy.rules.len(),
+        );
+        labels.enabled |= turns_on(
+            "security_labels.enabled",
+            "security_labels.rules",
+            labels.settings.rules.len(),
+        );
     }
 
     /// The durables of partitions are pinned.

@@ -13,7 +13,10 @@ use super::keys::{self, Kind, Table};
 use super::problem::Place;
 use super::settings::Sections;
 use super::written::{Written, insert};
-use crate::base::secret::{REDACTED, Secret, SecretSource, kind_of, names_credential, server_url};
+use crate::base::secret::{
+    REDACTED, Secret, SecretSource, kind_of, names_credential, server_url, without_credentials,
+    written_credentials,
+};
 use crate::base::value::{Form, Url};
 
 /// Every key with its value and origin. In sinks that are not chosen, only the keys that the user has set have a value.
@@ -75,6 +78,11 @@ const CONTEXT_KEYS: [&str; 4] = [
     "nats.tls.key_file",
 ];
 
+/// Keys that choose a guarantee by being written, whatever their value: `order` overrides how keys
+/// and destinations are ordered, and `max_attempts` ends the wait of a failing message sooner. The
+/// TOML has their defaults as comments, so that it behaves the same if it is used as a file.
+const KEYS_THAT_CHOOSE_A_GUARANTEE: [&str; 2] = ["delivery.max_attempts", "delivery.order"];
+
 impl Effective {
     /// `sink_defaults`: the defaults that the chosen sink declares.
     pub(super) fn new(
@@ -116,6 +124,10 @@ impl Effective {
                 value.as_mut().filter(|_| keys::is_header_map(&path))
             {
                 redact_headers(headers, &path, written);
+            }
+            if let Some(Value::String(text)) = value.as_mut().filter(|_| path.ends_with(".wrapper"))
+            {
+                *text = shown(text, Form::BodyExpression);
             }
             if let Some(whole) = whole.filter(|whole| value.as_ref() != Some(whole)) {
                 hidden.insert(path.clone(), Secret::new(whole.to_string()));
@@ -227,8 +239,8 @@ impl Effective {
                     },
                     |value| format!("{name} = {value}\n"),
                 );
-            // Written into a file, a sink's default `any` would turn off the order of its keys.
-            if entry.path == "delivery.order" && matches!(entry.origin, Origin::Sink(_)) {
+            let is_default = matches!(entry.origin, Origin::Default | Origin::Sink(_));
+            if is_default && KEYS_THAT_CHOOSE_A_GUARANTEE.contains(&entry.path.as_str()) {
                 text.push_str("# ");
             }
             text.push_str(&line);
@@ -364,6 +376,8 @@ fn shown(text: &str, form: Form) -> String {
         return REDACTED.into();
     } else if form == Form::Url {
         return Url::from(text.to_owned()).to_string();
+    } else if form == Form::BodyExpression {
+        return without_credentials(text, &written_credentials(text));
     } else {
         return text.to_owned();
     };

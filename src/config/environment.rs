@@ -217,7 +217,7 @@ fn assign(
     Ok(())
 }
 
-/// If this key names the source of a secret: the keys of the secret's two other sources.
+/// If this key names the source of a secret: the keys of the secret's other sources.
 pub(crate) fn other_sources_of_secret(key: &str) -> Vec<String> {
     const SOURCES: [&str; 3] = ["_file", "_env", "_credential"];
     let is_secret = |name: &&str| {
@@ -225,6 +225,7 @@ pub(crate) fn other_sources_of_secret(key: &str) -> Vec<String> {
             .is_some_and(|target| target.entry.is_none())
     };
     let name = SOURCES.iter().find_map(|source| key.strip_suffix(source));
+    let name = name.or_else(|| super::is_delete_url(key).then_some(key));
     let Some(secret) = name.filter(is_secret) else {
         return Vec::new();
     };

@@ -5,11 +5,25 @@ use std::path::Path;
 use super::extends::Layers;
 use super::{Assignment, ConfigError, Environment, Problem, Settings, check_except, read_text};
 
-/// As [`load`](super::load).
-pub(crate) fn load(path: &Path, environment: &Environment) -> Result<Settings, ConfigError> {
+/// As [`load`](super::load). Also returns the settings without the flags, if there are flags.
+pub(crate) fn load(
+    path: &Path,
+    environment: &Environment,
+) -> Result<(Settings, Option<Settings>), ConfigError> {
     let (text, name) = read_text(path, environment)?;
-    let loaded = check_except(Layers::parse(&text, name), name, environment, is_unused)?;
-    Ok(loaded.settings)
+    let check = |environment: &Environment, is_tolerated: fn(&Problem) -> bool| {
+        let loaded = check_except(Layers::parse(&text, name), name, environment, is_tolerated)?;
+        Ok(loaded.settings)
+    };
+    let settings = check(environment, is_unused)?;
+    if environment.flags.is_empty() {
+        return Ok((settings, None));
+    }
+    let mut without_flags = environment.clone();
+    without_flags.flags.clear();
+    // The flags can supply what the file lacks, such as a hash key.
+    let written = check(&without_flags, |_| true)?;
+    Ok((settings, Some(written)))
 }
 
 /// The settings of flags alone. The caller supplies the connection.

@@ -1,5 +1,6 @@
 //! `extends`: a file takes each section that it lacks, whole, from another file.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Map, Value, json};
@@ -49,7 +50,7 @@ impl Layers {
             replaced: Vec::new(),
         };
         let mut next = layers.add(path, read);
-        let own_sections: Vec<_> = layers.written.tree.keys().cloned().collect();
+        let own_sections: BTreeSet<_> = layers.written.tree.keys().cloned().collect();
         let mut referrer = path.to_path_buf();
         while let Some((reference, place)) = next.take() {
             match layers.read_base(&reference, &referrer, path) {
@@ -77,7 +78,7 @@ impl Layers {
         for section in written
             .tree
             .keys()
-            .filter(|name| !own_sections.contains(name))
+            .filter(|name| !own_sections.contains(*name))
         {
             findings.rule_context.add_inherited(section.clone());
         }

@@ -10,14 +10,18 @@ use serde_json::{Map, Value};
 
 use super::Place;
 use super::keys::{self, Key, Kind, Table, join};
-use super::problem::printable;
+use super::problem::{Problem, printable};
 use super::written::{Findings, Places, Written, place_of};
-use super::{nearest, spelling, suspicious};
+use super::{nearest, spelling, suspicious, variables};
 use crate::base::secret::kind_of;
+use crate::base::text::counted;
 use crate::base::value::{Form, InvalidValue};
-use crate::message::expression::{Expression, RowExpression};
+use crate::message::expression::{BodyExpression, Expression, RowExpression};
 use crate::message::record::{FieldPath, Template};
 use crate::sinks::SinkTable;
+
+/// The search for a similar key is slow, and a file with more unknown keys is hardly a configuration.
+const MAX_LISTED_UNKNOWN_KEYS: usize = 100;
 
 /// Checks what is written. `file` is named in messages about values without a place.
 pub(super) fn inspect(written: &mut Written, root: &Table, file: &Path, findings: &mut Findings) {
@@ -29,9 +33,11 @@ pub(super) fn inspect(written: &mut Written, root: &Table, file: &Path, findings
         places,
         file,
         findings,
+        unknown_keys: 0,
     };
     inspection.table(tree, root, "");
     inspection.sink_type();
+    inspection.unlisted_keys();
 }
 
 struct Inspection<'run> {
@@ -41,6 +47,7 @@ struct Inspection<'run> {
     places: &'run Places,
     file: &'run Path,
     findings: &'run mut Findings,
+    unknown_keys: usize,
 }
 
 impl Inspection<'_> {
@@ -49,10 +56,7 @@ impl Inspection<'_> {
         values.retain(|name, value| {
             let path = join(parent, name);
             let Some(key) = table.get(name) else {
-                self.refuse(
-                    &path,
-                    InvalidValue::new("unknown key", nearest::remedy(&path, self.root, self.sink)),
-                );
+                self.unknown_key(&path);
                 return false;
             };
             self.value(value, &key.kind, &path)
@@ -70,6 +74,29 @@ impl Inspection<'_> {
             is_complete &= values.contains_key(name);
         }
         is_complete
+    }
+
+    fn unknown_key(&mut self, path: &str) {
+        self.unknown_keys += 1;
+        if self.unknown_keys <= MAX_LISTED_UNKNOWN_KEYS {
+            let remedy = nearest::remedy(path, self.root, self.sink);
+            self.refuse(path, InvalidValue::new("unknown key", remedy));
+        }
+    }
+
+    fn unlisted_keys(&mut self) {
+        let unlisted = self.unknown_keys.saturating_sub(MAX_LISTED_UNKNOWN_KEYS);
+        if unlisted > 0 {
+            self.findings.problems.push(Problem {
+                place: Place::File {
+                    path: self.file.to_path_buf(),
+                    line: None,
+                },
+                key: None,
+                what: format!("has {}", counted(unlisted, "more unknown key")),
+                remedy: "check that it is the right file".into(),
+            });
+        }
     }
 
     /// Reports a forgotten `sink.type`: there are settings for a sink, but none for the default
@@ -132,10 +159,15 @@ impl Inspection<'_> {
         }
         if let (Kind::Text(form), Value::String(text)) = (kind, &*value) {
             let form = self.form_of(path, *form);
+            let is_of_chosen_sink = path.split('.').take(2).eq(["sink", self.sink]);
+            let is_in_use = is_of_chosen_sink || !path.starts_with("sink.");
+            if is_in_use && let Err(invalid) = variables::check(path, text, form) {
+                self.refuse(path, invalid);
+                return false;
+            }
             if let Some(warning) = suspicious::warning(path, text, form) {
                 self.warn(path, warning);
             }
-            let is_of_chosen_sink = path.split('.').take(2).eq(["sink", self.sink]);
             if is_of_chosen_sink {
                 self.findings
                     .rule_context
@@ -261,6 +293,9 @@ pub(super) fn leaf(value: &Value, kind: &Kind) -> Result<(), InvalidValue> {
         (Kind::Text(Form::RowExpression), Value::String(text)) => RowExpression::parse(text)
             .map(drop)
             .map_err(|error| InvalidValue::new(error.to_string(), error.remedy())),
+        (Kind::Text(Form::BodyExpression), Value::String(text)) => BodyExpression::parse(text)
+            .map(drop)
+            .map_err(|error| InvalidValue::new(error.to_string(), error.remedy_for_body())),
         (Kind::Text(form), Value::String(text)) => form.check(text),
         (Kind::Choice(choices), Value::String(text)) => choice(text, choices),
         (Kind::Choice(choices), Value::Bool(switch)) => choice(&switch.to_string(), choices),
@@ -298,6 +333,10 @@ pub(super) fn leaf(value: &Value, kind: &Kind) -> Result<(), InvalidValue> {
             "takes an expression as text, found a table",
             "write it as text such as \"payload.total\"; a key with dots needs quotes, as in \
              set.\"payload.card.number\"",
+        )),
+        (Kind::Text(Form::BodyExpression), Value::Object(_)) => Err(InvalidValue::new(
+            "takes an expression as text, found a table",
+            "write JSON in single quotes, like '{\"text\": \"Hot in {payload.room}\"}'",
         )),
         (Kind::Text(Form::RowExpression), Value::Array(_)) => Err(InvalidValue::new(
             "takes an expression as text, found a list",
@@ -356,7 +395,7 @@ const fn takes(kind: &Kind) -> (&'static str, &'static str) {
             "a JSON object as text",
             "text such as '{\"key\": \"value\"}'",
         ),
-        Kind::Text(Form::Expression | Form::RowExpression) => (
+        Kind::Text(Form::Expression | Form::RowExpression | Form::BodyExpression) => (
             "an expression as text",
             "text such as \"payload.total\" or \"2\"",
         ),

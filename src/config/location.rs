@@ -125,7 +125,7 @@ impl Location {
     /// How to accept these tokens.
     pub(crate) fn accept_setting(&self, tokens: &[String]) -> String {
         match self.flags {
-            Some(_) => format!("--set consumer.accept={}", shell_word(&tokens.join(","))),
+            Some(_) => accept_flag(tokens),
             None => format!("consumer.accept = {}", toml::Value::from(tokens.to_vec())),
         }
     }
@@ -210,6 +210,11 @@ impl Location {
         };
         format!("run{variables}: {}", command_line(command, config))
     }
+}
+
+/// The flag that accepts these tokens.
+pub(crate) fn accept_flag(tokens: &[String]) -> String {
+    format!("--set consumer.accept={}", shell_word(&tokens.join(",")))
 }
 
 fn command_line(command: &str, config: Option<&Path>) -> String {

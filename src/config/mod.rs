@@ -39,6 +39,7 @@ mod settings;
 mod spelling;
 mod suspicious;
 mod validate;
+mod variables;
 mod watcher;
 mod written;
 
@@ -58,10 +59,10 @@ pub(crate) use dropped::DroppedRules;
 pub(crate) use effective::{Effective, Entry, Origin};
 pub use environment::Environment;
 pub(crate) use environment::{other_sources_of_secret, variable_of};
-pub(crate) use location::Location;
+pub(crate) use location::{Location, accept_flag};
 pub(crate) use nearest::choice as nearest;
 pub(crate) use nearest::synonyms_of;
-pub(crate) use overrides::Override;
+pub(crate) use overrides::{Override, is_delete_url};
 pub(crate) use partitions::Partitioned;
 pub use problem::{ConfigError, Place, Problem};
 pub use settings::Settings;
@@ -71,6 +72,7 @@ internal! { use json_schema::schema; }
 use crate::base::input::Input;
 use crate::base::secret::Secret;
 use crate::nats::ConnectionSettings;
+use crate::runner::BacklogStrategy;
 use extends::{Chain, Layers};
 use settings::Sections;
 use written::{Findings, Written};
@@ -208,19 +210,15 @@ pub(crate) fn is_key(path: &str) -> bool {
 /// The sections, and the defaults that the chosen sink declares for keys that are not written.
 fn read(written: &Written) -> Option<(Sections, Value)> {
     let figment = Figment::from(Serialized::defaults(&written.tree));
-    let mut defaults = json!(
-        extract_sections(&figment)?
-            .sink
-            .facts("", "")
-            .delivery
-            .batches
-    );
-    defaults
-        .as_object_mut()?
-        .retain(|_, value| !value.is_null());
-    let defaults = json!({ "delivery": defaults });
-    let sections = extract_sections(&figment.join(Serialized::defaults(&defaults)))?;
-    Some((sections, defaults))
+    let sink = extract_sections(&figment)?.sink.facts("", "").delivery;
+    let with_defaults = |strategy| {
+        let defaults = json!({ "delivery": defaults::of_sink(&sink, strategy) });
+        let sections = extract_sections(&figment.clone().join(Serialized::defaults(&defaults)))?;
+        Some((sections, defaults))
+    };
+    // The sink's other defaults, such as its order, decide whether its batches can grow.
+    let (ordinary, _) = with_defaults(BacklogStrategy::Ordinary)?;
+    with_defaults(defaults::backlog_strategy(&ordinary, &sink))
 }
 
 /// Goes through JSON, because figment's deserializers would add a megabyte of code to compile.

@@ -25,7 +25,7 @@ const SECRETS: [(&str, &[&str]); 5] = [
 ];
 
 /// What other programs call a key or a choice, and what jetsink calls it. A pair counts where the second name is a candidate.
-const SYNONYMS: [(&[&str], &str); 16] = [
+const SYNONYMS: [(&[&str], &str); 17] = [
     (&["url", "urls", "server", "host", "address"], "servers"),
     (&["level", "log_level"], "filter"),
     (&["address", "addr", "bind", "port"], "listen"),
@@ -35,6 +35,7 @@ const SYNONYMS: [(&[&str], &str); 16] = [
     (&["path", "dir", "folder"], "directory"),
     (&["dsn", "uri", "bucket"], "url"),
     (&["dlq", "dead_letters"], "dead_letter"),
+    (&["validate", "validation"], "pre_sink_policy"),
     (&["log", "logs"], "logging"),
     (&["s3", "gcs", "azure", "minio"], "object_store"),
     (&["webhook", "https"], "http"),

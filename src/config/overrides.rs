@@ -6,7 +6,13 @@ use super::assignment::{Parsed, Target};
 use super::keys::{self, Kind};
 use super::written::Findings;
 use super::{Environment, Place, effective, spelling};
-use crate::base::value::Form;
+use crate::base::value::{Form, may_have_secret};
+
+/// Whether this key has a webhook's URL for deletes. A file that left it out would send its deletes to
+/// the URL of the writes, so a secret one is written as `delete_url_env`.
+pub(crate) fn is_delete_url(key: &str) -> bool {
+    key.ends_with(".delete_url")
+}
 
 /// A key, or one entry of a map, with its value.
 pub(crate) struct Override {
@@ -51,7 +57,14 @@ fn split(place: &Place, target: &Target<'_>, parsed: &Parsed) -> Vec<Override> {
             place: place.clone(),
             key: target.key.to_owned(),
             entry: entry.map(str::to_owned),
-            is_secret: keys::is_header_map(target.key) || is_secret(entry, &value, kind),
+            is_secret: match value.as_str().filter(|_| is_delete_url(target.key)) {
+                Some(url) => may_have_secret(url),
+                // It decides how a body is encoded, so it belongs in the file.
+                None if entry.is_some_and(|name| name.eq_ignore_ascii_case("content-type")) => {
+                    false
+                }
+                None => keys::is_header_map(target.key) || is_secret(entry, &value, kind),
+            },
             value,
         }
     };
@@ -84,6 +97,8 @@ fn is_secret(entry: Option<&str>, value: &Value, kind: &Kind) -> bool {
         (Kind::Text(Form::Template | Form::Line), _) => {
             entry.is_some_and(effective::is_secret_entry)
         }
+        // A file without its body would send something else.
+        (Kind::Text(Form::BodyExpression), _) => false,
         (Kind::Text(_), _) => effective::redacted(value, kind) != *value,
         _ => false,
     }

@@ -5,6 +5,7 @@ use super::assignment::Target;
 use super::keys::Kind;
 use crate::base::value::{Form, InvalidValue};
 use crate::message::expression::RowExpression;
+use crate::message::record::FieldPath;
 
 const QUOTES: [(char, char); 4] = [('"', '"'), ('\'', '\''), ('“', '”'), ('‘', '’')];
 
@@ -21,6 +22,13 @@ const COMPARED_TEXTS: [&str; 7] = [
 
 /// Refuses quotes, and braces around a list, where they would give a wrong result.
 pub(super) fn check(text: &str, target: &Target<'_>) -> Result<(), InvalidValue> {
+    let is_field = |inner: &str| inner.starts_with("payload.") && FieldPath::parse(inner).is_ok();
+    if is_expression(target.kind) && unquoted(text).is_some_and(is_field) {
+        return Err(InvalidValue::new(
+            "is a field in quotes, so every message would give this same text",
+            "remove the quotes; if you mean the text, write r\"…\"",
+        ));
+    }
     let Some(what) = describe_quotes(text, target) else {
         return Ok(());
     };
@@ -97,7 +105,7 @@ fn is_constant_condition(text: &str, target: &Target<'_>) -> bool {
 fn is_expression(kind: &Kind) -> bool {
     matches!(
         kind.of_value(&"".into()),
-        Kind::Text(Form::Expression | Form::RowExpression)
+        Kind::Text(Form::Expression | Form::RowExpression | Form::BodyExpression)
     )
 }
 

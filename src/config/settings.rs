@@ -112,7 +112,7 @@ pub(super) struct Sections {
     /// The stream and its durable consumer. If the durable exists, jetsink compares it with the
     /// keys that you set here, and ignores the other keys. If jetsink creates the durable, keys
     /// that are not set get the server's defaults, except for `max_deliver` and `max_ack_pending`.
-    /// jetsink never deletes a durable. See docs/guides/consumers.md.
+    /// Only `run --load-again` replaces a durable. See docs/guides/consumers.md.
     pub(super) consumer: ConsumerSettings,
     /// Batching, order, retries and shutdown. Some sinks have other defaults for batches and order,
     /// such as 1250 messages a batch for the file sink; `jetsink show-config` shows them.

@@ -13,8 +13,6 @@ const WITH_PLACEHOLDERS: [&str; 5] = [
     "status_topic",
     "warehouse",
 ];
-/// Keys that name a field of an HTTP response.
-const RESPONSE_FIELDS: [&str; 2] = ["error_field", "success_field"];
 
 /// The warning about the text of the key at `path`.
 pub(super) fn warning(path: &str, text: &str, form: Form) -> Option<&'static str> {
@@ -30,18 +28,8 @@ pub(super) fn warning(path: &str, text: &str, form: Form) -> Option<&'static str
         )
     } else if is_literal(name, text, form) && has_placeholder(text, "{") {
         Some("is not a template, so the braces are part of the value; write the value itself")
-    } else if is_destination && text.contains("://") {
-        Some(
-            "is a local path, also if it looks like a URL; write a path, or choose another sink.type",
-        )
     } else if is_destination && text.contains("%Y") {
         Some("a time format is not expanded here; for directories by time, use partition")
-    } else if RESPONSE_FIELDS.contains(&name)
-        && (text.starts_with(['.', '/']) || text.starts_with("$.") || text.contains('['))
-    {
-        Some(
-            "a path into the response uses only dots, so this field is probably never found; write it like errors.0.code",
-        )
     } else if form == Form::Subject && text.contains(',') {
         Some("the comma is part of the subject and does not separate subjects")
     } else if matches!(form, Form::Duration | Form::DurationOrNever) && has_decimal_comma(text) {
@@ -75,7 +63,7 @@ fn is_literal(name: &str, text: &str, form: Form) -> bool {
         || form == Form::Line && !WITH_PLACEHOLDERS.contains(&name)
         // The URL of a webhook is a template. That of a bucket or a database is not, but a bucket's
         // can have `{partition}`.
-        || form == Form::Url && !text.starts_with("http") && !text.starts_with("sqlite:") && !text.contains("{partition}")
+        || form == Form::Url && name != "delete_url" && !text.starts_with("http") && !text.starts_with("sqlite:") && !text.contains("{partition}")
 }
 
 /// Whether the text has `opening`, then a word, and later a closing brace.

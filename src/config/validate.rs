@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::defaults::{ack_wait, backlog_strategy, defaulted};
+use super::defaults::{ack_wait, allow_growth, defaulted};
 use super::keys::join;
 use super::mirrors;
 use super::partitions::Partitioned;
@@ -110,7 +110,8 @@ pub(super) fn validate(
         mirrors::check(&transform, filters, facts.key, checks);
         check_encryption(&sections, &encryption, &facts, dead_letter.as_ref(), checks);
     });
-    sections.delivery.backlog_strategy = backlog_strategy(&sections, places, &facts);
+    allow_growth(&mut sections, &facts.delivery);
+    let defaulted = defaulted(&sections, places, &facts.delivery);
     let Sections {
         nats,
         consumer,
@@ -149,7 +150,6 @@ pub(super) fn validate(
         security_labels,
         ..message_metadata
     };
-    let defaulted = defaulted(places, facts.delivery.needs_large_batches);
     Settings {
         context: nats.context.clone(),
         connection: nats,

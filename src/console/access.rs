@@ -3,7 +3,6 @@
 //! The token is the first segment of every path, and all links are relative. A cookie would not
 //! do: browsers send it to every port of a host, so to any other server on this machine.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +17,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use sha2::{Digest as _, Sha256};
 use tokio::time::timeout;
 
+use crate::base::value::address;
 use crate::operations::dead_letters::DlqError;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -115,9 +115,6 @@ fn check(token: &Token, request: &Request) -> Result<(), Denial> {
 /// Any other name could belong to a site that points it at this machine (DNS rebinding). The port
 /// is free, since a tunnel may change it.
 fn is_loopback(host: &str) -> bool {
-    host.parse::<Authority>().is_ok_and(|authority| {
-        let name = authority.host();
-        let address = name.trim_matches(['[', ']']).parse::<IpAddr>();
-        name == "localhost" || address.is_ok_and(|address| address.is_loopback())
-    })
+    let authority = host.parse::<Authority>();
+    authority.is_ok_and(|authority| address::is_loopback(authority.host()))
 }

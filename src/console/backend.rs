@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Options;
 use super::transcript::Recorder;
+use super::{Log, Options};
 use crate::base::error::chain;
 use crate::nats::{Connection, NatsError};
 use crate::operations::dead_letters::DlqError;
@@ -21,7 +21,7 @@ pub(super) struct Backend {
     pipelines: KnownPipelines,
     decryptor: Arc<Decryptor>,
     pub(super) audit_file: Option<PathBuf>,
-    pub(super) log: fn(&str),
+    pub(super) log: Log,
 }
 
 impl Backend {

@@ -102,7 +102,7 @@ impl Job {
         let counts = figures.0.iter();
         let counts = counts.map(|figure| format!("{} {}", figure.label, figure.count));
         let result = counts.chain(error.clone()).collect::<Vec<_>>().join(", ");
-        (backend.log)(&format!("{}\n", on_one_line(&result)));
+        let _page_shows_it_too = (backend.log)(&format!("{}\n", on_one_line(&result)));
         let figures = Arc::new(figures);
         *self.state.lock() = State::Ended { figures, error };
     }

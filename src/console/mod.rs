@@ -39,6 +39,9 @@ use self::survey::Surveys;
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::session::DlqSession;
 
+/// Writes whole lines.
+type Log = fn(&str) -> std::io::Result<()>;
+
 /// How the console runs.
 pub(crate) struct Options {
     /// A loopback address.
@@ -46,7 +49,7 @@ pub(crate) struct Options {
     pub(crate) audit_file: Option<PathBuf>,
 
     /// Takes the lines that must outlast a page: results, and audit lines without a file.
-    pub(crate) log: fn(&str),
+    pub(crate) log: Log,
 }
 
 /// What all requests share.

@@ -3,6 +3,7 @@
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::Log;
 use crate::operations::dead_letters::session::{LetterNote, Reporter};
 use crate::operations::progress::ProgressReporter;
 
@@ -75,11 +76,11 @@ impl Transcript {
 /// Writes a [`Transcript`].
 pub(super) struct Recorder {
     transcript: Mutex<Transcript>,
-    log: fn(&str),
+    log: Log,
 }
 
 impl Recorder {
-    pub(super) fn new(log: fn(&str)) -> Self {
+    pub(super) fn new(log: Log) -> Self {
         Self {
             transcript: Mutex::default(),
             log,
@@ -144,7 +145,7 @@ impl Reporter for Recorder {
         });
     }
 
-    fn audit_lines(&self, lines: &str) {
-        (self.log)(lines);
+    fn audit_lines(&self, lines: &str) -> std::io::Result<()> {
+        (self.log)(lines)
     }
 }

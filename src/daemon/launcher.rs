@@ -11,7 +11,7 @@ use super::reload::ReloadError;
 use super::workload::Launch;
 use crate::admin::PipelineDescription;
 use crate::config::Settings;
-use crate::nats::{OwnPulls, PollGroups};
+use crate::nats::{Connection, OwnPulls, PollGroups};
 use crate::operations::audit::find_lost_commits;
 use crate::operations::dead_letters::provision::create_letter_stream;
 use crate::pipeline::{Backfill, Pipeline};
@@ -62,6 +62,8 @@ pub(super) struct Launcher {
     pub(super) neighbourhood: Option<Neighbourhood>,
     pub(super) own_pulls: OwnPulls,
     pub(super) backfill: Option<Backfill>,
+    /// The connection of the preparation, until the first pipeline has it.
+    pub(super) connection: Option<Connection>,
 }
 
 impl Launch for Launcher {
@@ -82,6 +84,7 @@ impl Launch for Launcher {
             pipeline.take_turns(turns.clone());
             pipeline.share_polls(polls);
         }
+        pipeline.continue_on(self.connection.take());
         pipeline.count_pulls_in(self.own_pulls.clone());
         pipeline.audit_at_start(find_lost_commits);
         if settings.location.creates_letter_stream {

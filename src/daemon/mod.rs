@@ -59,7 +59,9 @@ use self::in_effect::InEffect;
 use self::launcher::{Launcher, Pings, Telemetry};
 pub(crate) use self::preparation::Preparation;
 use self::process::Runtimes;
+pub(crate) use self::process::worker_runtime;
 use self::reload::Reloads;
+pub(crate) use self::signals::survive_file_size_limit;
 use self::signals::{Listener, StopSignals};
 use self::supervisor::Supervisor;
 use self::workload::Launch;
@@ -77,6 +79,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 /// Runs the daemon until it is told to stop.
 #[must_use]
 pub fn run(file: PathBuf, loaded: Loaded) -> ExitCode {
+    survive_file_size_limit();
     let source = ConfigSource {
         file: Some(file),
         applies: false,
@@ -89,17 +92,19 @@ pub fn run(file: PathBuf, loaded: Loaded) -> ExitCode {
 pub(crate) fn run_pipeline(
     source: &ConfigSource,
     loaded: Loaded,
-    preparation: Preparation,
+    mut preparation: Preparation,
     backfill: Option<Backfill>,
     view: Option<&TerminalView>,
 ) -> ExitCode {
     let loaded = Arc::new(loaded);
+    let workers = preparation.take_workers();
     if loaded.settings.partitioned.is_some() {
+        // Each partition has its own threads and connection.
+        drop(workers);
         return partitions::run(source, &loaded, preparation, view);
     }
-    process::disable_huge_pages();
     process::raise_limit_on_open_files();
-    let runtimes = match Runtimes::new() {
+    let runtimes = match Runtimes::new(workers) {
         Ok(runtimes) => runtimes,
         Err(error) => return cannot_create_threads(&error),
     };
@@ -138,7 +143,6 @@ fn run_on_control_thread(serve: impl AsyncFnOnce(&CancellationToken) -> Exit) ->
 
 /// Begins the graceful stop at the first SIGTERM or SIGINT, and returns at the second.
 async fn second_signal(stop: &CancellationToken) {
-    let _file_size_limit = Listener::file_size_limit();
     let mut signals = StopSignals::listen();
     signals.received().await;
     info!("jetsink received a signal to stop");
@@ -181,10 +185,18 @@ async fn serve(
         Ok(admin) => admin,
         Err(error) => return cannot_start(&error),
     };
-    if !preparation.complete(stop, Some(&health)).await {
-        finish(None, admin, &admin_stop).await;
-        return Exit::Success;
-    }
+    // A connection stays on the threads that have opened it.
+    let preparing = workers.spawn({
+        let (stop, health) = (stop.clone(), health.clone());
+        async move { preparation.complete(&stop, Some(&health)).await }
+    });
+    let prepared = match preparing.await {
+        Ok(Some(prepared)) => prepared,
+        unprepared => {
+            finish(None, admin, &admin_stop).await;
+            return unprepared.map_or(Exit::Software, |_stopped| Exit::Success);
+        }
+    };
     if let Some(view) = view {
         view.add(None, &metrics, &health);
     }
@@ -199,6 +211,7 @@ async fn serve(
         neighbourhood: None,
         own_pulls: OwnPulls::default(),
         backfill: backfill.clone(),
+        connection: prepared.connection,
     };
     let is_alive = || async {
         pings.ping_all().await;

@@ -1,37 +1,65 @@
 //! Work that precedes the pipelines, such as that of `--dlq-init`. It can wait long for a server,
-//! so it runs when the daemon already handles signals and probes.
+//! so it runs when the daemon already handles signals and probes. A single pipeline goes on with the
+//! connection of that work.
 
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use tokio::runtime::Runtime;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use crate::nats::Connection;
 use crate::telemetry::Health;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The default has nothing to do.
 #[derive(Default)]
-pub(crate) struct Preparation(Option<BoxFuture<'static, ()>>);
+pub(crate) struct Preparation {
+    work: Option<BoxFuture<'static, Option<Connection>>>,
+    workers: Option<Runtime>,
+}
+
+/// What the work leaves to the pipeline.
+#[derive(Debug, Default)]
+pub(super) struct Prepared {
+    pub(super) connection: Option<Connection>,
+}
 
 impl Preparation {
     /// Each wait of `work` must have a deadline, because the daemon counts as alive meanwhile.
-    pub(crate) fn new(work: impl Future<Output = ()> + Send + 'static) -> Self {
-        Self(Some(Box::pin(work)))
+    pub(crate) fn new(work: impl Future<Output = Option<Connection>> + Send + 'static) -> Self {
+        Self {
+            work: Some(Box::pin(work)),
+            workers: None,
+        }
     }
 
-    /// Returns false if `stop` has interrupted the work. `health` is that of a pipeline which the
+    /// Gives the daemon the threads on which the connection has been opened, since it ends with them.
+    pub(crate) fn on_workers(self, workers: Option<Runtime>) -> Self {
+        Self { workers, ..self }
+    }
+
+    pub(super) const fn take_workers(&mut self) -> Option<Runtime> {
+        self.workers.take()
+    }
+
+    /// Returns `None` if `stop` has interrupted the work. `health` is that of a pipeline which the
     /// admin listener already reports.
-    pub(super) async fn complete(self, stop: &CancellationToken, health: Option<&Health>) -> bool {
-        let Some(mut work) = self.0 else {
-            return true;
+    pub(super) async fn complete(
+        self,
+        stop: &CancellationToken,
+        health: Option<&Health>,
+    ) -> Option<Prepared> {
+        let Some(mut work) = self.work else {
+            return Some(Prepared::default());
         };
         loop {
             tokio::select! {
                 biased;
-                () = stop.cancelled() => return false,
-                () = &mut work => return true,
+                () = stop.cancelled() => return None,
+                connection = &mut work => return Some(Prepared { connection }),
                 () = sleep(PROGRESS_INTERVAL) => {}
             }
             if let Some(health) = health {
@@ -49,8 +77,11 @@ mod tests {
     async fn a_long_preparation_keeps_the_daemon_alive() {
         let health = Health::new();
         let stop = CancellationToken::new();
-        let preparation = Preparation::new(sleep(Duration::from_secs(300)));
-        assert!(preparation.complete(&stop, Some(&health)).await);
+        let preparation = Preparation::new(async {
+            sleep(Duration::from_secs(300)).await;
+            None
+        });
+        assert!(preparation.complete(&stop, Some(&health)).await.is_some());
         assert!(health.is_alive());
     }
 }

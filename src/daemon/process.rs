@@ -17,13 +17,11 @@ pub(super) struct Runtimes {
 }
 
 impl Runtimes {
-    pub(super) fn new() -> std::io::Result<Self> {
+    /// Creates the `workers` unless they exist.
+    pub(super) fn new(workers: Option<Runtime>) -> std::io::Result<Self> {
         Ok(Self {
             control: control_runtime()?,
-            workers: Builder::new_multi_thread()
-                .worker_threads(workers())
-                .enable_all()
-                .build()?,
+            workers: workers.map_or_else(worker_runtime, Ok)?,
         })
     }
 
@@ -38,6 +36,16 @@ impl Runtimes {
 /// See [`Runtimes::control`].
 pub(super) fn control_runtime() -> std::io::Result<Runtime> {
     Builder::new_current_thread().enable_all().build()
+}
+
+/// See [`Runtimes::workers`].
+pub(crate) fn worker_runtime() -> std::io::Result<Runtime> {
+    // The heaps of the new threads must not begin with huge pages.
+    disable_huge_pages();
+    Builder::new_multi_thread()
+        .worker_threads(workers())
+        .enable_all()
+        .build()
 }
 
 /// There is one worker fewer than cores, but at least one: the threads that write files or run slow

@@ -1,15 +1,22 @@
 //! The signals that the daemon handles.
 
 use std::future::pending;
+use std::sync::Arc;
 use std::time::Duration;
 
+use signal_hook::consts::SIGXFSZ;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Instant, timeout_at};
 
 /// Signals that come within this time of the first are the same request. `timeout` signals its
 /// child and then its process group, so its one signal can arrive twice.
 const DUPLICATE_SIGNAL_WINDOW: Duration = Duration::from_millis(500);
-const SIGXFSZ: i32 = 25;
+
+/// Catches SIGXFSZ, so that a write above the file-size limit fails instead of ending the process.
+/// Ignoring the signal would also affect the programs that jetsink starts.
+pub(crate) fn survive_file_size_limit() {
+    let _ends_process_otherwise = signal_hook::flag::register(SIGXFSZ, Arc::default());
+}
 
 /// A signal with a handler, or one that never arrives if the handler cannot be installed.
 #[derive(Debug)]
@@ -19,12 +26,6 @@ impl Listener {
     /// Listens for SIGHUP.
     pub(super) fn hangup() -> Self {
         Self::new(SignalKind::hangup())
-    }
-
-    /// Catches SIGXFSZ, so that a write above the file-size limit fails instead of ending the
-    /// process.
-    pub(super) fn file_size_limit() -> Self {
-        Self::new(SignalKind::from_raw(SIGXFSZ))
     }
 
     fn new(kind: SignalKind) -> Self {

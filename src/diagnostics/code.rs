@@ -230,7 +230,8 @@ codes! {
         title: "The destination lacks earlier messages",
         part: Sink,
         lifetime: Event,
-        remedy: "If the destination needs the earlier messages, use a new durable.",
+        remedy: "If the destination needs the earlier messages, use jetsink run --load-again, \
+            or jetsink restore if the stream has deleted them.",
     }
     /// The [Kafka journal](docs/guides/kafka-sink.md#each-message-once) lists messages that the
     /// durable delivers for the first time, so jetsink acknowledges them without writing. This
@@ -566,10 +567,10 @@ codes! {
     RuleUnreachable = "rule_unreachable", "warning or info";
     /// A rule hides values with `hash`, `mask` or `remove`, but the pipeline can also receive
     /// subjects that match no transform rule. [Add a last
-    /// rule](docs/guides/changes.md#subjects-without-a-rule) without `subject`.
+    /// rule](docs/reference/refusals.md#subjects-without-a-rule) without `subject`.
     SubjectUnmasked = "subject_unmasked", "refusal";
     /// A rule encrypts payloads, but the pipeline can also receive subjects that match no encryption
-    /// rule. [Add a last rule](docs/guides/changes.md#subjects-without-a-rule) without `subject`.
+    /// rule. [Add a last rule](docs/reference/refusals.md#subjects-without-a-rule) without `subject`.
     SubjectUnencrypted = "subject_unencrypted", "refusal";
     /// A field path names a field that the Protobuf schema lacks.
     PathNotInSchema = "path_not_in_schema", "warning";
@@ -594,7 +595,7 @@ codes! {
     /// such as a mask, encryption or its destination, or a rule of a shared file.
     PipelineChanged = "pipeline_changed", "refusal";
     /// The durable is new, and would [send or apply messages
-    /// again](docs/guides/changes.md#a-new-durable) that an earlier durable has delivered.
+    /// again](docs/reference/refusals.md#a-new-durable) that an earlier durable has delivered.
     EffectsRepeated = "effects_repeated", "refusal";
     /// The durable is new, and its directory has segments of the stream without their index, so it
     /// would [store those messages again](docs/guides/file-sink.md#moving-an-archive).

@@ -79,10 +79,10 @@ pub struct ConsumerSettings {
     /// durable gets 4/3 of `batch_size × max_in_flight_batches`, plus 5000 for messages that wait
     /// for a retry. With `strict` or `ack_policy = "all"` it gets only the 4/3, and at least 1000.
     /// With a `priority_group` and a `delivery.order` other than `any`, it gets 5/4 of the product,
-    /// so that all unsettled messages fit in memory. jetsink raises this default to 37000 for the
-    /// large batches of PostgreSQL and MySQL, or if
-    /// `delivery.max_parked` needs more room, and lowers it to the limits of the server, the
-    /// account and the stream. Example: `1000`.
+    /// so that all unsettled messages fit in memory. Where batches grow, the product counts their
+    /// first size, and jetsink adds room to grow: by default, PostgreSQL and MySQL get 37000, and the
+    /// http sink 10134. It also raises the value if `delivery.max_parked` needs more room, and lowers
+    /// it to the limits of the server, the account and the stream. Example: `1000`.
     pub max_ack_pending: Option<i64>,
     /// The ack wait for each delivery of a message: the first entry applies to the first delivery,
     /// and so on. The list must not have more entries than `max_deliver`. The first entry replaces
@@ -326,12 +326,6 @@ impl ConsumerSettings {
             "only mode = \"reconcile\" makes a plan to apply",
             "set consumer.mode = \"reconcile\", or remove consumer.apply",
         );
-        if self.storage == Some(ConsumerStorage::Memory) {
-            checks.warn(
-                "consumer.storage = \"memory\": when the durable's last replica stops, the durable is deleted and its position \
-                 is lost",
-            );
-        }
         checks.require(
             self.metadata
                 .keys()

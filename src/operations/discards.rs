@@ -205,7 +205,8 @@ impl DiscardRecorder {
             "max_bytes": STREAM_BYTES,
             "num_replicas": dead_letters.config.num_replicas.max(1),
         });
-        create_stream(&self.connection, STREAM, &config).await
+        create_stream(&self.connection, STREAM, &config).await?;
+        Ok(())
     }
 }
 

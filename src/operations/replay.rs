@@ -183,7 +183,7 @@ impl StreamEnd for UnknownEnd {
 async fn open_as_daemon(settings: &Settings) -> Result<Arc<dyn Sink>, ReplayError> {
     let health = Health::new();
     let stop = CancellationToken::new();
-    let mut opening = std::pin::pin!(open_sink(settings, &health, &stop, None));
+    let mut opening = std::pin::pin!(open_sink(settings, &health, &stop, None, None));
     // The attempt that is under way may finish: a sink can need long to read its indexes.
     let opened = match timeout(REDRIVE_OPEN_TIMEOUT, &mut opening).await {
         Ok(opened) => opened,
@@ -192,10 +192,11 @@ async fn open_as_daemon(settings: &Settings) -> Result<Arc<dyn Sink>, ReplayErro
             opening.await
         }
     };
-    opened.map_err(|error| match error {
-        OpenSinkError::Refused(error) => ReplayError::refused(&*error),
-        OpenSinkError::Stopped => last_failure(&health),
-    })
+    match opened {
+        Ok((sink, _check)) => Ok(sink),
+        Err(OpenSinkError::Refused(error)) => Err(ReplayError::refused(&*error)),
+        Err(OpenSinkError::Stopped) => Err(last_failure(&health)),
+    }
 }
 
 /// Builds the error from the failures that the attempts to open the sink have recorded in `health`.

@@ -1,10 +1,16 @@
 //! Reads some messages of a pipeline from its stream, without consuming them.
 
-use crate::base::subject::{partition_of, without_partition};
-use crate::nats::{ApiError, Connection, NatsError, StreamMessage, StreamPages, StreamReader};
+use std::time::Duration;
 
-/// If the newest sequences have too few messages, an earlier range is this many times longer.
-const WIDENING_FACTOR: u64 = 8;
+use tokio::time::timeout;
+
+use crate::base::subject::{partition_of, without_partition};
+use crate::nats::{
+    Connection, NatsError, SearchOrder, StreamMessage, StreamPages, StreamScanner, StreamSearch,
+};
+
+/// The messages are sorted in groups of about this size.
+const SORTED_BYTES: usize = 8 << 20;
 
 /// The messages to read.
 pub(crate) struct SampleRequest<'a> {
@@ -42,62 +48,91 @@ impl SampleRequest<'_> {
     }
 }
 
+/// Calls `on_message` for each of the newest messages, with the partition token removed from its
+/// subject. They come filter by filter in the order of the stream, unless the sample is large.
+pub(crate) async fn read(
+    connection: &Connection,
+    selection: SampleRequest<'_>,
+    on_message: impl FnMut(StreamMessage) + Send,
+) -> Result<(), NatsError> {
+    read_within(Duration::MAX, connection, selection, on_message).await?;
+    Ok(())
+}
+
+/// Like [`read`], but returns false if the time runs out. The sample then lacks its older messages.
+pub(crate) async fn read_within(
+    time: Duration,
+    connection: &Connection,
+    selection: SampleRequest<'_>,
+    on_message: impl FnMut(StreamMessage) + Send,
+) -> Result<bool, NatsError> {
+    let order = SearchOrder::NewestFirst;
+    Box::pin(search(connection, selection, 1, order, time, on_message)).await
+}
+
 /// Like [`read`], but takes the first messages from the sequence `start` on.
 pub(crate) async fn read_oldest(
     connection: &Connection,
     selection: SampleRequest<'_>,
     start: u64,
-    mut on_message: impl FnMut(StreamMessage) + Send,
+    on_message: impl FnMut(StreamMessage) + Send,
 ) -> Result<(), NatsError> {
-    let reader = StreamReader::new(connection, selection.stream);
-    let (filters, share) = selection.shares();
-    for filter in filters {
-        let mut next = start;
-        for _ in 0..share {
-            let message = match reader.next(next, &filter).await {
-                Ok(message) => message,
-                Err(ApiError::MessageNotFound) => break,
-                Err(error) => return Err(error.into()),
-            };
-            next = message.sequence + 1;
-            on_message(selection.as_published(message));
-        }
-    }
+    let order = SearchOrder::OldestFirst;
+    Box::pin(search(
+        connection,
+        selection,
+        start,
+        order,
+        Duration::MAX,
+        on_message,
+    ))
+    .await?;
     Ok(())
 }
 
-/// Calls `on_message` for each sampled message, with the partition token removed from its subject.
-///
-/// A stream can only be searched forwards, so this steps back from its end in growing ranges. The
-/// messages therefore do not arrive in stream order.
-pub(crate) async fn read(
+/// Returns whether the search has ended within `time`.
+async fn search(
     connection: &Connection,
     selection: SampleRequest<'_>,
+    start: u64,
+    order: SearchOrder,
+    time: Duration,
     mut on_message: impl FnMut(StreamMessage) + Send,
-) -> Result<(), NatsError> {
-    let (_, state) = StreamPages::open(connection, selection.stream).await?;
-    let reader = StreamReader::new(connection, selection.stream);
+) -> Result<bool, NatsError> {
+    let (pages, _) = StreamPages::open(connection, selection.stream).await?;
+    let scanner = StreamScanner::over(pages);
     let (filters, share) = selection.shares();
-    for filter in filters {
-        let mut wanted = share;
-        let mut length = share;
-        let mut end = state.last.saturating_add(1);
-        while wanted > 0 && end > state.first {
-            let start = end.saturating_sub(length).max(state.first);
-            let mut next = start;
-            while wanted > 0 {
-                let message = match reader.next(next, &filter).await {
-                    Ok(message) if message.sequence < end => message,
-                    Ok(_) | Err(ApiError::MessageNotFound) => break,
-                    Err(error) => return Err(error.into()),
-                };
-                next = message.sequence + 1;
+    let mut searches: Vec<_> = filters
+        .into_iter()
+        .map(|filter| StreamSearch::new(&scanner, filter, start, order, share))
+        .collect();
+    let mut hand_over = |searches: &mut [StreamSearch<'_>]| {
+        for search in searches {
+            search.found.sort_by_key(|message| message.sequence);
+            for message in search.found.drain(..) {
                 on_message(selection.as_published(message));
-                wanted -= 1;
             }
-            end = start;
-            length = length.saturating_mul(WIDENING_FACTOR);
         }
-    }
-    Ok(())
+    };
+    let reading = async {
+        // The filters take turns, so that each has its newest messages if the time runs out.
+        while !searches.iter().all(StreamSearch::is_finished) {
+            for turn in 0..searches.len() {
+                if let Some(search) = searches
+                    .get_mut(turn)
+                    .filter(|search| !search.is_finished())
+                {
+                    search.advance().await?;
+                }
+                let found = searches.iter().flat_map(|search| &search.found);
+                if found.map(StreamMessage::weight).sum::<usize>() > SORTED_BYTES {
+                    hand_over(&mut searches);
+                }
+            }
+        }
+        Ok(true)
+    };
+    let ended = timeout(time, reading).await;
+    hand_over(&mut searches);
+    ended.unwrap_or(Ok(false))
 }

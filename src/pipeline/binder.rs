@@ -6,6 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join;
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -24,10 +26,10 @@ use crate::jetstream::preflight::may_drop_large_redeliveries;
 use crate::nats::{
     AdvisoryMemory, AdvisoryReader, AwaitedPublisher, BindPlan, BoundConsumer, Connection,
     ConsumerSettings, IsolatingSource, LetterEncryption, NatsAcker, NatsError, NatsPublisher,
-    NoDeadLetters, OwnPulls, PullSettings, Quarantine, SharedPolls, StreamCreator, Watched,
-    advisory_durable, bind,
+    NoDeadLetters, Observer, OwnPulls, PullSettings, Quarantine, SharedPolls, StreamCreator,
+    Watched, advisory_durable, bind,
 };
-use crate::runner::{Binding, Durable};
+use crate::runner::{Binding, Durable, max_pull_messages};
 use crate::sinks::DestinationCheck;
 use crate::stages::Gate;
 use crate::telemetry::{Health, Metrics};
@@ -61,6 +63,8 @@ pub(super) struct Binder<'a> {
     /// Warns if stream, durable and sink contradict each other.
     comparison: Arc<Comparison>,
     connection: Option<Connection>,
+    /// What the sink has just seen, for the first attempt to bind.
+    destination: Mutex<Option<DestinationCheck>>,
     last_bound: Option<BoundConsumer>,
     /// Messages that end the NATS client, as far as they are known.
     quarantine: Arc<Quarantine>,
@@ -93,6 +97,7 @@ impl<'a> Binder<'a> {
             health,
             comparison,
             connection: None,
+            destination: Mutex::default(),
             last_bound: None,
             quarantine: Arc::default(),
             advisories: Arc::default(),
@@ -128,6 +133,15 @@ impl<'a> Binder<'a> {
     /// Makes the first binding use this connection, if there is one.
     pub(super) fn connected(self, connection: Option<Connection>) -> Self {
         Self { connection, ..self }
+    }
+
+    /// Spares the first binding its own check of the destination, if there is one.
+    pub(super) fn knowing_destination(self, check: Option<DestinationCheck>) -> Self {
+        let destination = Mutex::new(check);
+        Self {
+            destination,
+            ..self
+        }
     }
 
     pub(super) fn sink(&self) -> &dyn Sink {
@@ -167,18 +181,24 @@ impl<'a> Binder<'a> {
     /// Binds the durable, on the open connection if there is one.
     pub(super) async fn connect_and_bind(&mut self) -> Result<NewBinding, NatsError> {
         let connection = Box::pin(self.connect()).await?;
-        let bound = Box::pin(self.bind(&connection)).await?;
+        let (bound, destination) = Box::pin(self.bind(&connection)).await?;
+        let mut tasks = JoinSet::new();
+        let (checked, publisher) = join(
+            Box::pin(self.check_bound(&bound, destination)),
+            Box::pin(self.publisher(&bound, &mut tasks)),
+        )
+        .await;
+        checked?;
         if let Some(stream) = &bound.stream {
             connection
                 .describe_stream(&*self.sink, stream, Some(&bound.info))
                 .await;
         }
-        let mut tasks = JoinSet::new();
         if !self.settings.consumer.watches() {
             Box::pin(self.comparison.at_bind(&bound, &*self.sink)).await;
             tasks.spawn(self.comparison().follow_sink(Arc::clone(&self.sink)));
         }
-        let publisher = Box::pin(self.publisher(&bound, &mut tasks)).await?;
+        let publisher = publisher?;
         if let Some(record) = &self.record {
             tasks.spawn(Box::pin(Arc::clone(record).keep_current(bound.clone())));
         }
@@ -269,11 +289,7 @@ impl<'a> Binder<'a> {
     fn pull_settings(&self, durable: &Durable, bytes: usize) -> PullSettings {
         let delivery = &self.settings.delivery;
         PullSettings {
-            messages: (delivery
-                .batch_size
-                .saturating_mul(delivery.max_in_flight_batches)
-                / 2)
-            .max(1),
+            messages: max_pull_messages(delivery),
             bytes,
             bytes_give_way: true,
             expires: self.settings.consumer.expires,
@@ -285,13 +301,17 @@ impl<'a> Binder<'a> {
         }
     }
 
-    /// Binds the durable, and checks that nothing keeps the pipeline from running.
-    async fn bind(&self, connection: &Connection) -> Result<BoundConsumer, NatsError> {
+    /// Binds the durable. At the start, also returns what the sink has seen at its destination.
+    async fn bind(
+        &self,
+        connection: &Connection,
+    ) -> Result<(BoundConsumer, DestinationCheck), NatsError> {
         let is_start = !self.was_bound();
-        let destination = if is_start {
-            open_sink::check_sink(self.settings).await
-        } else {
-            DestinationCheck::default()
+        let known = self.destination.lock().take();
+        let destination = match known {
+            Some(known) => known,
+            None if is_start => open_sink::check_sink(self.settings).await,
+            None => DestinationCheck::default(),
         };
         if is_start {
             Box::pin(preflight::check_before_binding(
@@ -317,11 +337,21 @@ impl<'a> Binder<'a> {
         for warning in &bound.warnings {
             warn!("{warning}");
         }
+        Ok((bound, destination))
+    }
+
+    /// Checks that nothing keeps the pipeline from running.
+    async fn check_bound(
+        &self,
+        bound: &BoundConsumer,
+        destination: DestinationCheck,
+    ) -> Result<(), NatsError> {
+        let is_start = !self.was_bound();
         Box::pin(preflight::check_bound(
-            connection,
+            bound.connection(),
             self.settings,
             self.gate,
-            &bound,
+            bound,
             is_start.then_some(destination),
             &self.comparison,
         ))
@@ -330,7 +360,7 @@ impl<'a> Binder<'a> {
             let checked = record.check_first_binding(&bound.info);
             checked.map_err(|refusal| NatsError::Settings(refusal.on_one_line()))?;
         }
-        Ok(bound)
+        Ok(())
     }
 
     async fn publisher(
@@ -385,10 +415,18 @@ pub(super) async fn connect(
     health: &Health,
     shared_polls: &SharedPolls,
 ) -> Result<Connection, NatsError> {
-    let durable = advisory_durable(&settings.consumer.stream, &settings.consumer.durable);
-    let observer = ConnectionObserver::shared(Arc::clone(metrics), health.clone(), durable);
+    let observer = observer(settings, metrics, health);
     let connection = Box::pin(Connection::open(&settings.connection, observer)).await?;
     Ok(connection.of_pipeline(health.activity(), shared_polls))
+}
+
+pub(super) fn observer(
+    settings: &Settings,
+    metrics: &Arc<Metrics>,
+    health: &Health,
+) -> Arc<dyn Observer> {
+    let durable = advisory_durable(&settings.consumer.stream, &settings.consumer.durable);
+    ConnectionObserver::shared(Arc::clone(metrics), health.clone(), durable)
 }
 
 /// What the runner has to know about the durable. `is_start`: the pipeline binds it for the first

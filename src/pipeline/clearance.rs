@@ -10,7 +10,7 @@ use tracing::{error, warn};
 
 use super::backfill::Backfill;
 use super::bind_failure::BindFailures;
-use super::binder::{CLOSE_TIMEOUT, connect};
+use super::binder::{CLOSE_TIMEOUT, connect, observer};
 use super::changes::{LedgerAudit, RecordKeeper, Refusal, Verdict};
 use super::open_sink::{SinkFailures, report_refusal};
 use super::state::PipelineError;
@@ -18,6 +18,7 @@ use crate::base::backoff::{Backoff, Rng};
 use crate::config::Settings;
 use crate::diagnostics::NotReady;
 use crate::nats::{Connection, NatsError, SharedPolls};
+use crate::sinks::table::checked::CheckedSink;
 use crate::telemetry::{Health, Metrics};
 
 const MAX_DELAY: Duration = Duration::from_secs(10);
@@ -43,23 +44,33 @@ pub(super) struct Clearance<'a> {
     pub(super) has_run: bool,
 }
 
-/// The pipeline may start. The default is that of a watcher, which needs no review.
-#[derive(Debug, Default)]
+/// The pipeline may start.
+#[derive(Debug)]
 pub(super) struct Cleared {
     /// The connection of the review, which the first binding goes on to use.
     pub(super) connection: Option<Connection>,
     pub(super) expects_new_destination: bool,
+    pub(super) checked: Option<Box<CheckedSink>>,
 }
 
 impl Clearance<'_> {
+    /// `prepared` is the connection of the steps before the start.
+    ///
     /// # Errors
     /// The pipeline is refused, or is a backfill and would hold. The log has the cause.
     pub(super) async fn obtain(
         &self,
+        prepared: Option<Connection>,
         reloads: &mut watch::Receiver<()>,
     ) -> Result<Cleared, PipelineError> {
+        let mut connection = prepared.and_then(|prepared| self.take_over(prepared));
+        // A watcher needs no review.
         if self.settings.consumer.watches() {
-            return Ok(Cleared::default());
+            return Ok(Cleared {
+                connection,
+                expects_new_destination: false,
+                checked: None,
+            });
         }
         let mut sink_failures = SinkFailures::new(self.settings, self.health, self.backfill)
             .map_err(|error| report_refusal(self.health, &error))?;
@@ -68,13 +79,13 @@ impl Clearance<'_> {
             ..Backoff::default()
         };
         let mut rng = Rng::random();
-        let mut connection = None;
         let mut last_hold = None;
         let mut failures = 0u32;
         loop {
             match Box::pin(self.review(&mut connection)).await {
                 Ok(Verdict::Start {
                     expects_new_destination,
+                    checked,
                 }) => {
                     OWN_REASONS
                         .into_iter()
@@ -82,6 +93,7 @@ impl Clearance<'_> {
                     return Ok(Cleared {
                         connection,
                         expects_new_destination,
+                        checked,
                     });
                 }
                 Ok(Verdict::Refuse(refusal)) => return Err(self.refuse(&refusal)),
@@ -114,6 +126,11 @@ impl Clearance<'_> {
                 Ok(()) = reloads.changed() => {}
             }
         }
+    }
+
+    fn take_over(&self, prepared: Connection) -> Option<Connection> {
+        let connection = prepared.handed_to(observer(self.settings, self.metrics, self.health))?;
+        Some(connection.of_pipeline(self.health.activity(), self.shared_polls))
     }
 
     async fn review(&self, open: &mut Option<Connection>) -> Result<Verdict, NatsError> {

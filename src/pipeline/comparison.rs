@@ -37,6 +37,8 @@ pub(super) struct Comparison {
     began: Timestamp,
     /// The durable as it was read last. `None` before the first bind.
     durable: Mutex<Option<ConsumerInfo>>,
+    /// The stream at the last bind.
+    stream: Mutex<Option<Arc<StreamInfo>>>,
 }
 
 impl Comparison {
@@ -60,12 +62,14 @@ impl Comparison {
             expects_new_destination,
             began: SystemClock.now(),
             durable: Mutex::default(),
+            stream: Mutex::default(),
         }
     }
 
     /// Compares a durable that has just been bound, before anything is pulled.
     pub(super) async fn at_bind(&self, bound: &BoundConsumer, sink: &dyn Sink) {
         let previous = self.durable.lock().replace((*bound.info).clone());
+        self.stream.lock().clone_from(&bound.stream);
         let mut notices = sink.take_notices();
         if previous.is_none() && !self.expects_old_records(&bound.info) {
             notices.retain(|notice| !matches!(notice, SinkNotice::NewDestination { .. }));
@@ -137,7 +141,9 @@ impl Comparison {
                 SinkNotice::NewDestination { .. } if self.expects_new_destination => {}
                 SinkNotice::NewDestination { name } => {
                     let durable = self.durable.lock().clone();
-                    let finding = durable.and_then(|durable| new_destination(&name, &durable));
+                    let stream = self.stream.lock().clone();
+                    let finding = durable
+                        .and_then(|durable| new_destination(&name, &durable, stream.as_deref()));
                     if let Some(finding) = finding {
                         self.report(Warning::DestinationNew, &name, &finding);
                     }

@@ -68,7 +68,9 @@ pub use self::state::{PipelineError, State};
 pub(crate) use self::table_advice::proposal_advice;
 use self::task::Task;
 use crate::config::{Loaded, Settings};
-use crate::nats::{NatsError, OnGone, OwnPulls, PollGroups, SharedPolls, apply_context};
+use crate::nats::{
+    Connection, NatsError, OnGone, OwnPulls, PollGroups, SharedPolls, apply_context,
+};
 use crate::runner::Turns;
 use crate::stages::encryption::EncryptionSettings;
 use crate::stages::{Gate, GateError};
@@ -183,6 +185,7 @@ impl Pipeline {
             turns: None,
             own_pulls: OwnPulls::default(),
             shared_polls: SharedPolls::default(),
+            connection: None,
             start_audit: None,
             letter_stream_creation: None,
             dead_letter_sequences: dead_letter_sequences.subscribe(),
@@ -224,6 +227,14 @@ impl Pipeline {
     pub(crate) fn share_polls(&mut self, groups: &PollGroups) {
         if let Some(task) = &mut self.task {
             task.shared_polls = groups.join(&task.settings.connection);
+        }
+    }
+
+    /// Makes the pipeline begin with this connection, which was opened with its settings and on its
+    /// runtime. Call it before [`start`](Self::start).
+    pub(crate) fn continue_on(&mut self, connection: Option<Connection>) {
+        if let Some(task) = &mut self.task {
+            task.connection = connection;
         }
     }
 

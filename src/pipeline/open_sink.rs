@@ -18,6 +18,7 @@ use crate::config::Settings;
 use crate::delivery::Sink;
 use crate::diagnostics::{Detail, KnownCause, NotReady};
 use crate::message::envelope::SourceNames;
+use crate::sinks::table::checked::CheckedSink;
 use crate::sinks::{DestinationCheck, OpenError, SinkTable};
 use crate::telemetry::Health;
 
@@ -41,12 +42,16 @@ pub(crate) enum OpenSinkError {
 
 /// Opens the configured sink, with retries and growing delays. `stop` lets the current attempt
 /// finish; drop the future to interrupt it.
+///
+/// If the destination is `checked`, or the sink can check it on its own connections, the first
+/// attempt does so. It then also returns what the open sink sees there.
 pub(crate) async fn open_sink(
     settings: &Settings,
     health: &Health,
     stop: &CancellationToken,
     backfill: Option<&Backfill>,
-) -> Result<Arc<dyn Sink>, OpenSinkError> {
+    mut checked: Option<Box<CheckedSink>>,
+) -> Result<(Arc<dyn Sink>, Option<DestinationCheck>), OpenSinkError> {
     let mut sink_failures = SinkFailures::new(settings, health, backfill)?;
     let sink = sink_of(settings);
     let source = source_of(settings);
@@ -57,14 +62,23 @@ pub(crate) async fn open_sink(
     let mut rng = Rng::random();
     let mut failures = 0u32;
     loop {
-        let failure = match attempt(&sink, &source, health, failures == 0).await {
-            Ok(sink) => {
+        let opening = async {
+            if failures == 0 && checked.is_none() {
+                checked = check_before_opening(settings).await;
+            }
+            match checked.take() {
+                Some(checked) => checked.open().await,
+                None => Ok((sink.chosen().open(&source).await?, None)),
+            }
+        };
+        let failure = match attempt(opening, &sink, &source, health, failures == 0).await {
+            Ok(opened) => {
                 health.clear(NotReady::SinkLocked);
                 health.clear(NotReady::SinkDown);
                 if let Some(backfill) = backfill {
                     backfill.note_closed_sink(None);
                 }
-                return Ok(sink);
+                return Ok(opened);
             }
             Err(failure) => failure,
         };
@@ -189,13 +203,14 @@ fn log_cause(
 
 /// Tries once to open the sink. There is no timeout, since recovering files can take long. The
 /// sinks limit their own requests.
-async fn attempt(
+async fn attempt<T>(
+    opening: impl Future<Output = Result<T, OpenError>> + Send,
     sink: &SinkTable,
     source: &Arc<SourceNames>,
     health: &Health,
     mut logs_delay: bool,
-) -> Result<Arc<dyn Sink>, OpenError> {
-    let mut opening = Box::pin(sink.chosen().open(source));
+) -> Result<T, OpenError> {
+    let mut opening = Box::pin(opening);
     loop {
         if let Ok(opened) = timeout(SLOW_OPEN_INTERVAL, &mut opening).await {
             return opened;
@@ -216,6 +231,13 @@ async fn attempt(
 pub(crate) async fn check_sink(settings: &Settings) -> DestinationCheck {
     let sink = sink_of(settings);
     sink.chosen().check_destination(&source_of(settings)).await
+}
+
+/// As [`check_sink`], if the sink can keep the connections of that check.
+pub(super) async fn check_before_opening(settings: &Settings) -> Option<Box<CheckedSink>> {
+    let sql = settings.sink.abilities().sql?;
+    let checked = sql.check_before_opening(&source_of(settings)).await;
+    checked.map(Box::new)
 }
 
 /// The sink, which knows the connection settings of `[nats]`.

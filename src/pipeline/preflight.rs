@@ -15,13 +15,14 @@ use crate::delivery::Order;
 use crate::diagnostics::{Code, Finding, Level};
 use crate::jetstream::api::ConsumerInfo;
 use crate::jetstream::preflight::{
-    DestinationHistory, Facts, LeftOut, LetterPlan, Plan, assess_skips, inspect, judge_left_out,
+    DestinationHistory, Facts, FetchResult, LeftOut, LetterPlan, Plan, assess_skips, inspect,
+    judge_left_out,
 };
 use crate::nats::{
     AckPolicy, BindMode, BoundConsumer, Connection, FactsReader, NatsError, PublisherSettings,
     advisory_durable,
 };
-use crate::runner::{WAITING_ROOM, ack_pending_for_large_batches};
+use crate::runner::{ack_pending_for_large_batches, wanted_waiting_room};
 use crate::sinks::DestinationCheck;
 use crate::stages::Gate;
 use crate::stages::authenticity::{Authenticity, SignedField};
@@ -34,9 +35,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// parked and waiting messages. It gives way to the limits of server, account and stream.
 pub(crate) fn wanted_ack_pending(settings: &Settings) -> usize {
     let delivery = &settings.delivery;
-    let in_flight = delivery
-        .batch_size
-        .saturating_mul(delivery.max_in_flight_batches);
+    let in_flight = delivery.ordinary_messages();
     // The runner gives parked messages half of the limit at the most.
     let with_parked = delivery
         .max_parked
@@ -51,7 +50,9 @@ pub(crate) fn wanted_ack_pending(settings: &Settings) -> usize {
         return working.max(1000);
     }
     let for_large_batches = ack_pending_for_large_batches(delivery).unwrap_or(0);
-    working.saturating_add(WAITING_ROOM).max(for_large_batches)
+    working
+        .saturating_add(wanted_waiting_room(delivery))
+        .max(for_large_batches)
 }
 
 /// What jetsink is going to do with this configuration.
@@ -62,9 +63,7 @@ pub(crate) fn plan(settings: &Settings) -> Plan {
         connection,
         ..
     } = settings;
-    let in_flight = delivery
-        .batch_size
-        .saturating_mul(delivery.max_in_flight_batches);
+    let in_flight = delivery.ordinary_messages();
     let letters = settings.dead_letter.as_ref().map(|letters| LetterPlan {
         pattern: letters
             .pattern(&consumer.stream, &consumer.durable)
@@ -109,7 +108,7 @@ pub(crate) fn plan(settings: &Settings) -> Plan {
         in_hand: in_flight,
         // `runner/limits.rs` computes this share too: both must agree.
         max_parked: delivery.max_parked.unwrap_or(in_flight / 4).max(1),
-        batch_size: delivery.batch_size,
+        batch_size: delivery.ordinary_batch_size(),
         batch_bytes: delivery.batch_bytes,
         batches: delivery.max_in_flight_batches,
         pull_messages: (in_flight / 2).max(1),
@@ -187,7 +186,13 @@ pub(super) async fn check_before_binding(
         let facts = Box::pin(reader.read_durable(&settings.consumer, &plan)).await;
         facts.wanted.is_some() || facts.cannot_make.is_some()
     };
-    if !needs_create_or_update().await {
+    // The full read has the dry run of a missing durable, so one request is enough here.
+    let is_due = match reader.consumer(&plan.stream, &plan.durable).await {
+        FetchResult::Missing => true,
+        FetchResult::Found(_) => settings.consumer.may_change() && needs_create_or_update().await,
+        FetchResult::Unseen(_) | FetchResult::NotAsked => false,
+    };
+    if !is_due {
         return Ok(());
     }
     let facts = Box::pin(reader.read(&settings.consumer, &plan, Vec::new())).await;
@@ -217,6 +222,7 @@ pub(super) async fn check_bound(
     destination: Option<DestinationCheck>,
     comparison: &Comparison,
 ) -> Result<(), NatsError> {
+    gate.note_replaced(bound.info.config.replaced_sequences());
     // The reach is the set of subjects that stream and durable let through to the rules.
     gate.note_reach(super::reach(
         settings,

@@ -26,6 +26,8 @@ use crate::stages::watch::{
 use crate::telemetry::{Health, LogFormat, Metrics};
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// Further mismatches are only counted, so that a generated list of paths cannot flood the log.
+const MAX_LISTED_MISMATCHES: usize = 50;
 
 /// The filters of the durable, without the token of its partition.
 pub(crate) fn filters_in_effect(
@@ -295,12 +297,52 @@ impl RuleWatch {
             let relevant = mismatches
                 .iter()
                 .filter(|mismatch| (mismatch.role == MatchKind::Keep) == is_about_keep);
-            self.health.retain_causes(warning, |key| {
-                relevant.clone().any(|mismatch| mismatch.id == key)
-            });
-            for mismatch in relevant {
-                self.health.raise(warning, &mismatch.id, &mismatch.text);
+            let causes = causes_of(relevant.collect());
+            self.health
+                .retain_causes(warning, |key| causes.iter().any(|(id, _)| *id == key));
+            for (id, text) in &causes {
+                self.health.raise(warning, id, text);
             }
         }
+    }
+}
+
+/// The id and the text of each cause of a warning. If there are too many, those that expose data
+/// come first.
+fn causes_of(mut mismatches: Vec<&RuleMismatch>) -> Vec<(&str, String)> {
+    let unlisted = mismatches.len().saturating_sub(MAX_LISTED_MISMATCHES);
+    if unlisted > 0 {
+        mismatches.sort_by_key(|mismatch| mismatch.stake != MismatchStake::Exposure);
+    }
+    let listed = mismatches.into_iter().take(MAX_LISTED_MISMATCHES);
+    let listed = listed.map(|mismatch| (mismatch.id.as_str(), mismatch.text.clone()));
+    let rest = format!("more rules or paths do not fit the messages: {unlisted}");
+    listed
+        .chain((unlisted > 0).then_some(("unlisted", rest)))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn too_many_mismatches_are_counted_and_exposures_come_first() {
+        let mismatch = |number: usize| RuleMismatch {
+            role: MatchKind::Read,
+            id: number.to_string(),
+            text: String::new(),
+            stake: match number {
+                2999 => MismatchStake::Exposure,
+                _ => MismatchStake::Other,
+            },
+        };
+        let all = Vec::from_iter((0..3000).map(mismatch));
+        let causes = causes_of(all.iter().collect());
+        assert_eq!(causes.len(), MAX_LISTED_MISMATCHES + 1);
+        assert_eq!((causes[0].0, causes[1].0), ("2999", "0"));
+        assert!(causes[MAX_LISTED_MISMATCHES].1.ends_with(": 2950"));
+        let few = all.iter().take(MAX_LISTED_MISMATCHES).collect();
+        assert_eq!(causes_of(few).len(), MAX_LISTED_MISMATCHES);
     }
 }

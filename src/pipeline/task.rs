@@ -32,7 +32,7 @@ use crate::base::value::duration;
 use crate::config::Settings;
 use crate::delivery::Sink;
 use crate::diagnostics::NotReady;
-use crate::nats::{OwnPulls, SharedPolls};
+use crate::nats::{Connection, OwnPulls, SharedPolls};
 use crate::runner::{Ports, Runner, Turns};
 use crate::sinks::refresh_state_times;
 use crate::stages::Gate;
@@ -52,6 +52,8 @@ pub(super) struct Task {
     /// The count of this pipeline's open pulls, which tells them from those of other daemons.
     pub(super) own_pulls: OwnPulls,
     pub(super) shared_polls: SharedPolls,
+    /// The connection of the steps before the start.
+    pub(super) connection: Option<Connection>,
     pub(super) start_audit: Option<LedgerAudit>,
     pub(super) letter_stream_creation: Option<LetterStreamCreation>,
     pub(super) dead_letter_sequences: watch::Receiver<Vec<u64>>,
@@ -81,7 +83,8 @@ impl Task {
     async fn respond_while_running(mut self: Box<Self>) -> Result<(), PipelineError> {
         let (_, no_pings) = mpsc::channel(1);
         let mut pings = std::mem::replace(&mut self.pings, no_pings);
-        let mut running = Box::pin(self.run_between_holds());
+        let connection = self.connection.take();
+        let mut running = Box::pin(self.run_between_holds(connection));
         loop {
             tokio::select! {
                 biased;
@@ -93,7 +96,10 @@ impl Task {
         }
     }
 
-    async fn run_between_holds(&self) -> Result<(), PipelineError> {
+    async fn run_between_holds(
+        &self,
+        mut connection: Option<Connection>,
+    ) -> Result<(), PipelineError> {
         let (settings, health) = (&self.settings, &self.health);
         health.remedies().is_watcher = settings.consumer.watches();
         health.remedies().redrive_advice = Some(settings.redrive_advice());
@@ -121,7 +127,7 @@ impl Task {
         };
         let mut reloads = self.reloads.clone();
         loop {
-            let obtaining = Box::pin(clearance.obtain(&mut reloads));
+            let obtaining = Box::pin(clearance.obtain(connection.take(), &mut reloads));
             let Some(cleared) = self.stop.run_until_cancelled(obtaining).await else {
                 return Ok(());
             };
@@ -154,9 +160,10 @@ impl Task {
             hold.clone(),
             cleared.expects_new_destination,
         ));
-        let opening = stop.run_until_cancelled(open_sink(settings, health, stop, backfill));
-        let sink = match opening.await.unwrap_or(Err(OpenSinkError::Stopped)) {
-            Ok(sink) => sink,
+        let opening = open_sink(settings, health, stop, backfill, cleared.checked);
+        let opened = stop.run_until_cancelled(opening).await;
+        let (sink, check) = match opened.unwrap_or(Err(OpenSinkError::Stopped)) {
+            Ok(opened) => opened,
             Err(OpenSinkError::Stopped) => return Ok(()),
             Err(error @ OpenSinkError::Refused(_)) => return Err(report_refusal(health, &error)),
         };
@@ -186,7 +193,8 @@ impl Task {
                 .sharing(self.shared_polls.clone())
                 .recording(Arc::clone(&self.record))
                 .creating_letter_stream(self.letter_stream_creation)
-                .connected(cleared.connection),
+                .connected(cleared.connection)
+                .knowing_destination(check),
             lost_interest: LostInterest::new(settings, health),
             settings,
             metrics: &self.metrics,

@@ -2,7 +2,8 @@
 //!
 //! Three groups of messages share the durable's `max_ack_pending`: those in batches, which take one
 //! *permit* each; rejected messages, which are *parked* until their dead letters are confirmed; and
-//! failed messages in the *waiting room*.
+//! failed messages in the *waiting room*. A window that grows (`output/window.rs`) uses that room
+//! too.
 
 use tracing::info;
 
@@ -11,7 +12,9 @@ use super::unacked::{MemoryLoad, WaitingLimit};
 use crate::delivery::{BacklogStrategy, Budget};
 
 /// How many messages can wait for a retry without using the permits of the batches.
-pub(crate) const WAITING_ROOM: usize = 5_000;
+const WAITING_ROOM: usize = 5_000;
+/// While the sink stores one large batch, it encodes a second batch, and a third batch arrives.
+const MAX_LARGE_BATCHES: usize = 3;
 
 /// How many messages one batch, and all batches together, may have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,39 +23,61 @@ pub(super) struct BatchLimits {
     pub(super) permits: usize,
 }
 
-impl BatchLimits {
-    /// The limits for a fast sink under [`BacklogStrategy::LargeBatches`]. While the sink stores
-    /// one batch, it encodes a second batch, and a third batch arrives.
-    pub(super) const LARGE: Self = Self {
-        batch_size: 10_000,
-        permits: 30_000,
-    };
+/// Returns the limits for a fast sink, or `None` if the settings allow no large batches.
+fn large_batches(settings: &DeliverySettings) -> Option<BatchLimits> {
+    let batch_size = settings.batch_size;
+    let batches = settings.max_in_flight_batches.min(MAX_LARGE_BATCHES);
+    let permits = batch_size.saturating_mul(batches);
+    (settings.backlog_strategy == BacklogStrategy::LargeBatches).then_some(BatchLimits {
+        batch_size,
+        permits: permits.max(settings.ordinary_messages()),
+    })
 }
 
 /// Returns the `max_ack_pending` that large batches need without taking room from parked or waiting
 /// messages. Returns `None` if the settings allow no large batches.
 pub(crate) fn ack_pending_for_large_batches(settings: &DeliverySettings) -> Option<usize> {
-    if settings.backlog_strategy != BacklogStrategy::LargeBatches {
-        return None;
-    }
+    let permits = large_batches(settings)?.permits;
     let (_, unlimited) = fit_memory(settings, settings.batch_bytes, None);
-    Some((BatchLimits::LARGE.permits + WAITING_ROOM).saturating_add(unlimited.parked.messages))
+    let others = unlimited.parked.messages.saturating_add(WAITING_ROOM);
+    Some(permits.saturating_add(others))
 }
 
-/// Returns whether the settings and the durable allow large batches. Their limits in bytes are the
-/// ordinary limits.
-pub(super) fn allows_large_batches(
+/// Returns the limits of large batches, if the settings and the durable allow them. Their limits in
+/// bytes are the ordinary limits.
+pub(super) fn fit_large_batches(
     settings: &DeliverySettings,
     max_ack_pending: Option<usize>,
-) -> bool {
-    ack_pending_for_large_batches(settings)
-        .is_some_and(|needed| max_ack_pending.is_none_or(|limit| limit >= needed))
+) -> Option<BatchLimits> {
+    let needed = ack_pending_for_large_batches(settings)?;
+    large_batches(settings).filter(|_| max_ack_pending.is_none_or(|limit| limit >= needed))
+}
+
+/// Returns the waiting room of a durable without a limit. The widest window fits into it, so all
+/// messages in memory can fail and still leave the reserve for witnesses free.
+pub(crate) fn wanted_waiting_room(settings: &DeliverySettings) -> usize {
+    if settings.backlog_strategy == BacklogStrategy::Window {
+        WAITING_ROOM.max(settings.max_messages() - settings.ordinary_messages())
+    } else {
+        WAITING_ROOM
+    }
+}
+
+/// Returns how many messages one pull may ask for. Two pulls can be open.
+pub(crate) fn max_pull_messages(settings: &DeliverySettings) -> usize {
+    let messages = if settings.backlog_strategy == BacklogStrategy::Window {
+        settings.max_messages()
+    } else {
+        settings.ordinary_messages()
+    };
+    (messages / 2).max(1)
 }
 
 /// Returns the waiting room that `max_ack_pending` leaves beside the batches and the parked
 /// messages. There is no waiting room if a waiting message blocks the other messages, or their
 /// acknowledgements, anyway.
 pub(super) fn fit_waiting_room(
+    settings: &DeliverySettings,
     bounds: MemoryLoad,
     max_ack_pending: Option<usize>,
     waiting_blocks_others: bool,
@@ -62,16 +87,15 @@ pub(super) fn fit_waiting_room(
     }
     let used = bounds.batches.messages + bounds.parked.messages;
     let limit = max_ack_pending.filter(|limit| *limit > 0);
-    let messages = limit.map_or(WAITING_ROOM, |limit| {
-        limit.saturating_sub(used).min(WAITING_ROOM)
-    });
+    let wanted = wanted_waiting_room(settings);
+    let messages = limit.map_or(wanted, |limit| limit.saturating_sub(used).min(wanted));
     WaitingLimit {
         messages,
-        needed_ack_pending: (messages < WAITING_ROOM).then_some(used + WAITING_ROOM),
+        needed_ack_pending: (messages < wanted).then_some(used.saturating_add(wanted)),
     }
 }
 
-/// The batch size and the limits of memory, lowered to what the durable allows. All messages in
+/// The ordinary batch size and limits of memory, lowered to what the durable allows. All messages in
 /// memory, with the parked ones, must stay below its `max_ack_pending`. Otherwise the server would
 /// deliver nothing new.
 pub(super) fn fit_memory(
@@ -79,11 +103,8 @@ pub(super) fn fit_memory(
     pull_bytes: usize,
     max_ack_pending: Option<usize>,
 ) -> (usize, MemoryLoad) {
-    let mut batch_size = settings.batch_size;
-    let wanted = settings
-        .batch_size
-        .saturating_mul(settings.max_in_flight_batches)
-        .max(1);
+    let mut batch_size = settings.ordinary_batch_size();
+    let wanted = settings.ordinary_messages().max(1);
     let limit = max_ack_pending
         .filter(|limit| *limit > 0)
         .unwrap_or(usize::MAX);
@@ -145,25 +166,58 @@ pub(super) fn fit_crash_limit(configured: u64, max_deliver: Option<u64>) -> u64 
 mod tests {
     use super::*;
 
+    fn growing(strategy: BacklogStrategy, ordinary: usize, ceiling: usize) -> DeliverySettings {
+        DeliverySettings {
+            backlog_strategy: strategy,
+            grows_from: Some(ordinary),
+            batch_size: ceiling,
+            ..DeliverySettings::default()
+        }
+    }
+
     #[test]
     fn large_batches_take_no_room_from_other_messages() {
-        let mut settings = DeliverySettings {
-            batch_size: 2000,
-            ..DeliverySettings::default()
-        };
-        assert!(!allows_large_batches(&settings, None));
-        settings.backlog_strategy = BacklogStrategy::LargeBatches;
+        assert_eq!(fit_large_batches(&DeliverySettings::default(), None), None);
+        let settings = growing(BacklogStrategy::LargeBatches, 2000, 10_000);
         for too_small in [1, 1000, 15_667, 36_999] {
-            assert!(!allows_large_batches(&settings, Some(too_small)));
+            assert_eq!(fit_large_batches(&settings, Some(too_small)), None);
         }
         for limit in [Some(37_000), None] {
-            assert!(allows_large_batches(&settings, limit));
             let (_, mut bounds) = fit_memory(&settings, settings.batch_bytes, limit);
-            bounds.batches.messages = BatchLimits::LARGE.permits;
+            bounds.batches.messages = fit_large_batches(&settings, limit).unwrap().permits;
             assert_eq!(
-                fit_waiting_room(bounds, limit, false).messages,
+                fit_waiting_room(&settings, bounds, limit, false).messages,
                 WAITING_ROOM
             );
+        }
+    }
+
+    #[test]
+    fn large_batches_stay_within_the_written_limits() {
+        for (batch_size, batches, permits) in [
+            (10_000, 4, 30_000),
+            (10_000, 1, 10_000),
+            (10_000, 16, 32_000),
+            (2500, 4, 8000),
+        ] {
+            let mut settings = growing(BacklogStrategy::LargeBatches, 2000, batch_size);
+            settings.max_in_flight_batches = batches;
+            let expected = BatchLimits {
+                batch_size,
+                permits,
+            };
+            assert_eq!(fit_large_batches(&settings, None), Some(expected));
+        }
+    }
+
+    #[test]
+    fn a_window_has_the_room_that_the_durable_leaves_beside_the_parked_messages() {
+        let settings = growing(BacklogStrategy::Window, 100, 2500);
+        for (limit, widest) in [(None, 10_000), (Some(5534), 5434), (Some(1000), 900)] {
+            let (batch_size, bounds) = fit_memory(&settings, settings.batch_bytes, limit);
+            assert_eq!((batch_size, bounds.batches.messages), (100, 400));
+            let room = fit_waiting_room(&settings, bounds, limit, false);
+            assert_eq!(400 + room.messages, widest);
         }
     }
 }

@@ -22,6 +22,7 @@
 //! | `output/` | forms batches and starts their rounds |
 //! | `round/`, `admit.rs` | one try of one batch, and its checks |
 //! | `waits.rs`, `handover.rs`, `status.rs` | end the waits of failed messages; give messages to other daemons; describe the output to the other parts |
+//! | `window.rs` | lets more messages wait in memory while a sink with small batches is fast |
 //! | `retry/` | decides what follows from a failed write (adr/0027); `circuit.rs` times every pause, probe and trial |
 //! | `queues/`, `writer/` | keep messages in their order, also for each key (adr/0034); call the sink, with timeouts and the rate limit |
 //! | `dead_letters/` | `parking.rs` takes rejected messages, `publish_queue.rs` publishes their dead letters, `rejections.rs` counts them for the breaker, `notices.rs` limits their log lines |
@@ -83,7 +84,9 @@ pub(crate) use self::backfill::BackfillEnd;
 pub use self::binding::{Binding, Durable};
 pub(crate) use self::context::Unstored;
 pub use self::event_loop::Runner;
-pub(crate) use self::limits::{WAITING_ROOM, ack_pending_for_large_batches};
+pub(crate) use self::limits::{
+    ack_pending_for_large_batches, max_pull_messages, wanted_waiting_room,
+};
 pub use self::outcome::{Ended, RunError};
 pub use self::ports::Ports;
 pub(crate) use self::replay::{Added, FailurePolicy, Flushed, Replay, WriteCheck};

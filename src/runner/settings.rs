@@ -15,8 +15,9 @@ use crate::disposition::{GiveUpAfter, PartialOutages};
 #[serde(default)]
 pub struct DeliverySettings {
     /// The maximum number of messages in a batch. At most `size_policy.max_batch_messages`; with a
-    /// `linger`, also at most `consumer.max_ack_pending`. Unless you set this key, a backlog for
-    /// PostgreSQL or MySQL can use larger batches. See docs/internals/performance.md#at-a-distance.
+    /// `linger`, also at most `consumer.max_ack_pending`. PostgreSQL, MySQL and the http sink begin
+    /// with smaller batches, and approach this limit only while the destination is fast.
+    /// See docs/internals/performance.md#at-a-distance.
     #[schemars(range(min = 1))]
     pub batch_size: usize,
     /// The maximum size of a batch. A larger message forms its own batch. Before nats-server 2.10.16,
@@ -98,7 +99,7 @@ pub struct DeliverySettings {
     #[serde(with = "ConfigDuration")]
     pub shutdown_timeout: Duration,
     /// How often jetsink asks the server for the state of the stream and the durable, for example
-    /// to notice that either was changed or deleted. Unless you set this key, a
+    /// to notice that either was changed or deleted. With the default value, a
     /// pipeline that has been idle for two minutes asks once a minute.
     #[serde(with = "ConfigDuration")]
     pub watch_interval: Duration,
@@ -106,8 +107,8 @@ pub struct DeliverySettings {
     /// outage early. A quiet pipeline probes less often. Turn the probes off to let a serverless database sleep.
     pub idle_probe: bool,
     /// How many rejected messages may wait in memory until their dead letters are confirmed. Not
-    /// set: a quarter of the durable's `max_ack_pending` or of
-    /// `batch_size × max_in_flight_batches`, whichever is less. Example: `250`.
+    /// set: a quarter of the durable's `max_ack_pending` or of the messages in
+    /// `max_in_flight_batches` batches that have not grown, whichever is less. Example: `250`.
     #[schemars(range(min = 1))]
     pub max_parked: Option<usize>,
     /// The maximum total size of the rejected messages that wait in memory until their dead letters
@@ -139,6 +140,9 @@ pub struct DeliverySettings {
     /// The sink's strategy, if the other settings allow it.
     #[serde(skip)]
     pub backlog_strategy: BacklogStrategy,
+    /// The batch size from which the strategy grows. `None` without a strategy.
+    #[serde(skip)]
+    pub grows_from: Option<usize>,
 }
 
 /// Confirmation of acknowledgements.
@@ -220,11 +224,28 @@ impl Default for DeliverySettings {
             overtakes_slow_batches: false,
             last_write_wins: false,
             backlog_strategy: BacklogStrategy::Ordinary,
+            grows_from: None,
         }
     }
 }
 
 impl DeliverySettings {
+    /// The size of a batch unless the sink has shown that it is fast.
+    pub(crate) fn ordinary_batch_size(&self) -> usize {
+        self.grows_from.unwrap_or(usize::MAX).min(self.batch_size)
+    }
+
+    /// How many messages the ordinary batches in flight have together.
+    pub(crate) fn ordinary_messages(&self) -> usize {
+        self.ordinary_batch_size()
+            .saturating_mul(self.max_in_flight_batches)
+    }
+
+    /// The ceiling that the settings put on the messages of all batches.
+    pub(crate) const fn max_messages(&self) -> usize {
+        self.batch_size.saturating_mul(self.max_in_flight_batches)
+    }
+
     /// Whether no message overtakes a failed message of its key.
     pub(crate) const fn keeps_order_after_failures(&self) -> bool {
         self.keeps_key_order || self.strict

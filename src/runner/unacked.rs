@@ -10,9 +10,9 @@
 //! limit, and failed messages get extra permits, the *waiting room*. Unused parking room is the
 //! *reserve* for *witnesses*: new messages that show whether the sink works while others fail.
 //!
-//! Two other kinds of message can use the waiting room: untried messages behind a failure, and
-//! stored messages whose acknowledgements are on their way. The *bounds* are set at each bind,
-//! and the *limits* are the bounds plus the part of the waiting room that is in use.
+//! Untried messages can use the waiting room too: those behind a failure, and those of a window
+//! that has grown. The *bounds* are set at each bind, and the *limits* are the bounds plus the
+//! part of the waiting room that is in use.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -74,8 +74,6 @@ struct UnackedMessage {
     parked: bool,
     /// The message has given its permit back.
     has_released_permit: bool,
-    /// The message counts in `stored_in_waiting_room`.
-    is_stored_in_waiting_room: bool,
     /// The record or the dead letter of the message is stored. Only the settlement is missing.
     stored: bool,
     /// Whether the transform has skipped the message, which then counts as stored.
@@ -120,9 +118,6 @@ struct UnackedState {
     waiting_room: WaitingLimit,
     /// How many messages may use the waiting room although they have not failed.
     untried_in_waiting_room: usize,
-    /// How many stored messages use the waiting room until the server confirms their
-    /// acknowledgements.
-    stored_in_waiting_room: usize,
     /// Whether a stored message releases its permit before its ack. With the ack policy `all`, the
     /// ack can come much later than the write, so only `max_ack_pending` limits these messages.
     /// After a new binding they must be pulled again.
@@ -227,7 +222,6 @@ impl UnackedMessages {
                     rejected: None,
                     parked: false,
                     has_released_permit: false,
-                    is_stored_in_waiting_room: false,
                     stored: false,
                     skipped: false,
                     only_copy: false,
@@ -291,21 +285,6 @@ impl UnackedMessages {
     /// Notes that the records or dead letters of these messages are stored. Returns their bytes.
     pub(super) fn note_stored(&self, identities: impl IntoIterator<Item = Identity>) -> usize {
         self.mark(identities, |entry| entry.stored = true)
-    }
-
-    /// Moves stored messages to the waiting room until they are removed, which frees their permits
-    /// for the next pull. Their bytes still count.
-    pub(super) fn move_stored_to_waiting_room(&self, identities: impl Iterator<Item = Identity>) {
-        let contents = &mut *self.lock();
-        for identity in identities {
-            if let Some(entry) = contents.entries.get_mut(&identity)
-                && !entry.parked
-                && !entry.is_stored_in_waiting_room
-            {
-                entry.is_stored_in_waiting_room = true;
-                contents.stored_in_waiting_room += 1;
-            }
-        }
     }
 
     /// Notes that these messages need nothing but their settlement.
@@ -401,9 +380,6 @@ impl UnackedMessages {
                 }
                 if !entry.has_released_permit {
                     contents.usage.release(&entry);
-                }
-                if entry.is_stored_in_waiting_room {
-                    contents.stored_in_waiting_room -= 1;
                 }
                 if let Some(partition) = &entry.partition {
                     contents.leave_partition(partition);
@@ -634,15 +610,10 @@ impl UnackedMessage {
 
 impl UnackedState {
     fn waiting_room_in_use(&self) -> usize {
-        // This limit bounds the messages that are written again if their acknowledgements are lost.
-        let stored = self
-            .stored_in_waiting_room
-            .min(self.bounds.batches.messages);
         let wanted = self
             .waiting
             .len()
-            .saturating_add(self.untried_in_waiting_room)
-            .saturating_add(stored);
+            .saturating_add(self.untried_in_waiting_room);
         wanted.min(self.waiting_room.messages)
     }
 

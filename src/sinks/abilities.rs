@@ -7,7 +7,8 @@ use super::file_destination::{ColumnDifferences, UnrecognizedContents};
 use super::hazard::Hazard;
 use super::table::sql_sink::SqlSink;
 use super::{
-    LastWriteWins, OpenError, ReadBack, ReadBackError, Shorthand, TableOutline, TableRows,
+    LastWriteWins, MessageList, OpenError, ReadBack, ReadBackError, Shorthand, TableOutline,
+    TableRows,
 };
 use crate::base::clock::Timestamp;
 use crate::base::subject::SubjectPattern;
@@ -25,6 +26,7 @@ pub struct Abilities<'a> {
     pub(crate) table: Option<&'a dyn Tabular>,
     pub(crate) sql: Option<&'a dyn SqlSink>,
     pub(crate) files: Option<&'a dyn FileOutput>,
+    pub(crate) message_list: Option<&'a dyn MessageList>,
     pub(crate) overwriting: Option<&'a dyn Overwriting>,
     pub(crate) gateway: Option<&'a dyn GatewayClient>,
     /// Keys that users expect and the sink lacks, each with what to do instead.

@@ -17,6 +17,13 @@ pub(crate) struct DeleteHandling {
     pub(crate) addressed_by: Option<Vec<FieldPath>>,
     /// Only the destination knows whether it keeps the last write of each key, or all writes.
     pub(crate) may_only_append: bool,
+    pub(crate) of_collection: Option<CollectionDelete>,
+}
+
+/// Each delete goes to the collection to which the writes add, and names no record.
+pub(crate) struct CollectionDelete {
+    pub(crate) seen: String,
+    pub(crate) remedy: String,
 }
 
 impl DeleteHandling {
@@ -26,6 +33,7 @@ impl DeleteHandling {
         takes_markers: false,
         addressed_by: Some(Vec::new()),
         may_only_append: false,
+        of_collection: None,
     };
 }
 

@@ -108,11 +108,19 @@ pub(crate) enum DestinationKind {
     /// A local database, which the sink creates if it is missing.
     DatabaseFile(PathBuf),
     /// A table whose catalog is this local file.
+    #[cfg_attr(
+        not(feature = "iceberg"),
+        expect(dead_code, reason = "only that sink has one")
+    )]
     CatalogFile(PathBuf),
     Bucket {
         /// The addresses of the same directory with each other format of objects.
         other_formats: Vec<SinkAddress>,
     },
+    #[cfg_attr(
+        not(feature = "kafka"),
+        expect(dead_code, reason = "only that sink has one")
+    )]
     Cluster {
         /// As they are written. They are no part of the address, since a cluster can get others.
         brokers: String,
@@ -233,7 +241,7 @@ impl LateWrite {
 pub(crate) struct DeliveryNeeds {
     /// Defaults of `[delivery]`. Written values win.
     pub(crate) batches: BatchDefaults,
-    /// The strategy in a backlog, unless `[delivery]` shapes the batches.
+    /// The strategy in a backlog. It grows from the size in `batches`.
     pub(crate) backlog_strategy: BacklogStrategy,
     /// Small batches harm the destination, so jetsink warns if a limit of the durable lowers their size.
     pub(crate) needs_large_batches: bool,

@@ -32,10 +32,12 @@ pub(crate) mod hazard;
 pub mod http;
 #[cfg(feature = "iceberg")]
 pub mod iceberg;
+mod input;
 #[cfg(feature = "kafka")]
 pub mod kafka;
 pub mod kit;
 mod last_write;
+mod message_list;
 pub(crate) mod misreading;
 #[cfg(feature = "mqtt")]
 pub mod mqtt;
@@ -75,6 +77,7 @@ pub(crate) use facts::{
 };
 pub use facts::{FactsContext, SinkFacts};
 pub(crate) use file_destination::{ColumnDifferences, UnrecognizedContents};
+pub use input::SinkInput;
 pub use kit::disk::Partition;
 pub(crate) use kit::disk::refresh_state_times;
 #[cfg(feature = "object_store")]
@@ -82,6 +85,7 @@ pub(crate) use kit::parquet::file::{ParquetFile, ParquetFileError};
 #[cfg(feature = "otlp")]
 pub(crate) use kit::web::plain_client;
 pub use last_write::LastWriteWins;
+pub(crate) use message_list::{ListedData, MessageList};
 pub use read_back::{
     ReadBack, ReadBackError, ReadScope, RecordShape, RecordTime, RecordVisitor, RowKey,
     StoredRecord,

@@ -20,6 +20,50 @@ pub(crate) const DAILY_FILES_EXAMPLE: &str =
 pub(crate) const JSON_ARRAYS_EXAMPLE: &str = "jetsink run --stream ORDERS --to https://hooks.example/orders \
     --set sink.http.batch=json_array --set delivery.batch_size=100";
 
+/// What `jetsink settings` shows below the section and the keys that it names: a purpose, and its flags.
+pub(crate) const RECIPES: [(&[&str], &str, &[&str]); 5] = [
+    (
+        &["sink.http", "sink.http.body"],
+        "JSON with values of the message, in a text or with their own type",
+        &[r#"--set 'sink.http.body={"text": "Hot in {payload.room}", "t": {payload.temp}}'"#],
+    ),
+    (
+        &["sink.http", "sink.http.body"],
+        "A default for a missing field, which otherwise makes a dead letter",
+        &[r#"--set 'sink.http.body={"text": "Hot in {coalesce(payload.room, "a room")}"}'"#],
+    ),
+    (
+        &["sink.http", "sink.http.body"],
+        "Plain text with an escaped space, an optional part and a time; batch=lines sends many at once",
+        &[
+            "--format text",
+            r#"--set 'sink.http.body="air,room={payload.room.replace(" ", "\\ ")} t={payload.temp}{has(payload.hum) ? ",hum={payload.hum}" : ""} {timestamp:%s%9f}"'"#,
+        ],
+    ),
+    (
+        &["sink.http", "sink.http.body", "sink.http.headers"],
+        "A form",
+        &[
+            "-H 'Content-Type: application/x-www-form-urlencoded'",
+            r#"--set 'sink.http.body={"To": {payload.phone}, "Body": "Hot in {payload.room}"}'"#,
+        ],
+    ),
+    (
+        &[
+            "sink.http",
+            "sink.http.body",
+            "sink.http.delete_when",
+            "sink.http.delete_url",
+        ],
+        "Each payload in an array, and each delete as a DELETE of the URL with /ID added",
+        &[
+            "--set 'sink.http.body=[{payload}]'",
+            r#"--set 'sink.http.delete_when=has(payload.op) && payload.op == "delete"'"#,
+            "--set 'sink.http.delete_url={payload.id}'",
+        ],
+    ),
+];
+
 /// The keys of sinks that say where messages go.
 const DESTINATION_KEYS: [&str; 23] = [
     "brokers",

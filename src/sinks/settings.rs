@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::abilities::Abilities;
 use super::facts::{FactsContext, SinkFacts};
+use super::input::SinkInput;
 use super::table::sql_failure::SqlFailureCause;
 use crate::base::value::Checks;
 use crate::delivery::{BoxFuture, Sink};
@@ -38,10 +39,20 @@ pub trait SinkSettings: Send + Sync {
         Abilities::default()
     }
 
-    /// Why the sink would refuse this message, whatever the state of the destination. `jetsink
-    /// explain` and dry runs call this method. It opens and writes nothing.
-    fn refuses(&self, _record: &Record) -> Option<Refusal> {
-        None
+    /// What the destination would get for this message, built by the code that writes it. A table
+    /// gives its rows instead. `jetsink explain` and `jetsink run --dry-run` call this method, outside
+    /// of a runtime. It opens and writes nothing.
+    ///
+    /// # Errors
+    /// The sink would refuse the message, whatever the state of the destination.
+    fn input(&self, _record: &Record) -> Result<SinkInput, Refusal> {
+        Ok(SinkInput::default())
+    }
+
+    /// The error of [`input`](Self::input). Audits and redrives call this method for each message,
+    /// within a runtime, so a sink whose input reads secrets or blocks implements it too.
+    fn refuses(&self, record: &Record) -> Option<Refusal> {
+        self.input(record).err()
     }
 
     /// Looks at the destination and changes no records: at each start of the daemon, and for
@@ -87,6 +98,8 @@ pub struct DestinationCheck {
     pub may_be_gateway: bool,
     /// The destination keeps the records of a key side by side, as a topic without compaction does.
     pub only_appends: bool,
+    /// The finding for a table that keeps the sink from opening.
+    pub(crate) unfit_table: Option<Finding>,
     /// Why nothing is known, if the destination does not respond.
     pub outage: Option<Outage>,
 }

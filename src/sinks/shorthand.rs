@@ -294,6 +294,12 @@ impl<'a> Address<'a> {
             "for a directory for each value, end --to before the braces, and add the rest as in \
              --set 'sink.{sink}.partition={{payload.service}}'"
         );
+        if self.as_path().is_some() && self.text.contains("${") {
+            return Err(InvalidValue::new(
+                "has ${…}, but jetsink does not replace variables",
+                "let the shell replace it within double quotes, or write a file whose url_env names the variable",
+            ));
+        }
         if self.as_path().is_some() {
             return Err(InvalidValue::new("is not a template", remedy));
         }

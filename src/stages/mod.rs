@@ -34,6 +34,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::{Mutex, RwLock};
+use roaring::RoaringTreemap;
 
 pub use settings::GateSettings;
 pub(crate) use settings::{SizeLimits, UnmatchedSubjectAction};
@@ -63,6 +64,8 @@ pub struct Gate {
     /// The subjects that the stream and the consumer could deliver when the pipeline last attached
     /// to them.
     reach: Mutex<ReachableSubjects>,
+    /// The sequences that a load skips, because a redrive has replaced their messages.
+    replaced: RwLock<RoaringTreemap>,
 }
 
 /// The checks as one configuration describes them.
@@ -111,6 +114,7 @@ impl Gate {
             sink_watch: SinkWatch::default(),
             declared_paths: watch::DeclaredPaths::default(),
             reach: Mutex::default(),
+            replaced: RwLock::default(),
         })
     }
 
@@ -135,6 +139,11 @@ impl Gate {
     /// Notes which subjects the bound stream and durable can deliver.
     pub(crate) fn note_reach(&self, reach: ReachableSubjects) {
         *self.reach.lock() = reach;
+    }
+
+    /// Notes which messages the bound durable lists as replaced.
+    pub(crate) fn note_replaced(&self, sequences: RoaringTreemap) {
+        *self.replaced.write() = sequences;
     }
 
     pub(crate) fn reach(&self) -> ReachableSubjects {
@@ -303,6 +312,13 @@ impl delivery::Gate for Gate {
     }
 
     fn check_record(&self, record: &Record) -> Judgement {
+        if self.replaced.read().contains(record.stream_sequence) {
+            return Judgement {
+                verdict: Verdict::Permitted,
+                metadata: SharedMetadata::default(),
+                effect: Effect::Skipped,
+            };
+        }
         self.stages().check_record(record, &self.sink_watch)
     }
 

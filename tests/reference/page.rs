@@ -201,6 +201,9 @@ fn string_type(format: Option<&str>) -> &'static str {
         Some("jetsink-duration") => "duration",
         Some("jetsink-duration-or-never") => "duration or `never`",
         Some("jetsink-expression" | "jetsink-row-expression") => "[expression](expressions.md)",
+        Some("jetsink-body-expression") => {
+            "expression with [placeholders](expressions.md#placeholders)"
+        }
         Some("jetsink-field-path") => "[field path](expressions.md#field-paths)",
         Some("jetsink-file") => "path",
         Some("jetsink-json-object" | "jetsink-json-texts") => "JSON object in a string",

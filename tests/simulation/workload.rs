@@ -274,7 +274,7 @@ fn vary_server(seed: u64, setup: &mut Setup, plan: &mut FaultPlan, horizon: Dura
     }
 }
 
-/// Some seeds have a retry limit, the order of URLs with or without `strict`, early pulls or quiet
+/// Some seeds have a retry limit, the order of URLs with or without `strict`, a window or quiet
 /// mode, except those of `seeds.txt`. This has a generator of its own, so that it changes nothing
 /// else of a case.
 fn vary_delivery(seed: u64, setup: &mut Setup) {
@@ -291,7 +291,9 @@ fn vary_delivery(seed: u64, setup: &mut Setup) {
         delivery.temporary_failure_action = TemporaryFailureAction::HoldBatch;
         setup.guarantee = Guarantee::AtLeastOnce;
     } else if delivery.order == Order::Any && rng.below(2) == 0 {
-        delivery.backlog_strategy = BacklogStrategy::EarlyPulls;
+        delivery.backlog_strategy = BacklogStrategy::Window;
+        delivery.grows_from = Some(delivery.batch_size);
+        delivery.batch_size *= 4;
     } else if delivery.strict && rng.below(2) == 0 {
         delivery.keeps_key_order = true;
         setup.guarantee = Guarantee::AtLeastOnce;

@@ -414,7 +414,9 @@ impl World {
     fn in_hand_limit(&self) -> usize {
         let delivery = &self.setup.delivery;
         let limit = self.setup.durable.max_ack_pending;
-        let wanted = delivery.batch_size * delivery.max_in_flight_batches;
+        let ceiling = delivery.batch_size * delivery.max_in_flight_batches;
+        let wanted =
+            delivery.grows_from.unwrap_or(delivery.batch_size) * delivery.max_in_flight_batches;
         let parked = delivery
             .max_parked
             .unwrap_or_else(|| (limit / 4).min(wanted / 4))
@@ -427,6 +429,10 @@ impl World {
         let working = permits.min(limit.saturating_sub(parked)).max(1) + parked;
         let waiting = if delivery.strict {
             0
+        } else if delivery.backlog_strategy == BacklogStrategy::Window {
+            limit
+                .saturating_sub(working)
+                .min(5_000.max(ceiling - wanted))
         } else {
             limit.saturating_sub(working).min(5_000)
         };

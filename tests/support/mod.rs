@@ -21,6 +21,7 @@ mod ports;
 mod proxy;
 mod raw;
 pub(crate) mod recipe;
+mod requests;
 mod rig;
 mod sandbox;
 mod segments;

@@ -30,6 +30,8 @@ enum Mode {
     /// All connections are closed after every `period` pieces of a client that contain `COMMIT`,
     /// until `left` more of those have passed.
     CutAfterCommits { period: usize, left: usize },
+    /// All connections are closed once a piece of a client that contains this text has passed.
+    CutAfterRequest(&'static str),
     /// The last six bytes of each response, where PostgreSQL says that it is ready, arrive late.
     LateEnds,
     /// Every connection is closed, and so is every new one.
@@ -142,6 +144,12 @@ impl Proxy {
         self.set(Mode::CutAfterCommits { period, left });
     }
 
+    /// Closes all connections once, so that the server gets the request with this text and the client
+    /// gets no response. New connections work.
+    pub(crate) fn cut_after_request(&self, text: &'static str) {
+        self.set(Mode::CutAfterRequest(text));
+    }
+
     /// From now on PostgreSQL's `ReadyForQuery` arrives after the rest of its response.
     pub(crate) fn delay_ends_of_responses(&self) {
         self.set(Mode::LateEnds);
@@ -218,6 +226,7 @@ async fn carry(
             | Mode::Limited(_)
             | Mode::CutAfter(_)
             | Mode::CutAfterCommits { .. }
+            | Mode::CutAfterRequest(_)
             | Mode::LateEnds => false,
         };
         if now.cuts > cuts {
@@ -270,8 +279,11 @@ async fn carry(
             return;
         }
         match way {
-            Way::ToServer => network
-                .send_if_modified(|network| network.count(passing) || network.count_commit(unsent)),
+            Way::ToServer => network.send_if_modified(|network| {
+                network.count(passing)
+                    || network.count_commit(unsent)
+                    || network.find_request(unsent)
+            }),
             Way::ToClient => network.send_if_modified(|network| network.count_answer(passing)),
         };
     }
@@ -305,6 +317,18 @@ impl Network {
         let is_due = left.is_multiple_of(*period);
         self.cuts += usize::from(is_due);
         is_due
+    }
+
+    /// Returns true if these bytes of a client have the request after which all connections close.
+    fn find_request(&mut self, bytes: &[u8]) -> bool {
+        let Mode::CutAfterRequest(text) = self.mode else {
+            return false;
+        };
+        let is_found = memchr::memmem::find(bytes, text.as_bytes()).is_some();
+        if is_found {
+            self.cut();
+        }
+        is_found
     }
 
     /// Counts bytes of a client. Returns true if all connections must be closed now.

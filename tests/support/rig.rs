@@ -2,7 +2,7 @@
 //!
 //! One server on loopback, JetStream on files, `max_payload` 65536; stream `SRC` (`src.>`, limits), stream `DLQ` (`dlq.>`,
 //! limits); durable `w` on `SRC`: explicit ack, ack wait 10 minutes, max deliver 4, no backoff; batches of 10, `max_attempts` 2,
-//! `crash_limit` 3; a file sink in a temp folder.
+//! `crash_limit` 3 (the default of 10 with [`RigPlan::redelivering`]); a file sink in a temp folder.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -106,7 +106,11 @@ impl RigPlan {
         let server = Server::start(&self.server).await;
         let client = Client::connect(&server, options).await;
         self.make(&client).await;
-        Rig::on(server, client)
+        Rig {
+            is_redelivering: self.durable["ack_wait"] != ACK_WAIT_NANOS
+                && self.durable["max_deliver"] == -1,
+            ..Rig::on(server, client)
+        }
     }
 
     /// Makes streams and durable.
@@ -123,6 +127,8 @@ pub(crate) struct Rig {
     pub(crate) server: Server,
     pub(crate) client: Client,
     directory: TempDir,
+    /// Whether a busy machine can raise the delivery count of any message, without a limit.
+    is_redelivering: bool,
 }
 
 impl Rig {
@@ -137,6 +143,7 @@ impl Rig {
             server,
             client,
             directory: tempfile::tempdir().unwrap(),
+            is_redelivering: false,
         }
     }
 
@@ -162,7 +169,6 @@ impl Rig {
             [delivery]
             batch_size = 10
             max_attempts = 2
-            crash_limit = 3
             [dead_letter]
             subject = "dlq.src"
             stream = "DLQ"
@@ -173,6 +179,11 @@ impl Rig {
         settings
             .set("nats.servers", vec![self.server.url()])
             .set("sink.file.directory", self.sink().to_str().unwrap());
+        // Server 2.9 also counts a redelivery to a pull that has ended, so a single expired ack
+        // wait can bring a good message to a limit of 3.
+        if !self.is_redelivering {
+            settings.set("delivery.crash_limit", 3);
+        }
         settings
     }
 

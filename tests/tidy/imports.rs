@@ -275,6 +275,7 @@ fn settings_of(layer: &str) -> BTreeSet<String> {
             "FieldPath",
             "Expression",
             "RowExpression",
+            "BodyExpression",
         ]
         .map(str::to_owned),
     );

@@ -13,9 +13,11 @@ use crate::base::variable::without_final_line_break;
 
 mod kind;
 pub(crate) mod server_url;
+mod written;
 
 pub use kind::kind_of;
 pub(crate) use kind::names_credential;
+pub(crate) use written::{without_credentials, written_credentials};
 
 /// Shown instead of a secret.
 pub const REDACTED: &str = "[redacted]";

@@ -13,6 +13,12 @@ pub(crate) fn parse(text: &str) -> Option<SocketAddr> {
     Some(SocketAddr::from((ip, port.parse().ok()?)))
 }
 
+/// Whether a host is `localhost` or a loopback address, which may stand in brackets.
+pub(crate) fn is_loopback(host: &str) -> bool {
+    let address = host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
+    host == "localhost" || address.is_ok_and(|address| address.is_loopback())
+}
+
 /// Whether a text can be the name of a host.
 pub(crate) fn is_host_name(text: &str) -> bool {
     let is_allowed = |sign: char| sign.is_ascii_alphanumeric() || "-._".contains(sign);

@@ -202,6 +202,16 @@ impl<'a> Checks<'a> {
                 "write the absolute path",
             );
         }
+        if text
+            .split_once("://")
+            .is_some_and(|(scheme, _)| !scheme.contains('/'))
+        {
+            self.refuse(
+                key,
+                "is a local path, but looks like a URL",
+                "write a path, or choose another sink.type; to keep these local files, put ./ in front",
+            );
+        }
         *path = text.into();
     }
 
@@ -244,15 +254,15 @@ impl<'a> Checks<'a> {
         }
     }
 
-    /// Requires that a section with `enabled` and `rules` has both or none: otherwise the operator would rely on a check that
-    /// has no effect.
+    /// Checks a section with `enabled` and `rules`, so that nobody relies on a check that has no effect. Rules turn
+    /// their section on, so it is off beside them only if `enabled = false` is written.
     pub fn switch(&mut self, enabled: bool, has_rules: bool) {
         let section = self.section;
         if !enabled && has_rules {
             self.refuse_together(
                 &["rules", "enabled"],
                 format!("there are rules, but {section} is off, so jetsink would ignore them"),
-                format!("set {section}.enabled = true, or remove the rules"),
+                format!("remove {section}.enabled, or remove the rules"),
             );
         }
         if enabled && !has_rules {

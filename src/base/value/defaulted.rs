@@ -1,6 +1,6 @@
 //! Which settings have their default, and so give way to a limit of the server or the durable.
 
-/// Each field is true if neither the file nor the environment sets the key of that name.
+/// Each field is true if the key of that name is not set, or is set to its default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Defaulted {
     /// `consumer.mode`.

@@ -53,6 +53,8 @@ closed_set! {
         Expression = "jetsink-expression",
         /// The same for a row of a table, where it can also read `item`. `config` checks it.
         RowExpression = "jetsink-row-expression",
+        /// An expression whose strings have placeholders. `config` checks it.
+        BodyExpression = "jetsink-body-expression",
         /// A URL, maybe with credentials.
         Url = "jetsink-url",
         /// The path of a file that can contain a secret, such as a password or a key.
@@ -102,6 +104,7 @@ impl Form {
                 | Self::JsonTexts
                 | Self::Expression
                 | Self::RowExpression
+                | Self::BodyExpression
                 | Self::SecretText
                 | Self::Sql
         );
@@ -125,6 +128,7 @@ impl Form {
             | Self::FieldPath
             | Self::Expression
             | Self::RowExpression
+            | Self::BodyExpression
             | Self::Url
             | Self::SecretText
             | Self::Sql

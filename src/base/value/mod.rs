@@ -29,7 +29,7 @@ pub(crate) use form::{
 pub(crate) use secret::Password;
 pub(crate) use size::ByteSize;
 pub(crate) use url::PostgresUrl;
-pub(crate) use url::Url;
+pub(crate) use url::{Url, may_have_secret};
 
 /// Whether a path is not set. For `#[serde(skip_serializing_if)]` on a path that has no default.
 #[must_use]

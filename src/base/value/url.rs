@@ -40,6 +40,32 @@ impl From<String> for Url {
     }
 }
 
+/// Whether the URL of a webhook, or its path, can have a password or a token.
+pub(crate) fn may_have_secret(text: &str) -> bool {
+    /// A path segment of this length can be a token.
+    const TOKEN_LENGTH: usize = 16;
+    let url = url::Url::parse("http://localhost").and_then(|base| base.join(text));
+    let has_token = |url: url::Url| {
+        let mut segments = url.path().split('/');
+        segments.any(|segment| literal_length(segment) >= TOKEN_LENGTH)
+    };
+    // An `@` anywhere, since a password with a slash in it is parsed as a path.
+    text.contains(['@', '?', '#']) || url.map_or(true, has_token)
+}
+
+/// The length of a percent-encoded path segment without its placeholders, such as `{payload.id}`.
+fn literal_length(segment: &str) -> usize {
+    let pieces = segment.split("%7B");
+    pieces
+        .map(|piece| {
+            piece
+                .split_once("%7D")
+                .map_or(piece, |(_, rest)| rest)
+                .len()
+        })
+        .sum()
+}
+
 /// What may be shown of a URL.
 struct Shown<'url> {
     has_user_info: bool,

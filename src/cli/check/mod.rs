@@ -9,7 +9,7 @@ mod directory;
 mod partitions;
 mod summary;
 mod terminal;
-mod uncovered;
+pub(super) mod uncovered;
 mod unwatched;
 
 use std::process::ExitCode;

@@ -1,10 +1,9 @@
 //! Names the streams or subjects that have no file in a directory of `jetsink init`, since an
 //! archive of everything would otherwise become partial unnoticed.
 //!
-//! The files do not record the flags of `init`. One that stores a single subject in a table stands
-//! for `--table '*'`, and any other for `--stream '*'`.
+//! The files do not record the flag `--stream '*'`. Each one stands for it that does not store a
+//! single subject in a table.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,23 +14,23 @@ use super::CLOSE_TIMEOUT;
 use crate::base::error::chain;
 use crate::base::input::expand_home;
 use crate::base::subject::SubjectPattern;
+use crate::base::text::on_one_line;
 use crate::cli::connect;
 use crate::config::Settings;
 use crate::config::directory::{is_generated, uses_same_account};
 use crate::diagnostics::{Code, Finding};
 use crate::nats::{Connection, NatsError};
 use crate::operations::setup::init::existing_files::{self, ExistingFile, ExistingFilesError};
+use crate::operations::setup::tables::coverage::Selection;
 use crate::operations::storable_streams::{self, StreamChoice};
-use crate::operations::subject_tables::{TableSearch, TableSearchError};
-use crate::sinks::table::catalog::TableCatalog;
-use crate::stages::transform::DebeziumKind;
+use crate::operations::subject_tables::TableSearchError;
 
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// The finding has at most this many names.
 const MAX_NAMED: usize = 50;
 
 #[derive(Debug, thiserror::Error)]
-enum SearchError {
+pub(in crate::cli) enum SearchError {
     #[error(transparent)]
     Files(#[from] ExistingFilesError),
     #[error(transparent)]
@@ -62,7 +61,7 @@ pub(super) async fn in_directory(
         .collect();
     let found = timeout(
         SEARCH_TIMEOUT,
-        Box::pin(search(first.clone(), &of_account, &path)),
+        Box::pin(search(first.clone(), &of_account, pipelines, &path)),
     )
     .await;
     let finding = match found.unwrap_or(Err(SearchError::TimedOut)) {
@@ -79,58 +78,68 @@ pub(super) async fn in_directory(
     Some((name.clone(), finding))
 }
 
-fn describe(mut uncovered: Vec<String>) -> Finding {
+/// The first names, and the number of the others.
+pub(in crate::cli) fn listed(mut uncovered: Vec<String>) -> String {
     if uncovered.len() > MAX_NAMED {
         let rest = uncovered.split_off(MAX_NAMED);
         uncovered.push(format!("and {} more", rest.len()));
     }
+    on_one_line(&uncovered.join(", "))
+}
+
+fn describe(uncovered: Vec<String>) -> Finding {
     let seen = format!(
         "the directory has no file for {}; repeat jetsink init to add what its flags select",
-        uncovered.join(", ")
+        listed(uncovered)
     );
     Finding::info(Code::PipelineMissing, seen)
 }
 
 async fn search(
     mut account: Settings,
-    pipelines: &[&Settings],
+    of_account: &[&Settings],
+    pipelines: &[(&String, &Settings)],
     path: &Path,
 ) -> Result<Vec<String>, SearchError> {
     let files = existing_files::read(path)?;
     let connection = connect(&mut account, "check", Arc::new(())).await?;
     let mut uncovered = Vec::new();
-    let of_streams = pipelines
+    let of_streams = of_account
         .iter()
-        .filter(|settings| catalog_of_subject(settings).is_none());
+        .filter(|settings| !stores_one_subject(settings));
     // A filter that the user has added to one file must not hide new streams.
     if let Some(example) = of_streams.min_by_key(|settings| settings.consumer.filter_subjects.len())
     {
         uncovered.extend(streams(&connection, example, &files).await?);
     }
-    let split_streams: BTreeMap<_, _> = pipelines
-        .iter()
-        .filter_map(|settings| Some((&settings.consumer.stream, catalog_of_subject(settings)?)))
-        .collect();
-    for (stream, catalog) in split_streams {
-        let search = TableSearch {
-            connection: &connection,
-            stream,
-            catalog: &*catalog,
-            pattern: "*",
-            taken: &[],
-            replica: None,
-        };
-        uncovered.extend(subjects(&search, &files).await?);
-    }
     connection.close(CLOSE_TIMEOUT).await;
+    let subjects = subjects_without_table(pipelines, path).await?;
+    uncovered.extend(subjects.iter().map(|subject| format!("subject {subject}")));
     Ok(uncovered)
 }
 
-/// The pipeline's database, if it stores a single subject there.
-fn catalog_of_subject(settings: &Settings) -> Option<Arc<dyn TableCatalog>> {
-    let catalog = settings.sink.catalog()?;
-    matches!(settings.consumer.filter_subjects.as_slice(), [filter] if is_literal(filter))
-        .then_some(catalog)
+/// The subjects that a `--table '*'` has selected for this directory, and that no file covers.
+pub(in crate::cli) async fn subjects_without_table(
+    pipelines: &[(&String, &Settings)],
+    path: &Path,
+) -> Result<Vec<String>, SearchError> {
+    let selection = Selection::read(path);
+    let mut subjects = Vec::new();
+    for example in selection.examples(pipelines) {
+        let files = existing_files::read(&expand_home(path))?;
+        let mut account = example.clone();
+        let connection = connect(&mut account, "check", Arc::new(())).await?;
+        let search = Box::pin(selection.without_table(&connection, example, &files));
+        let found = timeout(SEARCH_TIMEOUT, search).await;
+        connection.close(CLOSE_TIMEOUT).await;
+        subjects.extend(found.map_err(|_| SearchError::TimedOut)??);
+    }
+    Ok(subjects)
+}
+
+fn stores_one_subject(settings: &Settings) -> bool {
+    settings.sink.catalog().is_some()
+        && matches!(settings.consumer.filter_subjects.as_slice(), [filter] if is_literal(filter))
 }
 
 fn is_literal(subject: &str) -> bool {
@@ -164,28 +173,4 @@ async fn streams(
         .map(|stream| stream.config.name.as_str())
         .filter(|name| files.iter().all(|file| file.stream() != Some(*name)));
     Ok(uncovered.map(|name| format!("stream {name}")).collect())
-}
-
-/// The subjects that no file reads, except those with Debezium's metadata.
-async fn subjects(
-    search: &TableSearch<'_>,
-    files: &[ExistingFile],
-) -> Result<Vec<String>, TableSearchError> {
-    let of_stream = files
-        .iter()
-        .filter(|file| file.stream() == Some(search.stream));
-    let filters: Vec<_> = of_stream.flat_map(ExistingFile::filters).collect();
-    let mut uncovered = Vec::new();
-    for subject in search.subjects(&[]).await? {
-        if is_literal(&subject)
-            && !filters.iter().any(|filter| filter.matches(&subject))
-            && !matches!(
-                search.recognize(&subject).await?,
-                (Some(DebeziumKind::Metadata(_)), _)
-            )
-        {
-            uncovered.push(format!("subject {subject}"));
-        }
-    }
-    Ok(uncovered)
 }

@@ -10,7 +10,7 @@ use super::{Arguments, by_hand, extend_table, note};
 use crate::base::input::Input;
 use crate::base::text::shell_word;
 use crate::cli::flags::{CommandLine, EXIT_USAGE};
-use crate::cli::{Done, EXIT_CONFIG, fail, output, refuse, report};
+use crate::cli::{CommandConnection, Done, EXIT_CONFIG, fail, output, refuse, report};
 use crate::config::{self, Environment, Settings};
 use crate::operations::arguments::ColumnFlag;
 use crate::operations::setup::columns::{AdditionPlan, ConfigEdit};
@@ -31,7 +31,8 @@ pub(super) fn run(arguments: &Arguments, fields: &[ColumnFlag]) -> Done {
     let assignments = arguments.flags.assignments_without_consuming()?;
     let settings = arguments.file.load_with(assignments.clone())?.settings;
     settings.require_sink("--add").map_err(refuse)?;
-    let plan = extend_table::plan(&settings, fields, arguments.messages)?;
+    let server = CommandConnection::new("columns")?;
+    let plan = extend_table::plan(&server, &settings, fields, arguments.messages)?;
     if let Some(steps) = by_hand::steps(&settings, &extend_table::outline(&settings), &plan) {
         return Err(fail(EXIT_CONFIG, &steps));
     }
@@ -44,26 +45,26 @@ pub(super) fn run(arguments: &Arguments, fields: &[ColumnFlag]) -> Done {
     let command = command_for(path, &extend_table::field_words(&plan, &[]));
     let agreement = command_for(path, &extend_table::field_words(&plan, fields));
     if plan.new_lines.is_empty() {
-        extend_table::refuse_changes(&settings)?;
+        extend_table::refuse_changes(&server, &settings)?;
         confirm(arguments, fields, &plan, &settings, &agreement)?;
         extend_table::alter_table(&plan, &settings)?;
-        if extend_table::durable_in_use(&settings)?.is_some() {
+        if extend_table::durable_in_use(&server, &settings)?.is_some() {
             note(
                 "if the running daemon is older than these lines, restart it, and repeat the command",
             );
         }
-        return fill(&plan, &settings, &command);
+        return fill(&server, &plan, &settings, &command);
     }
 
     let environment = arguments.file.environment(assignments);
     let (edit, mut extended) = prepare_edit(path, &environment, &settings, &plan, &command)?;
     extended.location = settings.location.clone();
-    extend_table::require_no_daemon(&settings)?;
-    extend_table::refuse_changes(&extended)?;
+    extend_table::require_no_daemon(&server, &settings)?;
+    extend_table::refuse_changes(&server, &extended)?;
     confirm(arguments, fields, &plan, &settings, &agreement)?;
     // The answer can take long, and a supervisor can have started the daemon again.
     if !arguments.yes {
-        extend_table::require_no_daemon(&settings)?;
+        extend_table::require_no_daemon(&server, &settings)?;
     }
     extend_table::alter_table(&plan, &extended)?;
     let file = path.display();
@@ -76,7 +77,7 @@ pub(super) fn run(arguments: &Arguments, fields: &[ColumnFlag]) -> Done {
         );
         fail(1, &text)
     })?;
-    extend_table::record_columns(&extended)?;
+    extend_table::record_columns(&server, &extended)?;
     output::to_stderr(&format!(
         "Added the lines to {file}. The daemon can start again now.\n"
     ));
@@ -85,7 +86,7 @@ pub(super) fn run(arguments: &Arguments, fields: &[ColumnFlag]) -> Done {
             "If the fill is interrupted, complete it with:\n  {command}\n"
         ));
     }
-    fill(&plan, &extended, &command)
+    fill(&server, &plan, &extended, &command)
 }
 
 /// Returns the command that adds these fields without a question, with the user's other flags.
@@ -172,8 +173,13 @@ fn will_fill(plan: &AdditionPlan, settings: &Settings) -> bool {
     plan.table.is_some() && extend_table::outline(settings).supports_fill
 }
 
-fn fill(plan: &AdditionPlan, extended: &Settings, command: &str) -> Done {
-    if extend_table::fill_rows(plan, extended)? {
+fn fill(
+    server: &CommandConnection,
+    plan: &AdditionPlan,
+    extended: &Settings,
+    command: &str,
+) -> Done {
+    if extend_table::fill_rows(server, plan, extended)? {
         return Ok(ExitCode::SUCCESS);
     }
     let text = format!(

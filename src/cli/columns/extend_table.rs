@@ -11,7 +11,7 @@ use crate::base::text::{on_one_line, shell_word};
 use crate::cli::audit::fill;
 use crate::cli::progress::TerminalProgress;
 use crate::cli::{
-    EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, fail, output, refuse, unavailable, with_connection,
+    CommandConnection, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, fail, output, refuse, unavailable,
 };
 use crate::config::Settings;
 use crate::message::envelope::SourceNames;
@@ -25,12 +25,13 @@ use crate::sinks::TableOutline;
 use crate::sinks::table::sql_sink::PayloadUpdate;
 
 pub(in crate::cli) fn plan(
+    server: &CommandConnection,
     settings: &Settings,
     fields: &[ColumnFlag],
     messages: u64,
 ) -> Result<AdditionPlan, ExitCode> {
     let proposer = ColumnProposer::open(settings).map_err(refuse)?;
-    let plan = with_connection(settings, "columns", async |connection| {
+    let plan = server.run(settings, async |connection| {
         proposer
             .plan_addition(fields, connection, settings, messages)
             .await
@@ -63,8 +64,11 @@ pub(in crate::cli) fn show(
 
 /// Refuses if the fill would write with settings that lose something of the durable's record.
 /// `extended` are the settings with the new lines.
-pub(in crate::cli) fn refuse_changes(extended: &Settings) -> Result<(), ExitCode> {
-    let review = with_connection(extended, "columns", async |connection| {
+pub(in crate::cli) fn refuse_changes(
+    server: &CommandConnection,
+    extended: &Settings,
+) -> Result<(), ExitCode> {
+    let review = server.run(extended, async |connection| {
         Box::pin(changes::check_writer(connection, extended)).await
     })?;
     review.map_err(|refusal| fail(EXIT_CONFIG, &refusal.to_string()))
@@ -72,8 +76,11 @@ pub(in crate::cli) fn refuse_changes(extended: &Settings) -> Result<(), ExitCode
 
 /// Records the new columns, so that flags without them are refused. If that fails, the next run of the
 /// file records them.
-pub(in crate::cli) fn record_columns(extended: &Settings) -> Result<(), ExitCode> {
-    with_connection(extended, "columns", async |connection| {
+pub(in crate::cli) fn record_columns(
+    server: &CommandConnection,
+    extended: &Settings,
+) -> Result<(), ExitCode> {
+    server.run(extended, async |connection| {
         for pipeline in extended.pipelines() {
             if pipeline.consumer.may_create() {
                 let _left_to_run = Box::pin(changes::record(connection, &pipeline)).await;
@@ -83,8 +90,11 @@ pub(in crate::cli) fn record_columns(extended: &Settings) -> Result<(), ExitCode
 }
 
 /// Returns the name of a durable of the pipeline from which a client pulls.
-pub(super) fn durable_in_use(settings: &Settings) -> Result<Option<String>, ExitCode> {
-    let durable = with_connection(settings, "columns", async |connection| {
+pub(super) fn durable_in_use(
+    server: &CommandConnection,
+    settings: &Settings,
+) -> Result<Option<String>, ExitCode> {
+    let durable = server.run(settings, async |connection| {
         let pipelines = settings.pipelines();
         let checks = pipelines
             .iter()
@@ -100,8 +110,11 @@ pub(super) fn durable_in_use(settings: &Settings) -> Result<Option<String>, Exit
 }
 
 /// Refuses while a daemon runs, because that daemon would go on storing NULL in the new columns.
-pub(in crate::cli) fn require_no_daemon(settings: &Settings) -> Result<(), ExitCode> {
-    let Some(durable) = durable_in_use(settings)? else {
+pub(in crate::cli) fn require_no_daemon(
+    server: &CommandConnection,
+    settings: &Settings,
+) -> Result<(), ExitCode> {
+    let Some(durable) = durable_in_use(server, settings)? else {
         return Ok(());
     };
     let text = format!(
@@ -135,6 +148,7 @@ pub(in crate::cli) fn alter_table(
 /// Fills the existing rows, and says how to fill those whose messages are gone. Returns whether the
 /// columns have taken every value.
 pub(in crate::cli) fn fill_rows(
+    server: &CommandConnection,
     plan: &AdditionPlan,
     extended: &Settings,
 ) -> Result<bool, ExitCode> {
@@ -155,7 +169,7 @@ pub(in crate::cli) fn fill_rows(
         );
         return Ok(true);
     }
-    let report = fill(&names, extended)?;
+    let report = fill(server, &names, extended)?;
     output::to_stderr(&fill::text(&report));
     fill::note_defaults(plan.table.as_ref(), &names);
     let unreached: Vec<_> = report
@@ -174,9 +188,13 @@ pub(in crate::cli) fn fill_rows(
     Ok(report.has_stored_every_value())
 }
 
-fn fill(names: &[String], extended: &Settings) -> Result<FillReport, ExitCode> {
+fn fill(
+    server: &CommandConnection,
+    names: &[String],
+    extended: &Settings,
+) -> Result<FillReport, ExitCode> {
     let progress = TerminalProgress::default();
-    let report = with_connection(extended, "columns", async |connection| {
+    let report = server.run(extended, async |connection| {
         let request = AuditRequest::default();
         FillPlan::new(connection, extended, &request, names, &progress)
             .await?

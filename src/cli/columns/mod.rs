@@ -18,8 +18,8 @@ use clap::{ArgGroup, Args};
 
 use super::flags::PipelineFlags;
 use super::{
-    ConfigFile, Done, EXIT_CONFIG, directory, fail, help, output, refuse, report, unavailable,
-    with_connection,
+    CommandConnection, ConfigFile, Done, EXIT_CONFIG, directory, fail, help, output, refuse,
+    report, unavailable, with_connection,
 };
 use crate::base::text::on_one_line;
 use crate::config::Settings;
@@ -67,7 +67,8 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         return for_file(arguments);
     };
     draft.may_lack_columns = true;
-    match draft.survey()? {
+    let survey = draft.survey(&CommandConnection::new("setup")?)?;
+    match survey {
         // A sample takes nothing from a work queue.
         Ok(_) | Err(SurveyError::WorkQueue(_)) => {}
         Err(error) => return Err(error.report()),

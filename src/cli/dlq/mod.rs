@@ -122,6 +122,7 @@ impl Failure {
             DlqError::Nats(NatsError::Settings(_)) => EXIT_CONFIG,
             DlqError::Nats(_) | DlqError::NotCreated { .. } => EXIT_UNAVAILABLE,
             DlqError::Output(_)
+            | DlqError::AuditLines(_)
             | DlqError::Kept(_)
             | DlqError::Overlap(_)
             | DlqError::Stalled(_)

@@ -9,7 +9,7 @@ use rustix::fs::{FileType, fstat};
 use tokio::time::Instant;
 
 use crate::base::text::on_one_line;
-use crate::cli::output::to_stderr;
+use crate::cli::output::try_to_stderr;
 use crate::cli::progress::Progress as Bar;
 use crate::operations::dead_letters::session::Reporter;
 use crate::operations::progress::ProgressReporter;
@@ -93,10 +93,15 @@ impl Screen {
         }
     }
 
+    /// A failure has no other place to be reported.
     fn write_stderr(&self, text: &str) {
+        drop(self.try_write_stderr(text));
+    }
+
+    fn try_write_stderr(&self, text: &str) -> io::Result<()> {
         match &self.phase {
-            Some(phase) if phase.is_drawn => phase.bar.suspend(|| to_stderr(text)),
-            Some(_) | None => to_stderr(text),
+            Some(phase) if phase.is_drawn => phase.bar.suspend(|| try_to_stderr(text)),
+            Some(_) | None => try_to_stderr(text),
         }
     }
 
@@ -166,7 +171,7 @@ impl ProgressReporter for Terminal {
 }
 
 impl Reporter for Terminal {
-    fn audit_lines(&self, lines: &str) {
-        self.0.lock().write_stderr(lines);
+    fn audit_lines(&self, lines: &str) -> io::Result<()> {
+        self.0.lock().try_write_stderr(lines)
     }
 }

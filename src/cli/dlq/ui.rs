@@ -13,7 +13,7 @@ use super::target::Target;
 use super::{Failure, Terminal, close};
 use crate::cli::decrypt::Keys;
 use crate::cli::interrupt::SAME_SIGNAL_WINDOW;
-use crate::cli::output::to_stderr;
+use crate::cli::output::try_to_stderr;
 use crate::console::{Options, Server};
 use crate::operations::dead_letters::discard::open_audit_file;
 use crate::operations::redrive::longest_write_timeout;
@@ -66,7 +66,7 @@ async fn run_on(arguments: &Arguments, target: Target) -> Result<(), Failure> {
     let options = Options {
         listen: arguments.listen,
         audit_file: arguments.audit_file.clone(),
-        log: to_stderr,
+        log: try_to_stderr,
     };
     let server = Server::bind(&session, options).await?;
     let listen_for = |kind| {

@@ -1,25 +1,27 @@
-//! `jetsink explain`: what a configuration would do with one message, check by check. Nothing is connected to or written.
+//! `jetsink explain`: what a configuration would do with one message, check by check, and what its sink would get.
+//! Nothing is connected to or written.
 
 mod asked;
 mod encryption;
+mod input;
 mod row;
 mod transform;
+mod verdict;
 
 use clap::{ArgGroup, Args};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+pub(super) use self::verdict::Verdict;
 use super::flags::OfflineFlags;
 use super::message::{MessageArguments, WithoutPayload};
 use super::output::{self, Format, on_one_line};
 use super::{ConfigFile, Done, refuse_input};
 use crate::base::text::counted;
 use crate::config::{Effective, Loaded, Settings};
-use crate::dead_letter::Format as LetterFormat;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
-use crate::operations::finding::{FindingOutcome, FindingReport};
-use crate::operations::preview::{self, PreviewKeys, PreviewStages, Previewer, SinkCheck};
+use crate::operations::finding::FindingReport;
 use crate::sinks::TableRows;
 use crate::stages::explain::{Explanation, Origin, SignatureRuleFound, explain};
 
@@ -99,13 +101,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     });
     let transform = transform::apply(&settings.gate, &mut checked);
     let encryption = encryption::apply(&settings.gate, &mut checked);
-    let (verdict, rows) = verdict(&settings, &envelope);
-    let then = if rows.as_ref().is_some_and(|found| found.rows.is_empty()) {
-        "it is acknowledged without a row, since it has no items".to_owned()
-    } else {
-        consequence(&settings, verdict.result)
-    };
-    let TableRows { table, rows, .. } = rows.unwrap_or_default();
+    let verdict = Verdict::of(&settings, &envelope);
     Ok(match arguments.format {
         Format::Text => {
             let text = text(
@@ -114,13 +110,12 @@ pub(super) fn run(arguments: &Arguments) -> Done {
                 &checks,
                 transform.as_ref(),
                 encryption.as_ref(),
-                &verdict,
-                &then,
             );
-            output::to_stdout(&(text + &row::text(table.as_deref(), &rows)))
+            output::to_stdout(&format!("{text}\n{}", verdict.text()))
         }
         Format::Json => {
             let [(_, authenticity), (_, size), (_, policy)] = &checks;
+            let TableRows { table, rows } = &verdict.table;
             let mqtt = envelope
                 .mqtt()
                 .map(|mqtt| json!({ "qos": mqtt.qos.number(), "topic": mqtt.topic() }));
@@ -138,8 +133,9 @@ pub(super) fn run(arguments: &Arguments) -> Done {
                 "policy": policy,
                 "transform": transform,
                 "encryption": encryption,
-                "verdict": verdict,
-                "then": then,
+                "verdict": verdict.finding,
+                "then": verdict.then,
+                "sink": input::json(&verdict.input),
                 "table": table,
                 "row": rows.first().map_or(&[][..], Vec::as_slice),
                 "rows": rows,
@@ -148,38 +144,12 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     })
 }
 
-/// The result of all stages and of the sink's settings, and the rows that a table would get.
-fn verdict(settings: &Settings, envelope: &Envelope) -> (FindingReport, Option<TableRows>) {
-    let subject = &envelope.subject;
-    let opened = Previewer::for_subject(
-        settings,
-        subject,
-        PreviewStages::All,
-        PreviewKeys::ExceptEncryption,
-    );
-    let outcome = match opened {
-        Ok(previewer) => {
-            previewer
-                .preview(envelope.clone(), SinkCheck::DeclaredTypes)
-                .outcome
-        }
-        Err(error) => return (FindingReport::cannot_judge(&error), None),
-    };
-    let verdict = FindingReport::from(&outcome);
-    let preview::PreviewOutcome::Stored(stored) = outcome else {
-        return (verdict, None);
-    };
-    (verdict, stored.rows)
-}
-
 fn text(
     envelope: &Envelope,
     metadata: &[Field],
     checks: &[(&str, Check)],
     transform: Option<&transform::Block>,
     encryption: Option<&encryption::Block>,
-    verdict: &FindingReport,
-    then: &str,
 ) -> String {
     let mut text = format!(
         "message         {}, {} of payload, {}, stored at {}\n",
@@ -232,18 +202,7 @@ fn text(
     }
     text.extend(transform.map(transform::Block::text));
     text.extend(encryption.map(encryption::Block::text));
-    let verdict = match verdict.result {
-        FindingOutcome::Passes => "permitted".to_owned(),
-        FindingOutcome::Warns => format!("permitted with a warning{}", verdict.because()),
-        FindingOutcome::Fails => format!("rejected{}", verdict.because()),
-        FindingOutcome::Skipped | FindingOutcome::NotReached | FindingOutcome::CannotJudge => {
-            verdict.on_one_line()
-        }
-    };
-    format!(
-        "{text}\nverdict         {verdict}\nthen            {}\n",
-        on_one_line(then)
-    )
+    text
 }
 
 fn metadata(envelope: &Envelope, explanation: &Explanation) -> Vec<Field> {
@@ -331,44 +290,5 @@ fn policy(settings: &Settings, effective: &Effective, explanation: &Explanation)
         asked,
         rules,
         finding: (&explanation.policy).into(),
-    }
-}
-
-/// What happens to the message after the gate.
-fn consequence(settings: &Settings, result: FindingOutcome) -> String {
-    match (result, &settings.dead_letter) {
-        (FindingOutcome::Passes | FindingOutcome::Warns, _) => {
-            format!(
-                "the {} sink writes it {}",
-                settings.sink.name(),
-                settings.sink_facts().destination
-            )
-        }
-        (FindingOutcome::Skipped, _) => "it is acknowledged and counted, and not stored".into(),
-        (FindingOutcome::Fails, None) => {
-            "it stays unacknowledged on the stream and jetsink is not ready; set dead_letter.subject to store a dead letter instead".into()
-        }
-        (FindingOutcome::Fails, Some(letters)) => {
-            let format = match letters.record.format {
-                LetterFormat::Json => "json",
-                LetterFormat::Original => "original",
-            };
-            let stream = letters
-                .stream
-                .as_ref()
-                .map_or_else(String::new, |stream| format!(" (stream {stream})"));
-            let settled = if settings.delivery.ack_term_after_publish {
-                "terminated"
-            } else {
-                "acknowledged"
-            };
-            format!(
-                "its dead letter is published to {}{stream} in format {format}; then it is {settled}",
-                letters.subject
-            )
-        }
-        (FindingOutcome::NotReached | FindingOutcome::CannotJudge, _) => {
-            "the daemon would not start on this machine until the error above is corrected".into()
-        }
     }
 }

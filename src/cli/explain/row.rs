@@ -21,7 +21,7 @@ pub(super) fn text(table: Option<&str>, rows: &[Vec<RowValue>]) -> String {
         text.push_str(&format!("\n{heading}\n{}", columns(row)));
     }
     if rows.len() > MAX_ROWS {
-        text.push_str("\n--format json shows the other rows\n");
+        text.push_str("\njetsink explain --format json shows the other rows\n");
     }
     text
 }

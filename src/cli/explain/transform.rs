@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
+use crate::base::secret::{REDACTED, names_credential, without_credentials};
 use crate::cli::output::on_one_line;
 use crate::delivery::{Effect, Verdict};
 use crate::message::record::Record;
@@ -61,6 +62,7 @@ pub(super) fn apply(settings: &GateSettings, record: &mut Record) -> Option<Bloc
         }
         Err(error) => block.finding = FindingReport::cannot_judge(&error),
     }
+    block.hide(&settings.transform.written_credentials());
     Some(block)
 }
 
@@ -69,7 +71,11 @@ impl Changed {
         let mut headers = BTreeMap::<_, Vec<_>>::new();
         for (name, value) in record.headers.iter() {
             let values = headers.entry(name.to_owned()).or_default();
-            values.push(String::from_utf8_lossy(value).into_owned());
+            values.push(if names_credential(name) {
+                REDACTED.to_owned()
+            } else {
+                String::from_utf8_lossy(value).into_owned()
+            });
         }
         Self {
             headers,
@@ -79,6 +85,15 @@ impl Changed {
 }
 
 impl Block {
+    fn hide(&mut self, credentials: &[String]) {
+        let steps = self.steps.iter_mut();
+        let of_steps = steps.flat_map(|step| [&mut step.asked, &mut step.result]);
+        let payload = self.record.iter_mut().map(|changed| &mut changed.payload);
+        for text in of_steps.chain(payload) {
+            *text = without_credentials(text, credentials);
+        }
+    }
+
     pub(super) fn text(&self) -> String {
         let mut lines = vec![format!("transform       {}", self.finding.on_one_line())];
         if let (Some(rule), Some(subject)) = (&self.rule, &self.subject) {

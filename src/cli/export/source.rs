@@ -9,11 +9,12 @@ use crate::base::error::chain;
 use crate::base::value::Form;
 use crate::cli::connection::{ConnectionFlags, ConnectionFlagsError};
 use crate::cli::flags::{EXIT_USAGE, parse_assignments};
-use crate::cli::output::to_stderr;
-use crate::cli::{ConfigFile, EXIT_CONFIG, connect, directory, fail, missing_stream, report};
+use crate::cli::{
+    ConfigFile, EXIT_CONFIG, connect, directory, fail, missing_stream, refuse, report,
+};
 use crate::config::{self, Assignment, Settings};
 use crate::nats::{Connection, ConnectionSettings, NatsError};
-use crate::pipeline::changes::{check_shared_rules, lost_protection};
+use crate::pipeline::changes::{check_overrides, check_rules};
 
 /// Where the messages come from.
 pub(super) enum ExportSource {
@@ -44,14 +45,15 @@ impl ExportSource {
         if file.is_directory() {
             return Err(directory::refuse(&file.config));
         }
-        let settings = config::export::load(&file.config, &file.environment(assignments));
-        let settings = settings.map_err(|error| {
+        let loaded = config::export::load(&file.config, &file.environment(assignments));
+        let (settings, written) = loaded.map_err(|error| {
             report(&error);
             ExitCode::from(EXIT_CONFIG)
         })?;
-        check_shared_rules(&settings).map_err(|refusal| fail(EXIT_CONFIG, &refusal.to_string()))?;
-        if !arguments.set.is_empty() {
-            warn_of_replaced_rules(&file, &settings);
+        check_rules(&settings).map_err(refuse)?;
+        // `--set` replaces a whole list of rules, so one more mask would drop the masks of the file.
+        if let Some(written) = written {
+            check_overrides(&written, &settings, &arguments.range.subject).map_err(refuse)?;
         }
         Ok(Self::File(Box::new(settings)))
     }
@@ -106,20 +108,6 @@ impl ExportSource {
     }
 }
 
-/// `--set` replaces a whole list of rules, so one more mask would drop the masks of the file.
-fn warn_of_replaced_rules(file: &ConfigFile, settings: &Settings) {
-    // A pipe cannot be read twice.
-    if file.config.is_file()
-        && let Ok(written) = config::export::load(&file.config, &file.environment(Vec::new()))
-        && let Some(losses) = lost_protection(&written, settings)
-    {
-        to_stderr(&format!(
-            "warning: --set replaces rules of {} ({losses}); if that is a mistake, repeat them in --set\n",
-            file.config.display()
-        ));
-    }
-}
-
 /// The last value of a key would win, so a second list of rules would drop the masks of the first.
 fn refuse_repeated_keys(assignments: &[Assignment]) -> Result<(), ExitCode> {
     let mut keys = BTreeSet::new();
@@ -149,8 +137,8 @@ fn pipeline_of_flags(
         return Err(fail(EXIT_USAGE, &text));
     }
     assignments.push(Assignment::of_flag("--stream", "consumer.stream", stream));
-    match config::export::of_flags(assignments) {
-        Ok(settings) => Ok(Some(Box::new(settings))),
-        Err(error) => Err(fail(EXIT_CONFIG, &error.to_string())),
-    }
+    let settings = config::export::of_flags(assignments);
+    let settings = settings.map_err(|error| fail(EXIT_CONFIG, &error.to_string()))?;
+    check_rules(&settings).map_err(refuse)?;
+    Ok(Some(Box::new(settings)))
 }

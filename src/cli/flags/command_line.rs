@@ -48,7 +48,7 @@ impl CommandLine {
     }
 
     /// The command of this process, whose flags describe `draft`.
-    pub(super) fn of_draft(draft: &Draft) -> Self {
+    pub(in crate::cli) fn of_draft(draft: &Draft) -> Self {
         Self {
             durable: draft.durable.clone(),
             ..Self::parse(&Vec::from_iter(std::env::args_os()), Some(draft))
@@ -197,6 +197,13 @@ impl CommandLine {
         text
     }
 
+    /// The value of a flag, as a word for a shell.
+    pub(in crate::cli) fn word_of(&self, flag: &str) -> Option<&str> {
+        let mut arguments = self.arguments.iter();
+        let argument = arguments.find(|argument| argument.name.as_deref() == Some(flag))?;
+        argument.value.as_deref()
+    }
+
     pub(in crate::cli) fn is_run(&self) -> bool {
         self.subcommand == "run"
     }
@@ -221,8 +228,8 @@ impl CommandLine {
         }
     }
 
-    /// The origin of a pipeline whose flags describe `draft`.
-    pub(super) fn flag_origin(&self, draft: &Draft) -> FlagOrigin {
+    /// `jetsink init` with the flags that describe `draft`.
+    pub(super) fn init(&self, draft: &Draft) -> Self {
         let root = command();
         let definitions = root.find_subcommand("init").into_iter();
         let definitions = definitions.flat_map(clap::Command::get_arguments);
@@ -245,6 +252,12 @@ impl CommandLine {
         if self.subcommand == "audit" {
             init.remove("since");
         }
+        init
+    }
+
+    /// The origin of a pipeline whose flags describe `draft`.
+    pub(super) fn flag_origin(&self, draft: &Draft) -> FlagOrigin {
+        let mut init = self.init(draft);
         let file = file_names().find(|name| !Path::new(name).exists());
         let file = file.unwrap_or_default();
         if file != DEFAULT_CONFIG {

@@ -10,6 +10,7 @@
 //! | `offline` | the flags of `jetsink explain`, which connects to no server |
 //! | `variants` | the same flags with another stream, subject or destination |
 //! | `column_types`, `reserved_names` | propose the types, units and names that `--column` needs |
+//! | `patterns` | refuses `*` and braces in the names of a single pipeline |
 //! | `command_line` | the user's command without its secrets, for advice |
 //! | `report` | runs the checks of a draft, and reports their problems |
 //!
@@ -18,6 +19,7 @@
 mod column_types;
 mod command_line;
 mod offline;
+mod patterns;
 mod report;
 mod reserved_names;
 mod settings;
@@ -32,6 +34,7 @@ use clap::error::{ContextKind, ContextValue};
 
 pub(super) use self::command_line::CommandLine;
 pub(super) use self::offline::OfflineFlags;
+pub(super) use self::patterns::NEEDS_DATABASE;
 pub(super) use self::settings::{FormatFlag, parse_assignments};
 pub(super) use self::to_draft::{usual_dead_letter_subject, variables_alone};
 use super::connection::ConnectionFlags;
@@ -40,6 +43,7 @@ use crate::base::clock::Timestamp;
 use crate::base::secret::Secret;
 pub(super) use crate::base::text::shell_word;
 use crate::base::value::Url;
+use crate::jetstream::api::DurableStart;
 pub(super) use crate::operations::arguments::parse_time;
 use crate::operations::arguments::{ColumnFlag, WrittenTime};
 use crate::operations::setup::flags::Draft;
@@ -57,7 +61,7 @@ pub(super) struct PipelineFlags {
     /// nats://HOST/STREAM/SUBJECT, iceberg:DIRECTORY, command:PROGRAM, exec:PLUGIN, or - for standard output
     #[arg(long, value_name = "DESTINATION", help_heading = heading::PIPELINE)]
     to: Option<Url>,
-    /// The table in a database; by default the stream's name in lower case
+    /// The table, or '*' for one for each subject (with run --propose-columns); by default the stream's name in lower case
     #[arg(long, value_name = "NAME", help_heading = heading::PIPELINE)]
     table: Option<String>,
     /// Read only messages with this subject; wildcards are allowed, and the flag can be repeated
@@ -81,11 +85,11 @@ pub(super) struct PipelineFlags {
     /// the destination
     #[arg(long, value_name = "NAME", help_heading = heading::PIPELINE)]
     durable: Option<String>,
-    /// Start a new durable at a time such as 2026-11-30, "2026-11-30 14:00" (UTC), yesterday or 2h
+    /// Start a new durable, or --load-again, at a time such as 2026-11-30, "2026-11-30 14:00" (UTC), yesterday or 2h
     #[arg(long, value_name = "TIME", value_parser = WrittenTime::parse)]
     #[arg(help_heading = heading::PIPELINE)]
     since: Option<WrittenTime>,
-    /// Start a new durable at this stream sequence
+    /// Start a new durable, or --load-again, at this stream sequence
     #[arg(long, value_name = "SEQUENCE", conflicts_with = "since", value_parser = clap::value_parser!(i64).range(1..))]
     #[arg(help_heading = heading::PIPELINE)]
     from_sequence: Option<i64>,
@@ -153,6 +157,11 @@ impl PipelineFlags {
             }
             (Some(stream), Some(to)) => self.storing(stream, to, stream).map(Some),
             (None, None) if *self == only_settings => Ok(None),
+            (None, None) if self.moves_durable(&only_settings) => usage(
+                "a file names its durable and its start, so set consumer.durable or consumer.deliver_policy there. \
+                 To load its destination again, use jetsink run --load-again. A pipeline without a file needs both \
+                 --stream and --to",
+            ),
             (None, Some(_)) => Err(missing_stream::refuse(
                 &self.connection(),
                 "a pipeline without a file needs both --stream and --to",
@@ -162,6 +171,17 @@ impl PipelineFlags {
                  instead of these flags",
             ),
         }
+    }
+
+    /// Whether only `--durable` or a start keeps these flags from being `only_settings`.
+    fn moves_durable(&self, only_settings: &Self) -> bool {
+        let without = Self {
+            durable: only_settings.durable.clone(),
+            since: None,
+            from_sequence: None,
+            ..self.clone()
+        };
+        without == *only_settings
     }
 
     /// The pipeline that watches this durable. `None` without a stream.
@@ -199,5 +219,12 @@ impl PipelineFlags {
     /// Takes `--since` out, for a command in which it does not describe the pipeline.
     pub(super) fn take_since(&mut self) -> Option<Timestamp> {
         self.since.take().map(WrittenTime::timestamp)
+    }
+
+    /// Takes the start out, for a load, which moves the durable and leaves its settings alone.
+    pub(super) fn take_start(&mut self) -> Option<DurableStart> {
+        let sequence = self.from_sequence.take().map(i64::unsigned_abs);
+        let time = self.take_since().map(DurableStart::at_time);
+        time.or_else(|| sequence.map(DurableStart::at_sequence))
     }
 }

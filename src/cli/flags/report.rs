@@ -1,12 +1,11 @@
 //! Runs the checks of a draft, and reports their problems with the exit code.
 
 use std::process::ExitCode;
-use std::sync::Arc;
 
 use super::{CommandLine, EXIT_USAGE};
 use crate::base::error::chain;
 use crate::cli::output::to_stderr;
-use crate::cli::{CLOSE_TIMEOUT, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail, settings};
+use crate::cli::{CommandConnection, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, fail, settings};
 use crate::config::{ConfigError, Loaded, Settings};
 use crate::diagnostics::Code;
 use crate::nats::NatsError;
@@ -64,9 +63,11 @@ impl Document {
 impl Draft {
     /// The pipeline that `jetsink run` makes of the same flags.
     pub(in crate::cli) fn settings(mut self) -> Result<Settings, ExitCode> {
-        let survey = self.survey()?.map_err(|error| error.report())?;
+        let survey = self.survey(&CommandConnection::new("setup")?)?;
+        let survey = survey.map_err(|error| error.report())?;
         self.warn_of_destination();
         let mut settings = self.load()?.settings;
+        self.record_filter(&mut settings);
         survey.await_missing_dead_letter_stream(&mut settings);
         Ok(settings)
     }
@@ -83,15 +84,16 @@ impl Draft {
     ///
     /// # Errors
     /// The flags are not valid. The problems have been reported.
-    pub(in crate::cli) fn survey(&mut self) -> Result<Result<Survey, SurveyError>, ExitCode> {
-        let mut settings = self.for_run().load()?.settings;
+    pub(in crate::cli) fn survey(
+        &mut self,
+        server: &CommandConnection,
+    ) -> Result<Result<Survey, SurveyError>, ExitCode> {
+        let settings = self.for_run().load()?.settings;
         let exact_start = self.exact_start();
-        let survey = block_on(Box::pin(async {
-            let connection = connect(&mut settings, "setup", Arc::new(())).await?;
-            let survey = Survey::read(&connection, &settings, exact_start).await;
-            connection.close(CLOSE_TIMEOUT).await;
-            survey
-        }))?;
+        let survey = server.try_run(&settings, async |connection| {
+            Survey::read(connection, &settings, exact_start).await
+        });
+        let survey = survey.flatten();
         let durable = (survey.as_ref().ok()).and_then(|survey| survey.durable.as_ref());
         let kept = block_on(Box::pin(kept_columns(&settings, durable)))?;
         self.assignments.extend(kept);

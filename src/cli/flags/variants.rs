@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use super::{EXIT_USAGE, PipelineFlags};
 use crate::cli::fail;
+use crate::operations::arguments::WrittenTime;
 use crate::operations::setup::flags::Draft;
 use crate::sinks::{Address, Forms};
 
@@ -22,6 +23,13 @@ impl PipelineFlags {
 
     pub(in crate::cli) fn table(&self) -> Option<&str> {
         self.table.as_deref()
+    }
+
+    pub(in crate::cli) fn with_since(&self, since: WrittenTime) -> Self {
+        Self {
+            since: Some(since),
+            ..self.clone()
+        }
     }
 
     pub(in crate::cli) fn with_format(&self, format: &str) -> Self {

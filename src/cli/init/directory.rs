@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::create;
 use crate::base::text::on_one_line;
+use crate::cli::flags::CommandLine;
 use crate::cli::{EXIT_CONFIG, fail, output};
 use crate::config::directory::uses_same_account;
 use crate::config::{Loaded, Settings};
@@ -51,7 +52,9 @@ impl GeneratedDirectory<'_> {
         }
         let listens_as_asked =
             |pipeline: &KnownPipeline| pipeline.settings().admin.listen == asked.admin.listen;
-        if asked.admin.listen.is_some() && !existing.all().iter().all(listens_as_asked) {
+        // A run lets the flag override the files.
+        let has_unused_flag = asked.admin.listen.is_some() && !CommandLine::of_process().is_run();
+        if has_unused_flag && !existing.all().iter().all(listens_as_asked) {
             report(&format!(
                 "Warning: --admin has no effect, because init changes no file; set admin.listen in {}.",
                 self.path.join(self.shared_file()).display()

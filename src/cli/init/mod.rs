@@ -17,10 +17,12 @@ use std::process::ExitCode;
 
 use clap::{Arg, Args};
 
+pub(super) use self::pipelines::CONTENTS as DEFAULT_DIRECTORY;
 pub(super) use self::proposal::{ExistingRowFlag, ProposalRequest};
+pub(super) use self::tables::TableRequest;
 pub(super) use self::watchers::is_turned_off;
 use super::flags::{EXIT_USAGE, FormatFlag, PipelineFlags, shell_word, variables_alone};
-use super::{DEFAULT_CONFIG, Done, EXIT_CONFIG, fail, heading, output, with_connection};
+use super::{CommandConnection, DEFAULT_CONFIG, Done, EXIT_CONFIG, fail, heading, output};
 use crate::base::error::chain;
 use crate::config::Loaded;
 use crate::jetstream::preflight::{never_exhausts, unwatchable};
@@ -105,11 +107,8 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         ));
     }
     arguments.existing_row.check()?;
-    if arguments.existing_row.choice.is_some() && tables.is_some() {
-        return Err(fail(
-            EXIT_USAGE,
-            "--existing-row is for one table; name it with --table, and its messages with --subject",
-        ));
+    if tables.is_some() {
+        arguments.existing_row.refuse_for_pattern()?;
     }
     match (arguments.watch.as_deref(), streams, tables) {
         (Some("*"), ..) => {
@@ -125,12 +124,19 @@ pub(super) fn run(arguments: &Arguments) -> Done {
             EXIT_USAGE,
             "--table '*' and --propose-columns read one stream; name it with --stream",
         )),
-        (None, None, Some(pattern)) => tables::run(
-            &flags,
-            pattern,
-            arguments.directory("--table", pipelines::CONTENTS)?,
-            arguments.replica,
-        ),
+        (None, None, Some(pattern)) => {
+            let path = arguments.directory("--table", pipelines::CONTENTS)?;
+            let draft = flags.with_stream(flags.stream().unwrap_or_default())?;
+            let request = TableRequest {
+                flags: &flags,
+                pattern,
+                path,
+                replica: arguments.replica,
+                given: &arguments.existing_row.with_flags_of(&draft),
+                is_run: false,
+            };
+            request.write()
+        }
     }
 }
 
@@ -155,7 +161,9 @@ fn write_one_file(arguments: &Arguments) -> Done {
     };
     draft.may_lack_columns = true;
     refuse_unfit_flags(&draft)?;
-    let has_dead_letter_stream = match draft.survey()? {
+    let given = arguments.existing_row.with_flags_of(&draft);
+    let server = CommandConnection::new("setup")?;
+    let has_dead_letter_stream = match draft.survey(&server)? {
         Ok(survey) => match &arguments.watch {
             // A watcher also needs the advisory stream.
             Some(durable) => {
@@ -164,7 +172,7 @@ fn write_one_file(arguments: &Arguments) -> Done {
             }
             None => {
                 if survey.durable.is_none() {
-                    warn_of_new_durable(&draft)?;
+                    warn_of_new_durable(&draft, &server)?;
                 }
                 survey.dead_letter_stream.is_some()
             }
@@ -180,12 +188,14 @@ fn write_one_file(arguments: &Arguments) -> Done {
         }
         Err(refusal) => return Err(refusal.report()),
     };
+    drop(server);
     let command = arguments.flags.require_column_types(&draft)?;
     draft.refuse_index_of_records()?;
     draft.warn_of_destination();
     if arguments.propose_columns {
         let request = ProposalRequest {
             existing_row: arguments.existing_row,
+            given: &given,
             command,
             out: &arguments.out,
             will_ask: false,
@@ -245,9 +255,9 @@ pub(super) fn refuse_unfit_flags(draft: &Draft) -> Result<(), ExitCode> {
         .map_err(|refusal| fail(EXIT_CONFIG, &refusal.to_string()))
 }
 
-fn warn_of_new_durable(draft: &Draft) -> Result<(), ExitCode> {
+fn warn_of_new_durable(draft: &Draft, server: &CommandConnection) -> Result<(), ExitCode> {
     let settings = draft.load()?.settings;
-    let review = with_connection(&settings, "setup", async |connection| {
+    let review = server.run(&settings, async |connection| {
         Box::pin(check_settings(connection, &settings)).await
     })?;
     if let Err(refusal) = review {

@@ -15,6 +15,7 @@ use crate::config::Settings;
 use crate::nats::NatsError;
 use crate::operations::capacity::nats::connections_of;
 use crate::operations::dead_letters::pipelines::{KnownPipeline, KnownPipelines};
+use crate::operations::setup::flags::given::GivenFlags;
 use crate::operations::setup::flags::{Document, Draft};
 use crate::operations::setup::init::existing_files::{self, ExistingFile, ExistingFilesError};
 use crate::operations::setup::init::memory::NewPipeline;
@@ -23,7 +24,7 @@ use crate::pipeline::memory::{Peak, in_mebibytes};
 use crate::sinks::Forms;
 
 /// Also the default name of the directory, and the last token of the dead letters' subject.
-pub(super) const CONTENTS: &str = "pipelines";
+pub(in crate::cli) const CONTENTS: &str = "pipelines";
 /// From this size on, a person needs to know the connections and the memory of a directory.
 const MANY_FILES: usize = 20;
 /// The opening comment, and the sections of the shared file.
@@ -149,26 +150,42 @@ impl<'a> PipelineDirectory<'a> {
         is_shared_file || names.any(|other| other.eq_ignore_ascii_case(name))
     }
 
-    /// Writes the planned files, each of which stands for one `unit`: a stream or a subject.
-    pub(super) fn write(&mut self, dead_letter_stream: &str, unit: &str) -> Done {
+    pub(super) const fn new_count(&self) -> usize {
+        self.new.len()
+    }
+
+    /// Fails if no `unit`, a stream or a subject, has or gets a file.
+    pub(super) fn require_pipeline(&self, unit: &str) -> Result<(), ExitCode> {
         if self.new.is_empty() && self.covered == 0 {
             return Err(fail(
                 1,
                 &format!("No {unit} gets a pipeline, so nothing was written."),
             ));
         }
+        Ok(())
+    }
+
+    /// Writes the planned files. A new shared file records the `given` flags.
+    pub(super) fn write_files(
+        &mut self,
+        dead_letter_stream: &str,
+        given: Option<&GivenFlags>,
+    ) -> Result<Peak, ExitCode> {
         let mut shared = self.common.for_shared_file(dead_letter_stream);
         shared.retain_sections(|section| SHARED_SECTIONS.contains(&section));
-        let existing = self.known.all().iter().filter(|known| !known.is_stopped());
-        let existing: Vec<_> = existing.map(KnownPipeline::settings).collect();
-        let peak = memory::fit(&existing, &mut self.new);
+        if let Some(given) = given {
+            given.record_in(&mut shared);
+        }
+        let peak = memory::fit(&running(&self.known), &mut self.new);
         for new in &self.new {
             self.directory
                 .add(&new.name, &new.document.toml(), &shared)?;
         }
-        if self.existing.is_empty() {
-            report_all(&portability::dependencies(&self.common.for_file().load()?));
-        }
+        Ok(peak)
+    }
+
+    pub(super) fn report_limits(&self) -> Result<(), ExitCode> {
+        let existing = running(&self.known);
         let new: Vec<_> = self.new.iter().map(|new| &new.loaded.settings).collect();
         let limits = report_limits(self.settings.clone(), &existing, &new);
         if let Err(error) = block_on(Box::pin(limits))? {
@@ -177,6 +194,15 @@ impl<'a> PipelineDirectory<'a> {
                 chain(&error)
             ));
         }
+        Ok(())
+    }
+
+    /// Says what was written, and what to do next.
+    pub(super) fn conclude(&self, unit: &str, peak: Peak) -> Done {
+        if self.existing.is_empty() {
+            report_all(&portability::dependencies(&self.common.for_file().load()?));
+        }
+        self.report_limits()?;
         output::to_stderr(&self.summary(unit, peak));
         Ok(ExitCode::SUCCESS)
     }
@@ -252,6 +278,11 @@ impl<'a> PipelineDirectory<'a> {
         }
         text
     }
+}
+
+fn running(known: &KnownPipelines) -> Vec<&Settings> {
+    let running = known.all().iter().filter(|known| !known.is_stopped());
+    running.map(KnownPipeline::settings).collect()
 }
 
 fn refuse_files(error: &ExistingFilesError) -> ExitCode {

@@ -18,6 +18,7 @@ use crate::operations::setup::columns::{
     ChoiceObstacle, ColumnProposer, DEFAULT_SAMPLE_SIZE, ExistingRow, ExplicitNull, PartialWrite,
     Proposal, ProposalTrial, ProposedStatements, TableMisfit,
 };
+use crate::operations::setup::flags::given::{FurtherFlags, GivenFlags};
 use crate::operations::setup::flags::{Document, Draft};
 
 const FLAG: &str = "existing-row";
@@ -42,7 +43,7 @@ pub(in crate::cli) struct ExistingRowFlag {
 
 impl ExistingRowFlag {
     /// `None` unless the user has said what a null means.
-    pub(in crate::cli) const fn chosen_null(self) -> Option<ExplicitNull> {
+    const fn chosen_null(self) -> Option<ExplicitNull> {
         match self.null_clears {
             Some(true) => Some(ExplicitNull::Clears),
             Some(false) => Some(ExplicitNull::Keeps),
@@ -52,6 +53,26 @@ impl ExistingRowFlag {
 
     fn null(self) -> ExplicitNull {
         self.chosen_null().unwrap_or(ExplicitNull::Clears)
+    }
+
+    /// This flag together with the others of this process, which describe `draft`.
+    pub(in crate::cli) fn with_flags_of(self, draft: &Draft) -> GivenFlags {
+        let command = CommandLine::of_process();
+        let since = command
+            .word_of("since")
+            .filter(|_| draft.has_moving_start());
+        let further = FurtherFlags {
+            existing_row: self.choice,
+            null: self.chosen_null(),
+            moving_start: since.map(str::to_owned),
+            names_dead_letter: command.word_of("dead-letter").is_some(),
+        };
+        GivenFlags::new(draft, further)
+    }
+
+    pub(in crate::cli) fn refuse_for_pattern(self) -> Result<(), ExitCode> {
+        let text = "--existing-row is for one table; name it with --table, and its messages with --subject";
+        self.choice.map_or(Ok(()), |_| Err(fail(EXIT_USAGE, text)))
     }
 
     /// Refuses `--null-clears` beside a choice to which it would make no difference.
@@ -71,6 +92,7 @@ impl ExistingRowFlag {
 /// What the user has asked for.
 pub(in crate::cli) struct ProposalRequest<'a> {
     pub(in crate::cli) existing_row: ExistingRowFlag,
+    pub(in crate::cli) given: &'a GivenFlags,
     pub(in crate::cli) command: CommandLine,
     /// The file that the command will write.
     pub(in crate::cli) out: &'a Path,
@@ -123,6 +145,7 @@ impl ProposalRequest<'_> {
         columns::warn(trial.describe_refusals());
         self.report_findings(&trial.findings, &proposal, &proposed);
         let mut document = with_proposal(draft.for_file());
+        self.given.record_in(&mut document);
         if let Some(zone) = trial.time_zone {
             document.sink_section(sink).add_default(zone);
         }

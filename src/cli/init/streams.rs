@@ -78,7 +78,9 @@ pub(super) fn run(flags: &PipelineFlags, pattern: &str, path: &Path) -> Done {
             }
         }
     }
-    pipelines.write(&dead_letter_stream, "stream")
+    pipelines.require_pipeline("stream")?;
+    let peak = pipelines.write_files(&dead_letter_stream, None)?;
+    pipelines.conclude("stream", peak)
 }
 
 /// Returns the name of the dead-letter stream, and all streams.

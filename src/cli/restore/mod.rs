@@ -26,7 +26,7 @@ use crate::base::text::counted;
 use crate::base::value::Url;
 use crate::config::Settings;
 use crate::message::record::Template;
-use crate::nats::Connection;
+use crate::nats::{Connection, NatsError};
 use crate::operations::arguments::{parse_range, parse_time};
 use crate::operations::replay::ReplayError;
 use crate::operations::restore::{
@@ -140,10 +140,13 @@ impl CommandError {
             Self::Flags(_) => EXIT_CONFIG,
             Self::Declined(_) | Self::Signals(_) => 1,
         };
-        fail(
-            code,
-            &format!("jetsink restore: {}", on_one_line(&chain(self))),
-        )
+        // A refusal has lines of its own. Other errors can quote the archive.
+        let text = if let Self::Restore(RestoreError::Nats(NatsError::Settings(refusal))) = self {
+            refusal.clone()
+        } else {
+            on_one_line(&chain(self))
+        };
+        fail(code, &format!("jetsink restore: {text}"))
     }
 }
 

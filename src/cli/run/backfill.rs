@@ -98,17 +98,10 @@ pub(super) fn run(
         )),
         (None, Some(_)) => {}
         (None, None) => {
-            let setting = if has_file {
-                "consumer.durable"
-            } else {
-                "--durable"
-            };
             lines.push(format!(
                 "Durable {durable} had no message left in the range."
             ));
-            lines.push(format!(
-                "To read messages again, use jetsink export, or a new name in {setting}."
-            ));
+            lines.push("To store its messages again, add --load-again.".to_owned());
         }
     }
     if report.given_back > 0 {

@@ -6,10 +6,13 @@ use std::process::ExitCode;
 
 use super::backfill::{LossFlag, describe_losses, has_succeeded, state, why_incomplete};
 use super::display::{RunDisplay, list_command};
-use super::{Arguments, dlq_init};
+use super::{Arguments, dlq_init, load_again};
+use crate::base::error::chain;
 use crate::base::text::{counted, on_one_line};
+use crate::cli::check::uncovered;
 use crate::cli::flags::EXIT_USAGE;
-use crate::cli::{Done, EXIT_CONFIG, directory, fail, output};
+use crate::cli::{Done, EXIT_CONFIG, block_on, directory, fail, output};
+use crate::config::Settings;
 use crate::config::directory::ConfigDirectory;
 use crate::daemon::directory::PipelineFailure;
 use crate::daemon::{self, Preparation};
@@ -28,6 +31,10 @@ pub(super) fn run(arguments: &Arguments, until: Option<Until>) -> Done {
     let directory = directory::load_usable(path)?;
     if until.is_some() {
         directory::require_sink(&directory, "a backfill")?;
+    }
+    if arguments.load.load_again {
+        let (_, start) = arguments.pipeline_flags();
+        load_again::prepare_directory(&directory, start.as_ref())?;
     }
     let preparation = if arguments.dlq_init == Some(true) {
         dlq_init::for_directory(path)?
@@ -90,6 +97,10 @@ fn run_backfills(
     let mut summaries = remove_unfit(&mut directory);
     display.introduce(&describe_job(path, &directory), true);
     let backfills = plan_backfills(&directory, until, display.is_attended());
+    let settings: BTreeMap<_, _> = directory
+        .valid()
+        .map(|(name, file)| (name.clone(), file.loaded.settings.clone()))
+        .collect();
     let all: Vec<_> = backfills.values().collect();
     let (code, failures) = display.follow(&all, |view| {
         daemon::directory::run(path, directory, preparation, backfills.clone(), view)
@@ -107,11 +118,17 @@ fn run_backfills(
         let lines: Vec<_> = summary.text.lines().map(str::trim).collect();
         output::to_stderr(&format!("{name}: {}\n", on_one_line(&lines.join(" "))));
     }
-    let highest = summaries
+    let mut highest = summaries
         .values()
         .map(|summary| summary.code)
         .max()
         .unwrap_or_default();
+    if highest == 0
+        && let Err(gap) = require_tables(&settings, path)
+    {
+        output::to_stderr(&gap);
+        highest = 1;
+    }
     let totals: MessageTotals = reports.iter().map(|report| report.totals).sum();
     output::to_stderr(&format!(
         "Backfill {}: {totals}, in {}.\n",
@@ -124,6 +141,30 @@ fn run_backfills(
     display.point_to_dead_letters();
     let fails_on_loss = reports.iter().any(|report| on_loss.fails(report));
     ExitCode::from(highest.max(fails_on_loss.into()))
+}
+
+/// No pipeline reads a subject without a file, so none can notice that its messages are not stored.
+/// The error has the lines to print.
+fn require_tables(pipelines: &BTreeMap<String, Settings>, path: &Path) -> Result<(), String> {
+    let pipelines = Vec::from_iter(pipelines);
+    let search = block_on(Box::pin(uncovered::subjects_without_table(
+        &pipelines, path,
+    )));
+    match search {
+        Ok(Ok(subjects)) if subjects.is_empty() => Ok(()),
+        Ok(Ok(subjects)) => Err(format!(
+            "No table stores {}: {}. To add the tables, repeat the command with --table '*'. To leave a subject out, \
+             create the empty file {}.\n",
+            counted(subjects.len(), "subject"),
+            uncovered::listed(subjects),
+            path.join("SUBJECT.toml.off").display()
+        )),
+        Ok(Err(error)) => Err(format!(
+            "jetsink cannot tell whether each subject has a table: {}\n",
+            chain(&error)
+        )),
+        Err(_reported) => Err(String::new()),
+    }
 }
 
 /// The backfill of each pipeline. Pipelines with the same servers share the ends of their streams.

@@ -16,12 +16,12 @@ use tracing::info;
 use crate::base::backoff::{Backoff, Rng};
 use crate::base::error::chain;
 use crate::cli::{
-    EXIT_CONFIG, block_on, connect, fail, output, refuse, unavailable, with_connection,
+    CommandConnection, EXIT_CONFIG, fail, open, output, refuse, unavailable, with_connection,
 };
 use crate::config::Settings;
 use crate::config::directory::uses_same_account;
 use crate::daemon::Preparation;
-use crate::nats::{FactsReader, NatsError};
+use crate::nats::{Connection, FactsReader, NatsError};
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::pipelines::KnownPipelines;
 use crate::operations::dead_letters::provision::{
@@ -39,10 +39,8 @@ pub(super) fn for_file(settings: Settings) -> Result<Preparation, ExitCode> {
     if settings.dead_letter.is_none() {
         return Err(fail(EXIT_CONFIG, NEEDS_SUBJECT));
     }
-    Ok(Preparation::new(create_all(vec![(
-        settings,
-        file_request(),
-    )])))
+    let requests = vec![(settings, file_request())];
+    Ok(Preparation::new(create_all(requests, None)))
 }
 
 /// Returns the name of the dead-letter stream that [`for_file`] would create.
@@ -55,8 +53,11 @@ pub(super) fn missing_stream(settings: &Settings) -> Result<Option<String>, Exit
 
 /// Pipelines without a file share an advisory stream, so that experiments do not leave one each.
 /// Their settings depend on the result, so this cannot wait for the daemon.
-pub(super) fn for_flags(settings: &Settings) -> Result<(), ExitCode> {
-    block_on(create_all(vec![(settings.clone(), sharing_request())]))
+pub(super) fn for_flags(settings: &Settings, server: &CommandConnection) -> Result<(), ExitCode> {
+    let requests = vec![(settings.clone(), sharing_request())];
+    server.run(settings, async |connection| {
+        create_all(requests, Some(connection.clone())).await;
+    })
 }
 
 /// Creates the same streams as `jetsink dlq init --share-advisories` does for this directory.
@@ -73,7 +74,7 @@ pub(super) fn for_directory(path: &Path) -> Result<Preparation, ExitCode> {
     let requests = requests
         .into_iter()
         .map(|(pipeline, request)| (pipeline.settings().clone(), request));
-    Ok(Preparation::new(create_all(requests.collect())))
+    Ok(Preparation::new(create_all(requests.collect(), None)))
 }
 
 fn file_request() -> ProvisionRequest {
@@ -91,9 +92,14 @@ fn sharing_request() -> ProvisionRequest {
     }
 }
 
-async fn create_all(requests: Vec<(Settings, ProvisionRequest)>) {
+/// A single pipeline keeps one connection, which is returned. `connection` is that one, if it is open
+/// already.
+async fn create_all(
+    requests: Vec<(Settings, ProvisionRequest)>,
+    mut connection: Option<Connection>,
+) -> Option<Connection> {
     info!("jetsink checks the streams for dead letters and advisories (--dlq-init)");
-    let report = Box::pin(create_until_unchanged(&requests)).await;
+    let report = Box::pin(create_until_unchanged(&requests, &mut connection)).await;
     // Pipelines that share a stream or a server report the same about it.
     let mut printed = BTreeSet::new();
     for line in lines(report) {
@@ -101,11 +107,15 @@ async fn create_all(requests: Vec<(Settings, ProvisionRequest)>) {
             output::to_stderr(&line);
         }
     }
+    connection
 }
 
 /// Jobs that start together compete to create a stream, and overwrite each other's subjects in a
 /// shared one, because the server has no conditional update. So a further pass verifies each change.
-async fn create_until_unchanged(requests: &[(Settings, ProvisionRequest)]) -> ProvisionReport {
+async fn create_until_unchanged(
+    requests: &[(Settings, ProvisionRequest)],
+    connection: &mut Option<Connection>,
+) -> ProvisionReport {
     let mut report = ProvisionReport::default();
     let mut rng = Rng::random();
     for pass in 1..=MAX_PASSES {
@@ -120,7 +130,11 @@ async fn create_until_unchanged(requests: &[(Settings, ProvisionRequest)]) -> Pr
             {
                 continue;
             }
-            match Box::pin(create(settings.clone(), request)).await {
+            let created = Box::pin(create(settings.clone(), request, connection)).await;
+            if let Some(connection) = connection.take_if(|_| requests.len() > 1) {
+                connection.close(CLOSE_TIMEOUT).await;
+            }
+            match created {
                 Ok(ProvisionReport { events, errors }) => {
                     let has_changed = events.iter().any(|event| {
                         matches!(
@@ -157,12 +171,14 @@ fn connects_alike(ours: &Settings, theirs: &Settings) -> bool {
 async fn create(
     mut settings: Settings,
     request: &ProvisionRequest,
+    connection: &mut Option<Connection>,
 ) -> Result<ProvisionReport, DlqError> {
-    let connection = connect(&mut settings, "dlq", Arc::new(())).await?;
-    let reader = FactsReader::new(&connection, settings.connection.request_timeout);
-    let report = request.run(&connection, &reader, Some(&settings)).await;
-    connection.close(CLOSE_TIMEOUT).await;
-    report
+    let connection = match connection {
+        Some(connection) => connection,
+        None => connection.insert(open(&mut settings, Arc::new(())).await?),
+    };
+    let reader = FactsReader::new(connection, settings.connection.request_timeout);
+    request.run(connection, &reader, Some(&settings)).await
 }
 
 /// What has changed or failed. A run that finds everything in place prints nothing.

@@ -5,6 +5,8 @@
 //! | `without_file`, `directory` | prepare the pipeline of `--to`, and run those of a directory |
 //! | `proposal/` | `--propose-columns`: saves a file with proposed columns, and runs it |
 //! | `dlq_init` | creates the missing streams for dead letters |
+//! | `load_again` | moves the durable back before a backfill |
+//! | `dry_run` | `--dry-run`: shows what the sink would get, instead of running |
 //! | `backfill` | the flags, the summary and the exit code of a backfill |
 //! | `display` | chooses between the log and the view for a terminal, and keeps the progress current |
 
@@ -12,6 +14,8 @@ mod backfill;
 mod directory;
 mod display;
 mod dlq_init;
+mod dry_run;
+mod load_again;
 mod proposal;
 mod without_file;
 
@@ -19,12 +23,15 @@ use clap::{ArgGroup, Args};
 
 use self::backfill::{EndFlags, LossFlag};
 use self::display::RunDisplay;
+use self::load_again::LoadFlag;
 use self::proposal::ProposalFlags;
 use super::flags::{EXIT_USAGE, FormatFlag, PipelineFlags};
 use super::partition::PartitionFlag;
-use super::{ConfigFile, Done, EXIT_CONFIG, fail, heading, output, refuse};
+use super::{CommandConnection, ConfigFile, Done, EXIT_CONFIG, fail, heading, refuse};
 use crate::daemon::{ConfigSource, Preparation, run_pipeline};
+use crate::jetstream::api::DurableStart;
 use crate::nats::BindMode;
+use crate::pipeline::Until;
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("pipeline").args(["config", "to"])))]
@@ -43,6 +50,11 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "BOOL", hide_possible_values = true)]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     dlq_init: Option<bool>,
+    /// Only show what the sink would get for the newest matching message; nothing is sent, created,
+    /// saved or consumed, whatever the other flags say. Exits with 1 if no message matches the subjects
+    /// and the condition, or if it would be rejected, and with 78 if a run would be refused
+    #[arg(long, conflicts_with = "existing_row")]
+    dry_run: bool,
     /// `--propose-columns` has just saved the file, so no person stands behind what it lacks.
     #[arg(long, hide = true, requires = "config")]
     fresh_proposal: bool,
@@ -55,13 +67,32 @@ pub(super) struct Arguments {
     #[command(flatten)]
     end: EndFlags,
     #[command(flatten)]
+    load: LoadFlag,
+    #[command(flatten)]
     on_loss: LossFlag,
     #[command(flatten)]
     partition: PartitionFlag,
 }
 
+impl Arguments {
+    /// The flags that describe the pipeline, and the start of `--load-again`, which does not.
+    fn pipeline_flags(&self) -> (PipelineFlags, Option<DurableStart>) {
+        let mut flags = self.format.add_to(&self.flags);
+        let start = self.load.load_again.then(|| flags.take_start());
+        (flags, start.flatten())
+    }
+}
+
 pub(super) fn run(arguments: &Arguments) -> Done {
-    let until = arguments.end.until()?;
+    let is_load = arguments.load.load_again;
+    let until = arguments
+        .end
+        .until()?
+        .or_else(|| is_load.then_some(Until::End));
+    // This comes first, because each later step may change something.
+    if arguments.dry_run {
+        return dry_run::run(arguments, until);
+    }
     if arguments.partition.is_given() && until.is_none() {
         let text = "--partition is for a backfill; a daemon takes its partitions from the number in its name";
         return Err(fail(EXIT_USAGE, text));
@@ -69,17 +100,8 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     if arguments.proposal.propose_columns {
         return proposal::run(arguments, until);
     }
-    let mut names = arguments
-        .flags
-        .stream()
-        .into_iter()
-        .chain(arguments.flags.table());
-    if names.any(|name| name.contains('*')) {
-        output::to_stderr(
-            "Warning: * is a pattern only in jetsink init, which writes a pipeline for each stream or table.\n",
-        );
-    }
-    let flags = arguments.format.add_to(&arguments.flags);
+    let (flags, load_start) = arguments.pipeline_flags();
+    let mut preparation = Preparation::default();
     let (file, mut loaded, list_command) = match flags.draft()? {
         Some(mut draft) => {
             draft.is_backfill = until.is_some();
@@ -88,7 +110,9 @@ pub(super) fn run(arguments: &Arguments) -> Done {
             if flags.has_only_key() {
                 without_file::require_key_columns(&mut draft, &commands)?;
             }
-            let (mut loaded, list_command) = without_file::prepare(draft, arguments.dlq_init)?;
+            let server = CommandConnection::for_pipeline()?;
+            let (mut loaded, list_command) = without_file::prepare(draft, arguments, &server)?;
+            preparation = server.into_preparation();
             loaded.settings.location.flag_commands = Some(Box::new(commands));
             (None, loaded, list_command)
         }
@@ -111,11 +135,13 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     let all_partitions = loaded.settings.clone();
     if until.is_some() {
         loaded.settings.require_sink("a backfill").map_err(refuse)?;
+        if is_load {
+            load_again::prepare(&loaded.settings, load_start)?;
+        }
         let chosen = arguments.partition.choose(loaded.settings, "a backfill");
         loaded.settings = chosen.map_err(|error| error.report())?;
     }
     let display = RunDisplay::new(&[&loaded], list_command);
-    let mut preparation = Preparation::default();
     if file.is_some() {
         if arguments.dlq_init == Some(true) {
             preparation = dlq_init::for_file(all_partitions)?;

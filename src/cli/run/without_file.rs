@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::{display, dlq_init};
+use super::{Arguments, display, dlq_init};
 use crate::cli::flags::shell_word;
 use crate::cli::standard_output::stop_with_reader;
-use crate::cli::{EXIT_CONFIG, block_on, fail, output};
+use crate::cli::{CommandConnection, EXIT_CONFIG, block_on, fail, output};
 use crate::config::{Loaded, Settings};
 use crate::diagnostics::{Advice, FlagCommands, PipelineForm};
 use crate::operations::dead_letters::provision::usual_stream_name;
@@ -39,25 +39,34 @@ pub(super) fn require_key_columns(
 
 /// Checks the flags at the server, describes the pipeline on standard error, and loads it.
 /// Also returns the command that lists its dead letters, if they have or can get a stream.
-/// `init_flag` is the value of `--dlq-init`.
 pub(super) fn prepare(
     mut draft: Draft,
-    init_flag: Option<bool>,
+    arguments: &Arguments,
+    server: &CommandConnection,
 ) -> Result<(Loaded, Option<String>), ExitCode> {
-    let mut survey = draft.survey()?.map_err(|error| error.report())?;
+    let init_flag = arguments.dlq_init;
+    draft.refuse_stars()?;
+    let mut survey = draft.survey(server)?.map_err(|error| error.report())?;
+    // Otherwise the pipeline refuses, and its durable keeps the position and the messages.
+    if survey.durable.is_none() && survey.stream.keeps_what_is_settled() {
+        draft.refuse_braces()?;
+    }
     draft.refuse_index_of_records()?;
     let mut loaded = draft.load()?;
     draft.record_filter(&mut loaded.settings);
     if init_flag == Some(true) {
-        dlq_init::for_flags(&loaded.settings)?;
+        dlq_init::for_flags(&loaded.settings, server)?;
         if survey.dead_letter_stream.is_none() {
-            survey = draft.survey()?.map_err(|error| error.report())?;
+            survey = draft.survey(server)?.map_err(|error| error.report())?;
         }
     }
     survey.await_missing_dead_letter_stream(&mut loaded.settings);
     let may_create_stream = init_flag != Some(false);
     loaded.settings.location.creates_letter_stream = may_create_stream;
-    output::to_stderr(&describe_pipeline(&loaded.settings, &survey));
+    output::to_stderr(&format!("{}\n", display::describe_job(&loaded.settings)));
+    if !arguments.load.load_again {
+        output::to_stderr(&describe_durable(&loaded.settings, &survey));
+    }
     if survey.durable.is_none() && creates_default_table(&loaded.settings)? {
         output::to_stderr(
             "The new table keeps each payload as JSON; for typed columns, add --propose-columns.\n",
@@ -97,14 +106,13 @@ fn creates_default_table(settings: &Settings) -> Result<bool, ExitCode> {
     Ok(matches!(table, Ok(Ok(None))))
 }
 
-fn describe_pipeline(settings: &Settings, survey: &Survey) -> String {
+fn describe_durable(settings: &Settings, survey: &Survey) -> String {
     let (stream, durable) = (&settings.consumer.stream, &settings.consumer.durable);
-    let job = display::describe_job(settings);
     let position = match survey.durable {
         Some(_) => "exists, so jetsink continues at its position",
         None => "is new; it keeps the position for the next run",
     };
-    let mut text = format!("{job}\nDurable {durable} {position}.\n");
+    let mut text = format!("Durable {durable} {position}.\n");
     let kind = settings.sink_facts().kind;
     if let Some(input) = kind.command().and_then(|command| command.input)
         && survey.durable.is_none()

@@ -11,13 +11,15 @@ use super::{Done, fail, output};
 use crate::base::terminal::{self, USUAL_COLUMNS};
 use crate::base::text::{nearest, on_one_line};
 use crate::config::{self, Place, Problem};
+use crate::message::expression::function_examples;
 
 /// Longer lines are hard to read.
 const MAX_WIDTH: usize = 100;
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
-    /// A section such as delivery or http, a setting such as delivery.batch_size, or a word to search for;
+    /// A section such as delivery or http, a setting such as delivery.batch_size, or a word to search for
+    /// among settings and functions;
     /// without a name, the sections are listed
     name: Option<String>,
 }
@@ -31,8 +33,13 @@ pub(super) fn explain(arguments: &Arguments) -> Done {
     };
     let name = normalized(name);
     let all = root.descendants();
+    if ["function", "functions"].contains(&name.as_str()) {
+        return Ok(output::to_stdout(&text::functions(&function_examples(""))));
+    }
     let found = find(&all, &name);
-    let text = match found.as_slice() {
+    let functions = function_examples(&name);
+    let mut text = match found.as_slice() {
+        [] if !functions.is_empty() => String::new(),
         [] => {
             let similar = nearest(&name, all.iter().map(SchemaEntry::name), 2);
             let remedy = similar.map_or_else(
@@ -47,6 +54,10 @@ pub(super) fn explain(arguments: &Arguments) -> Done {
         [entry] => text::explanation(entry, &all, width),
         entries => text::matches(entries, width),
     };
+    if !functions.is_empty() {
+        let gap = if text.is_empty() { "" } else { "\n" };
+        text += &format!("{gap}{}", text::functions(&functions));
+    }
     Ok(output::to_stdout(&text))
 }
 

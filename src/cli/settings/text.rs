@@ -2,6 +2,7 @@
 
 use super::entries::SchemaEntry;
 use crate::base::terminal::wrap;
+use crate::sinks::setting_flags::RECIPES;
 
 const INDENT: &str = "    ";
 const MORE: &str = "To see the whole text of a setting, add its full name to: jetsink settings\n";
@@ -19,7 +20,8 @@ pub(super) fn sections(root: &SchemaEntry<'_>, width: usize) -> String {
             text += &indented(&format!("The sinks: {}.", names.join(", ")), width);
         }
     }
-    text + "\nFor the settings of a section or a sink, or to search for a word, run for example:\n  jetsink settings http\n"
+    text + "\nFor the settings of a section or a sink, or to search for a word, run for example:\n  jetsink settings http\n\
+            For the functions of expressions, run:\n  jetsink settings functions\n"
 }
 
 /// The whole text of a setting or a section, and a short one for each of its children.
@@ -52,10 +54,33 @@ pub(super) fn explanation(
     if all.iter().any(|other| other.path == of_sink) {
         text += &format!("\nThe sink of this name has the section {of_sink}.\n");
     }
-    match children.first() {
-        Some(_) => format!("{text}\n{}{MORE}", how_to_set(entry)),
-        None => text,
+    text += &recipes(&entry.path);
+    let hints = how_to_set(entry, &children) + if children.is_empty() { "" } else { MORE };
+    if hints.is_empty() {
+        text
+    } else {
+        format!("{text}\n{hints}")
     }
+}
+
+/// The flags are not wrapped, so that they can be copied.
+fn recipes(path: &str) -> String {
+    let mut text = String::new();
+    for (_, purpose, flags) in RECIPES.iter().filter(|(paths, ..)| paths.contains(&path)) {
+        text += &format!("\n{purpose}:\n  {}\n", flags.join(" \\\n  "));
+    }
+    text
+}
+
+/// Examples of functions.
+pub(super) fn functions(examples: &[&str]) -> String {
+    let lines = examples
+        .iter()
+        .map(|example| format!("{INDENT}{example}\n"));
+    format!(
+        "Functions for expressions (docs/reference/expressions.md#functions):\n{}",
+        String::from_iter(lines)
+    )
 }
 
 /// The results of a search.
@@ -66,13 +91,26 @@ pub(super) fn matches(entries: &[&SchemaEntry<'_>], width: usize) -> String {
     format!("{}\n{MORE}", String::from_iter(lines))
 }
 
-fn how_to_set(entry: &SchemaEntry<'_>) -> String {
-    let is_in_list = entry.path.contains(".rules");
-    if entry.is_section() && !is_in_list {
-        format!("Without a file, add --set {}.NAME=VALUE.\n", entry.path)
-    } else {
-        String::new()
+fn how_to_set(entry: &SchemaEntry<'_>, children: &[SchemaEntry<'_>]) -> String {
+    let path = &entry.path;
+    let rule = |section: &str, key: &str| {
+        format!("For a rule without a file, add --set '{section}.rules=[{{ {key} = VALUE }}]'.\n")
+    };
+    if let Some((section, within_rule)) = path.split_once(".rules") {
+        return match within_rule.strip_prefix('.') {
+            None => rule(section, "NAME"),
+            Some(key) if children.is_empty() && !key.contains('.') => rule(section, key),
+            Some(_) => String::new(),
+        };
     }
+    let mut text = String::new();
+    if entry.is_section() {
+        text += &format!("Without a file, add --set {path}.NAME=VALUE.\n");
+    }
+    if children.iter().any(|child| child.name() == "rules") {
+        text += &rule(path, "NAME");
+    }
+    text
 }
 
 fn listed(name: &str, entry: &SchemaEntry<'_>, width: usize) -> String {

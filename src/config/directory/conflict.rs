@@ -5,14 +5,15 @@ use crate::base::value::InvalidValue;
 use crate::config::{Problem, Settings};
 
 use super::PipelineFile;
-use crate::sinks::Sharing;
+use crate::sinks::{DestinationKind, Sharing};
 
 /// Why `file` cannot run beside the pipeline `other`, if it cannot.
 pub(crate) fn conflict(file: &PipelineFile, other: &str, theirs: &Settings) -> Option<Problem> {
     let ours = &file.loaded.settings;
     let (key, resource, remedy) = shared_durable(ours, theirs)
         .or_else(|| shared_stdout(ours, theirs))
-        .or_else(|| shared_destination(ours, theirs))?;
+        .or_else(|| shared_destination(ours, theirs))
+        .or_else(|| shared_objects(ours, theirs))?;
     let what = format!("the pipeline {other} uses {resource} too");
     Some(file.problem(&key, InvalidValue::new(what, remedy)))
 }
@@ -78,4 +79,37 @@ fn shared_destination(ours: &Settings, theirs: &Settings) -> Option<Shared> {
     let key = format!("sink.{}.{}", ours.sink.name(), used.key);
     let is_same = used.resource == theirs.sink_sharing.exclusive_use()?.resource;
     is_same.then(|| (key, used.resource.clone(), used.remedy))
+}
+
+/// Two new durables start at once, so neither would find the other's objects. Whoever names a start
+/// or has the token continues one pipeline with the other.
+fn shared_objects(ours: &Settings, theirs: &Settings) -> Option<Shared> {
+    if !mixes_objects(ours, theirs) {
+        return None;
+    }
+    let DestinationKind::Bucket { other_formats } = ours.sink_facts().kind else {
+        return None;
+    };
+    let their_address = theirs.sink_facts().address.whole();
+    let has_other_format = other_formats
+        .iter()
+        .any(|other| other.whole() == their_address);
+    let is_successor = |settings: &Settings| {
+        let consumer = &settings.consumer;
+        consumer.start_sequence.is_some()
+            || consumer.start_time.is_some()
+            || consumer
+                .accept
+                .iter()
+                .any(|token| token.starts_with("other_format:"))
+    };
+    let is_meant = is_successor(ours) || is_successor(theirs);
+    (has_other_format && !is_meant).then(|| {
+        (
+            format!("sink.{}.url", ours.sink.name()),
+            "this URL, with another format,".to_owned(),
+            "give each pipeline its own URL, or each format would get only some of the messages. If both have run, \
+             give each a new URL, and fill it with --load-again",
+        )
+    })
 }

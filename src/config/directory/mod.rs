@@ -51,9 +51,12 @@ pub(crate) fn is_directory(path: &Path) -> bool {
     Input::argument(path) != Input::Stdin && expand_home(path).is_dir()
 }
 
+/// The file that the pipelines of a generated directory extend.
+pub(crate) const SHARED_FILE: &str = "shared-by-pipelines.toml";
+
 /// Whether `jetsink init --stream '*'` or `--table '*'` has written into this directory.
 pub(crate) fn is_generated(path: &Path) -> bool {
-    expand_home(path).join("shared-by-pipelines.toml").is_file()
+    expand_home(path).join(SHARED_FILE).is_file()
 }
 
 impl ConfigDirectory {
@@ -176,7 +179,7 @@ impl ConfigDirectory {
         self.pipelines.extend(refused);
     }
 
-    /// Only a warning, because one pipeline can continue another in a new format.
+    /// Only a warning, because one pipeline can continue another. Two formats are otherwise a conflict.
     fn warn_of_mixed_objects(&mut self) {
         let warning = |(name, file): (&String, &PipelineFile)| {
             let ours = &file.loaded.settings;

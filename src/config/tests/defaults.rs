@@ -141,6 +141,31 @@ fn a_default_that_contradicts_nothing_stays() {
     assert!(loaded.settings.defaulted.batch_size && !loaded.settings.defaulted.expires);
 }
 
+#[cfg(all(feature = "http", feature = "postgres"))]
+#[test]
+fn the_output_of_show_config_delivers_as_the_configuration_did() {
+    let table = "sink.type = 'postgres'\nsink.postgres = { url_env = 'DB_URL', table = 'orders' }";
+    let hook = "sink.type = 'http'\nsink.http.url = 'http://127.0.0.1:1'";
+    for (sink, more, batch_size) in [
+        (table, "", 10_000),
+        (table, "delivery.strict = true", 2000),
+        (table, "consumer.priority_group = 'pair'", 2000),
+        (hook, "", 2500),
+        (hook, "sink.http.method = 'PUT'", 100),
+        (hook, "sink.http.batch = 'ndjson'", 500),
+    ] {
+        let source =
+            "nats.servers = ['127.0.0.1:1']\nconsumer.stream = 'S'\nconsumer.durable = 'w'";
+        let load = |text: &str| load_text(text, &Environment::default()).unwrap();
+        let first = load(&format!("{source}\n{sink}\n{more}"));
+        let shown = first.effective.to_toml();
+        assert!(shown.contains(&format!("\nbatch_size = {batch_size}  # default")));
+        let second = load(&shown).settings;
+        assert_eq!(first.settings.delivery, second.delivery, "{sink} {more}");
+        assert_eq!(first.settings.defaulted, second.defaulted, "{sink} {more}");
+    }
+}
+
 fn warns(written: &[(&str, &str)], words: &str) -> bool {
     with(written)
         .unwrap()

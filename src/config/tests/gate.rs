@@ -130,11 +130,6 @@ fn signatures_that_make_no_sense_are_refused() {
             "without a rule",
         ),
         (
-            &rule(KEY).replace("enabled = true", "enabled = false"),
-            "message_authenticity.rules",
-            "is off",
-        ),
-        (
             &rule("key_id = \"k\""),
             "message_authenticity.rules[0].key_file",
             "key_env or key_credential",
@@ -298,6 +293,24 @@ fn the_policy_becomes_settings() {
 }
 
 #[test]
+fn rules_turn_their_section_on_and_are_refused_if_it_is_turned_off() {
+    let signed = "subject = '>', algorithm = 'ed25519', key_id = 'k', key_env = 'KEY'";
+    for (section, rule) in [
+        ("pre_sink_policy", "require_json = true"),
+        ("message_authenticity", signed),
+        ("security_labels", "subject = 'a', profile = ''"),
+    ] {
+        let with =
+            |switch: &str| settings(&format!("[{section}]\n{switch}\nrules = [{{ {rule} }}]"));
+        assert_eq!(with("").gate, with("enabled = true").gate, "{section}");
+        assert_ne!(with("").gate, settings("").gate, "{section}");
+        let lines = format!("[{section}]\nenabled = false\nrules = [{{ {rule} }}]");
+        let off = problems(load(&lines));
+        assert!(format!("{off:?}").contains("is off"), "{off:?}");
+    }
+}
+
+#[test]
 fn a_policy_that_makes_no_sense_is_refused() {
     let rule = |more: &str| format!("{POLICY}{more}");
     all_refused(&[
@@ -305,11 +318,6 @@ fn a_policy_that_makes_no_sense_is_refused() {
             "[pre_sink_policy]\nenabled = true",
             "pre_sink_policy.enabled",
             "without a rule",
-        ),
-        (
-            "[[pre_sink_policy.rules]]\nrequire_json = true",
-            "pre_sink_policy.rules",
-            "is off",
         ),
         (&rule(""), "pre_sink_policy.rules[0]", "asks for nothing"),
         (
@@ -492,11 +500,6 @@ fn metadata_that_makes_no_sense_is_refused() {
         (
             "[security_labels]\nallowed_priorities = [\"a\"]",
             "security_labels.allowed_priorities",
-            "is off",
-        ),
-        (
-            "[[security_labels.rules]]\nsubject = \"a\"\nprofile = \"\"",
-            "security_labels.rules",
             "is off",
         ),
         (

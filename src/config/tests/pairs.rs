@@ -540,15 +540,7 @@ fn risky_settings_warn() {
             &[("sink.stdout.record", "payload")],
             "sink.stdout is written and not used",
         ),
-        (&[("consumer.storage", "memory")], "position is lost"),
         (&[("nats.servers", "u:p@h")], "in plain text"),
-        (
-            &[
-                ("nats.servers", "tls://a,nats://b"),
-                ("nats.tls.ca_file", "/ca"),
-            ],
-            "connects without TLS",
-        ),
     ] {
         let warnings = with(overrides).unwrap().settings.warnings;
         assert!(

@@ -105,9 +105,20 @@ fn a_list_is_refused_in_braces_and_with_quoted_members() {
 
 #[cfg(feature = "http")]
 #[test]
+fn a_field_in_quotes_is_refused() {
+    for (body, refused) in [("\"payload.doc\"", true), ("r\"payload.doc\"", false)] {
+        assert_eq!(
+            is_refused("sink.http.body", body, "in quotes"),
+            [refused; 2]
+        );
+    }
+}
+
+#[cfg(feature = "http")]
+#[test]
 fn an_expression_in_quotes_gets_a_warning_unless_it_is_plain_text() {
     for (body, warns) in [
-        ("\"payload.doc\"", true),
+        ("\"subject\"", true),
         ("'payload.a + 1'", true),
         ("\"ping\"", false),
     ] {

@@ -109,9 +109,7 @@ fn a_value_that_does_something_else_than_it_says_gets_a_warning() {
             "/data/$USER",
             "does not replace variables",
         ),
-        ("sink.file.directory", "s3://bucket", "is a local path"),
         ("sink.file.directory", "/data/%Y/%m", "use partition"),
-        ("sink.http.response.error_field", "$.errors[0]", "only dots"),
         ("delivery.linger", "1,000ms", "decimal point"),
         (
             "sink.file.partition",
@@ -142,6 +140,130 @@ fn a_value_that_does_something_else_than_it_says_gets_a_warning() {
     let plain = "dead_letter.subject = 'dlq'\nsink.file.partition = '{timestamp:%Y-%m-%d}/{timestamp:%H}/{timestamp:%M}'\n\
                  logging.filter = 'jetsink=debug'\ndelivery.linger = '1.5s'";
     assert_eq!(warnings(plain), "");
+}
+
+#[test]
+fn a_text_that_would_lose_or_misplace_data_is_refused_and_its_remedy_passes() {
+    let http = "sink.type = 'http'\nsink.http.url = 'http://h'\nsink.http";
+    let table = "sink.type = 'sqlite'\nsink.sqlite.path = '/d.db'\nsink.sqlite.table = 't'\nsink.sqlite.columns.text";
+    let rule = |step: &str| format!("transform.rules = [{{ {step} }}]");
+    for (wrong, cause, right) in [
+        (
+            "sink.file.directory = 's3://bucket'".to_owned(),
+            "looks like a URL",
+            "sink.file.directory = './s3://bucket'".to_owned(),
+        ),
+        (
+            format!("{http}.response.error_field = 'errors[0].code'"),
+            "only names and dots",
+            format!("{http}.response.error_field = 'errors.0.code'"),
+        ),
+        (
+            format!("{http}.response.success_field = '$.ok'"),
+            "only names and dots",
+            format!("{http}.response.success_field = '$ok'"),
+        ),
+        (
+            format!(r#"{http}.body = '"Hi {{{{payload.id}}}}"'"#),
+            "field in braces",
+            format!(r#"{http}.body = '"Hi {{payload.id}} {{{{name}}}}"'"#),
+        ),
+        (
+            rule(r#"payload = '"{{ payload.id }}"'"#),
+            "field in braces",
+            rule(r#"payload = 'r"{{ payload.id }}"'"#),
+        ),
+        (
+            rule(r#"set.text = '"Hi {payload.id}"'"#),
+            "field in braces",
+            rule(r#"set.text = '"Hi " + payload.id'"#),
+        ),
+        (
+            rule(r#"set_headers.Id = '"{payload.id}"'"#),
+            "field in braces",
+            rule(r#"set_headers.Id = 'r"{payload.id}"'"#),
+        ),
+        (
+            format!(r#"{table} = '"Hi {{payload.id}}"'"#),
+            "field in braces",
+            format!(r#"{table} = '"Hi " + payload.id'"#),
+        ),
+    ] {
+        let error = with_lines(&wrong).unwrap_err().to_string();
+        assert!(error.contains(cause), "{wrong}: {error}");
+        with_lines(&right).unwrap();
+    }
+}
+
+#[cfg(feature = "kafka")]
+#[test]
+fn a_plain_password_goes_to_another_kafka_host_only_with_a_choice_of_tls() {
+    for (brokers, more, is_valid) in [
+        ("localhost,kafka", "", false),
+        ("localhost,127.0.0.1,[::1]", "", true),
+        ("kafka", ", tls = true", true),
+        ("kafka", ", tls = false", true),
+        ("kafka", ", sasl_mechanism = 'SCRAM-SHA-512'", true),
+    ] {
+        let loaded = with_lines(&format!(
+            "sink.type = 'kafka'\nsink.kafka = {{ brokers = '{brokers}', topic = 't', user = 'u', \
+             password_env = 'KAFKA_PASSWORD'{more} }}"
+        ));
+        assert_eq!(loaded.is_ok(), is_valid, "{brokers}{more}: {loaded:?}");
+    }
+}
+
+#[test]
+fn a_field_in_braces_in_a_wrapper_is_refused() {
+    let wrapper = |text: &str| {
+        with_lines(&format!(
+            "sink.type = 'http'\nsink.http = {{ url = 'http://h', batch = 'json_array', \
+             wrapper = '{{\"s\": \"{text}\", \"all\": {{batch}}}}' }}"
+        ))
+    };
+    assert!(problems(wrapper("{subject}"))[0].remedy.contains("body"));
+    assert!(wrapper(r"\u007bsubject}").is_ok());
+}
+
+#[test]
+fn a_variable_in_an_address_or_a_secret_is_refused_with_the_setting_that_reads_it() {
+    let http = "sink.type = 'http'\nsink.http.url =";
+    for (lines, expected) in [
+        (
+            "nats.servers = ['${URL}']".to_owned(),
+            "variable JETSINK_NATS__SERVERS",
+        ),
+        (
+            "nats.servers = ['nats://u:${PW}@h']".into(),
+            "nats.password_env",
+        ),
+        (
+            "nats.token_env = '${TOKEN}'".into(),
+            "nats.token_env = \"TOKEN\"",
+        ),
+        (
+            format!("{http} '${{HOOK}}'"),
+            "sink.http.url_env = \"HOOK\"",
+        ),
+        (
+            format!("{http} 'http://h/${{HOOK:-a}}'"),
+            "sink.http.url_env = \"NAME\"",
+        ),
+        (
+            format!("{http} 'http://h'\nsink.http.headers.Key = 'Bearer ${{KEY}}'"),
+            "sink.http.headers_env",
+        ),
+    ] {
+        let found = problems(with_lines(&lines));
+        assert_eq!(found.len(), 1, "{found:?}");
+        assert!(found[0].remedy.contains(expected), "{found:?}");
+    }
+    for url in [
+        "http://h/${subject}/${payload.id}",
+        "http://u:%24%7Bpw%7D@h",
+    ] {
+        assert!(with_lines(&format!("{http} '{url}'")).is_ok(), "{url}");
+    }
 }
 
 #[test]

@@ -121,6 +121,16 @@ typ = "file"
 }
 
 #[test]
+fn unknown_keys_beyond_a_hundred_are_only_counted() {
+    let keys = Vec::from_iter((0..1000).map(|number| format!("k{number} = 1\n")));
+    let text = keys.concat() + MINIMAL + "[delivery]\nstrict = 'often'";
+    let found = problems(load_text(&text, &Environment::default()));
+    assert_eq!(found.len(), 102);
+    assert_eq!(found[0].what, "has 900 more unknown keys");
+    assert_eq!(found[101].key.as_deref(), Some("delivery.strict"));
+}
+
+#[test]
 fn toml_values_that_no_key_takes_are_told() {
     let text = "[consumer]\nmax_deliver = 99999999999999999999\n\
                 [delivery.retry]\njitter = nan";

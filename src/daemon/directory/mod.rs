@@ -83,7 +83,7 @@ async fn serve(
             Err(error) => return cannot_start(&error),
         }
     }
-    if !preparation.complete(stop, None).await {
+    if preparation.complete(stop, None).await.is_none() {
         finish(None, admin, &admin_stop).await;
         return Exit::Success;
     }

@@ -177,12 +177,7 @@ impl Supervisor {
             Err(wrong_file(&self.path, "cannot be loaded", remedy))
         });
         match read {
-            Ok(directory) => {
-                if directory.process != self.process {
-                    warn!("SIGHUP: the changes of [admin] and [logging] need a restart");
-                }
-                self.apply_directory(directory);
-            }
+            Ok(directory) => self.apply_directory(directory),
             Err(error) => {
                 let error = Arc::new(error);
                 for (_, member) in self.members() {

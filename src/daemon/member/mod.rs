@@ -73,6 +73,7 @@ impl Shared {
             neighbourhood: Some(self.neighbourhood.clone()),
             own_pulls: OwnPulls::default(),
             backfill: None,
+            connection: None,
         }
     }
 

@@ -8,7 +8,7 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use tokio::sync::watch;
 use tokio::task::spawn_local;
 use tokio_util::sync::CancellationToken;
-use tracing::{error, info, warn};
+use tracing::{error, info};
 
 use super::partition::{Common, Partition};
 use super::placement::Placement;
@@ -162,7 +162,7 @@ fn announce(placement: Placement) {
         daemon, daemons, ..
     } = placement;
     if placement.is_spare() {
-        warn!(
+        info!(
             daemon,
             daemons,
             "this daemon is a spare: its number is consumer.partitions.daemons or higher, so it runs only partitions that no \

@@ -4,11 +4,15 @@ use std::time::Duration;
 
 use std::collections::BTreeMap;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use roaring::RoaringTreemap;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Number, Value};
 
 use super::stream::ClusterInfo;
+use crate::base::clock::Timestamp;
 use crate::base::subject::SubjectPattern;
 
 /// What the server takes when a request does not set it (docs/internals/architecture.md#requests).
@@ -145,6 +149,21 @@ impl ConsumerInfo {
             || (self.num_redelivered == 0 && self.delivered.consumer_seq > self.num_ack_pending)
     }
 
+    /// Whether nothing was ever delivered, not even before `--load-again` replaced the durable.
+    pub(crate) fn is_unused(&self) -> bool {
+        self.delivered.consumer_seq == 0 && self.load_end().is_none()
+    }
+
+    /// The stream sequence that the durable had reached before `--load-again` moved it back.
+    pub(crate) fn load_end(&self) -> Option<u64> {
+        self.config.metadata.get(LOAD_END_KEY)?.parse().ok()
+    }
+
+    /// The highest stream sequence that the durable has reached, also before it was moved back.
+    pub(crate) fn furthest(&self) -> u64 {
+        self.delivered.stream_seq.max(self.load_end().unwrap_or(0))
+    }
+
     /// The consumer is done with everything up to this stream sequence.
     #[must_use]
     pub const fn done_up_to(&self) -> u64 {
@@ -169,6 +188,11 @@ pub(crate) const REPORTED_LOSS_KEY: &str = "jetsink.reported_loss";
 pub(crate) const STOP_NOTE_KEY: &str = "jetsink.clean_stop";
 /// The entry of a durable that has replaced a deleted one, with the [`DurableStart`] of the first.
 pub(crate) const FIRST_START_KEY: &str = "jetsink.first_start";
+/// The entry of a durable that `--load-again` has moved back, with the stream sequence that it had reached.
+pub(crate) const LOAD_END_KEY: &str = "jetsink.load_end";
+/// The entry that has the sequences which a load skips, because a redrive has replaced their messages: a
+/// Roaring bitmap in base64.
+pub(crate) const REPLACED_KEY: &str = "jetsink.replaced";
 /// The name of the consumer with which a redrive locks a dead-letter stream. It reads nothing.
 pub(crate) const REDRIVE_LOCK: &str = "jetsink_redrive_lock";
 /// The ack wait of the advisory durable. jetsink sends in-progress every third of it.
@@ -183,6 +207,24 @@ pub(crate) struct DurableStart {
     pub(crate) opt_start_time: Option<String>,
 }
 
+impl DurableStart {
+    pub(crate) fn at_sequence(sequence: u64) -> Self {
+        Self {
+            deliver_policy: "by_start_sequence".to_owned(),
+            opt_start_seq: Some(sequence),
+            opt_start_time: None,
+        }
+    }
+
+    pub(crate) fn at_time(time: Timestamp) -> Self {
+        Self {
+            deliver_policy: "by_start_time".to_owned(),
+            opt_start_seq: None,
+            opt_start_time: Some(time.rfc3339()),
+        }
+    }
+}
+
 impl ConsumerConfig {
     pub(crate) fn start(&self) -> DurableStart {
         DurableStart {
@@ -193,12 +235,22 @@ impl ConsumerConfig {
     }
 
     /// The start that the user has chosen. It differs from [`start`](Self::start) if the durable
-    /// continues a deleted one.
+    /// continues a deleted one, or was loaded again.
     pub(crate) fn first_start(&self) -> DurableStart {
         let entry = self.metadata.get(FIRST_START_KEY);
         entry
             .and_then(|json| serde_json::from_str(json).ok())
             .unwrap_or_else(|| self.start())
+    }
+
+    /// The sequences of [`REPLACED_KEY`].
+    pub(crate) fn replaced_sequences(&self) -> RoaringTreemap {
+        let decode = |text: &String| {
+            let bytes = STANDARD.decode(text).ok()?;
+            RoaringTreemap::deserialize_from(bytes.as_slice()).ok()
+        };
+        let entry = self.metadata.get(REPLACED_KEY);
+        entry.and_then(decode).unwrap_or_default()
     }
 
     /// Whether a pipeline has created the durable. Its record shows that even after the description was

@@ -11,8 +11,8 @@ mod transform;
 
 pub use account::AccountInfo;
 pub(crate) use consumer::{
-    ADVISORIES_ACK_WAIT, ADVISORIES_DESCRIPTION, DurableStart, FIRST_START_KEY,
-    PIPELINE_DESCRIPTION, RECORD_KEY, REDRIVE_LOCK, REPORTED_LOSS_KEY, STOP_NOTE_KEY,
+    ADVISORIES_ACK_WAIT, ADVISORIES_DESCRIPTION, DurableStart, FIRST_START_KEY, LOAD_END_KEY,
+    PIPELINE_DESCRIPTION, RECORD_KEY, REDRIVE_LOCK, REPLACED_KEY, REPORTED_LOSS_KEY, STOP_NOTE_KEY,
 };
 pub use consumer::{ConsumerConfig, ConsumerInfo, SequenceInfo, WholeConsumer};
 pub use response::{ConsumerList, Failure, PubAck, StreamNames, StreamSnapshot};

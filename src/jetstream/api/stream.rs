@@ -238,6 +238,10 @@ impl StreamConfig {
         self.retention == "limits"
     }
 
+    pub(crate) fn deletes_settled_from_disk(&self) -> bool {
+        !self.keeps_what_is_settled() && self.storage != "memory"
+    }
+
     /// Whether a command may add a consumer for a while. A work queue refuses a further consumer,
     /// and on an interest stream it changes which messages are kept. With `max_consumers`, a daemon
     /// could then not create its durable.

@@ -25,6 +25,8 @@ pub struct LettersStream<'a> {
     pub source: &'a str,
     /// The replicas of the source stream; 0 where they are not known.
     pub source_replicas: usize,
+    /// Whether the source stream is on disk, and deletes a message once it has its dead letter.
+    pub moves_from_disk: bool,
     /// Streams that the source stream takes messages from, each with the subject filter (empty for everything).
     pub fed_by: &'a [(String, String)],
     /// Subjects that the durable filters; none for all.
@@ -41,7 +43,8 @@ pub fn assess_stream(letters: &LettersStream<'_>, stream: &StreamInfo) -> Vec<Fi
     let config = &stream.config;
     let refused = loses_messages(config)
         .or_else(|| check_subjects(letters, config))
-        .or_else(|| check_cycle(letters, config));
+        .or_else(|| check_cycle(letters, config))
+        .or_else(|| check_only_copy(letters, config));
     if let Some((seen, remedy)) = refused {
         return vec![Finding::refusal(
             Code::DeadLetterStreamRefused,
@@ -125,6 +128,17 @@ fn check_cycle(letters: &LettersStream<'_>, config: &StreamConfig) -> Option<(St
         format!("{seen}: the durable would receive its own dead letters again and again"),
         remedy,
     ))
+}
+
+fn check_only_copy(letters: &LettersStream<'_>, config: &StreamConfig) -> Option<(String, String)> {
+    let is_lost_at_restart = config.storage == "memory" && config.num_replicas <= 1;
+    (letters.moves_from_disk && is_lost_at_restart).then(|| {
+        let seen = format!(
+            "dead-letter stream {} is in memory, and would have the only copy of a message that stream {} has on disk",
+            config.name, letters.source
+        );
+        (seen, "use a dead-letter stream with file storage".to_owned())
+    })
 }
 
 fn check_discard_policy(config: &StreamConfig, findings: &mut Vec<Finding>) {
@@ -313,6 +327,8 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
                 subjects: &letters.subjects,
                 source: &plan.stream,
                 source_replicas: source.map_or(0, |source| source.num_replicas),
+                moves_from_disk: !plan.watches
+                    && source.is_some_and(StreamConfig::deletes_settled_from_disk),
                 fed_by: &source.map(StreamConfig::fed_by).unwrap_or_default(),
                 filters: &filters,
                 ack_wait: durable.map_or(Duration::ZERO, |durable| {

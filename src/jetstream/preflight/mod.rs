@@ -48,7 +48,7 @@ pub(crate) use partitions::{Outside, describe as describe_partitions, wrong_tran
 pub use permissions::{Direction, For, Permission, block, needed};
 pub(crate) use plan::covered;
 pub use plan::{DestinationHistory, LeftOut, LetterPlan, Plan};
-pub(crate) use position::{is_ahead, new_destination};
+pub(crate) use position::{is_ahead, new_destination, refill_advice};
 pub use retention::removed_schedule;
 pub(crate) use retention::{OVERLAP_REMEDY, overlap_on_work_queue};
 pub use target::{forgets, refuses};

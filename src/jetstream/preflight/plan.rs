@@ -41,17 +41,17 @@ pub struct Plan {
     pub filters: Vec<String>,
     /// `max_ack_pending` of a durable that is created, where the file does not set one.
     pub wanted_ack_pending: usize,
-    /// The most messages in memory.
+    /// The messages in memory while the batches have not grown.
     pub in_hand: usize,
     /// The most rejected messages that wait for the dead-letter stream, in addition.
     pub max_parked: usize,
-    /// The most messages of a batch.
+    /// The messages of such a batch.
     pub batch_size: usize,
     /// The most bytes of a batch.
     pub batch_bytes: usize,
     /// The most batches at a time.
     pub batches: usize,
-    /// The most messages of a pull.
+    /// The messages of a pull for such batches.
     pub pull_messages: usize,
     /// How long a pull stays open.
     pub expires: Duration,

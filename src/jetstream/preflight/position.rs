@@ -10,7 +10,7 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
         return;
     };
     let names = plan.new_destinations.iter();
-    findings.extend(names.filter_map(|name| new_destination(name, durable)));
+    findings.extend(names.filter_map(|name| new_destination(name, durable, facts.stream.found())));
 }
 
 /// Whether the durable stands after the last message of the stream. Any delivery between the two
@@ -24,7 +24,11 @@ pub(crate) fn is_ahead(durable: &ConsumerInfo, stream: &StreamInfo) -> bool {
 }
 
 /// The finding for a destination that is new, such as `table orders`, if the durable is not.
-pub(crate) fn new_destination(name: &str, durable: &ConsumerInfo) -> Option<Finding> {
+pub(crate) fn new_destination(
+    name: &str,
+    durable: &ConsumerInfo,
+    stream: Option<&StreamInfo>,
+) -> Option<Finding> {
     // The stream sequence of the ack floor is above 0 also if the durable only started late.
     (durable.ack_floor.consumer_seq > 0).then(|| {
         let seen = format!(
@@ -32,11 +36,18 @@ pub(crate) fn new_destination(name: &str, durable: &ConsumerInfo) -> Option<Find
              {}, and does not deliver them again",
             durable.name, durable.ack_floor.stream_seq
         );
-        let remedy = "to store those that the stream still has, use a new durable \
-                      (consumer.durable or --durable). If the destination is new on purpose, \
-                      nothing needs to be done";
+        let remedy = format!("unless it is new on purpose, {}", refill_advice(stream));
         Finding::warning(Code::DestinationNew, seen, remedy)
     })
+}
+
+/// How to get the settled messages into a destination that has lost them.
+pub(crate) fn refill_advice(stream: Option<&StreamInfo>) -> &'static str {
+    if stream.is_none_or(|stream| stream.config.keeps_what_is_settled()) {
+        "fill it again: stop the pipeline's daemons, and add --load-again to one jetsink run"
+    } else {
+        "fill it from an archive with jetsink restore --through-pipeline, since the stream deletes settled messages"
+    }
 }
 
 #[cfg(test)]
@@ -68,9 +79,9 @@ mod tests {
     fn a_durable_that_only_started_late_has_settled_nothing() {
         let mut durable = ConsumerInfo::default();
         durable.ack_floor.stream_seq = 70;
-        assert_eq!(new_destination("table t", &durable), None);
+        assert_eq!(new_destination("table t", &durable, None), None);
         durable.ack_floor.consumer_seq = 1;
-        let finding = new_destination("table t", &durable).unwrap();
+        let finding = new_destination("table t", &durable, None).unwrap();
         assert!(finding.seen.contains("sequence 70"), "{finding}");
     }
 }

@@ -204,7 +204,7 @@ fn check_exhausted(code: Code, facts: &Facts, findings: &mut Vec<Finding>) {
         String::new()
     };
     let seen = format!(
-        "{count} messages of stream {name} exceeded max_deliver and stay there: sequences {named}{others}"
+        "{count} messages of stream {name} exceeded max_deliver or were skipped, and stay there: sequences {named}{others}"
     );
     let remedy =
         "read them (nats stream get), then delete them (nats stream rmm) or publish them again";

@@ -26,6 +26,10 @@ pub(super) enum Mistake {
     /// `seeks_default`: the text has `?.` or `??`, as other languages write it.
     #[error("this is not the syntax of CEL")]
     Syntax { seeks_default: bool },
+    #[error("a placeholder in this string lacks its closing brace")]
+    OpenPlaceholder,
+    #[error("this string has a field in braces, which would be copied as it is")]
+    LiteralField,
     #[error("the expression is longer than {MAX_BYTES} bytes")]
     TooLong,
     #[error("the expression has more than {MAX_DEPTH} levels")]
@@ -64,6 +68,25 @@ pub(super) enum Mistake {
 }
 
 impl ExpressionError {
+    /// What to do about it in a [`BodyExpression`](super::BodyExpression).
+    pub(crate) fn remedy_for_body(&self) -> String {
+        const EXAMPLES: &str = r#"write JSON like {"text": "Hot in {payload.room}", "t": {payload.temp}}, or text in its own quotes like "Hot in {payload.room}""#;
+        let seeks_default = false;
+        if self.mistake == (Mistake::Syntax { seeks_default }) {
+            return EXAMPLES.to_owned();
+        }
+        let Mistake::Path(error) = &self.mistake else {
+            return self.remedy();
+        };
+        let advice = match error {
+            PathError::Unknown { .. } => format!("for a key or a text, {EXAMPLES}"),
+            PathError::Shape { .. } | PathError::Syntax => {
+                "a raw string, r\"…\", has no placeholders".to_owned()
+            }
+        };
+        format!("{} ({advice})", error.remedy())
+    }
+
     /// What to do about it.
     pub(crate) fn remedy(&self) -> String {
         match &self.mistake {
@@ -74,6 +97,13 @@ impl ExpressionError {
                 .into(),
             Mistake::Syntax { .. } => {
                 "write it like payload.total > 100 && payload.status != \"draft\"".into()
+            }
+            Mistake::LiteralField => "in body and in a transform's payload, write single braces without spaces, like \
+                 {payload.id}; elsewhere, join texts, like \"id \" + string(payload.id); if the braces are meant, write a raw string, r\"…\""
+                .into(),
+            Mistake::OpenPlaceholder => {
+                "write it like \"Hot in {payload.room}\"; a raw string, r\"…\", has no placeholders"
+                    .into()
             }
             Mistake::TooLong | Mistake::TooDeep => {
                 "simplify it; x in [1, 2, 3] compares with many values".into()
@@ -94,7 +124,7 @@ impl ExpressionError {
                     .into()
             }
             Mistake::UnknownFunction { .. } => {
-                "docs/reference/expressions.md lists the functions".into()
+                "to list the functions, run: jetsink settings functions".into()
             }
             Mistake::Arguments { example, .. } => format!("write it like {example}"),
             Mistake::NestedLoop => {
@@ -153,6 +183,12 @@ pub(crate) enum Failure {
     /// With the path, as the configuration has it.
     #[error("the message has no {0}")]
     Missing(String),
+    /// With the path, if the placeholder is nothing else.
+    #[error("{} is null, so it has no text", .0.as_deref().unwrap_or("a placeholder"))]
+    NullInString(Option<String>),
+    /// With the path.
+    #[error("{0} is not a time, so it cannot have a format")]
+    NoTime(String),
     /// With the key, as the configuration has it.
     #[error("a map has no key {0}")]
     NoSuchField(String),
@@ -206,6 +242,19 @@ impl Failure {
             );
         }
         self.to_string()
+    }
+
+    /// What to write instead in a [`BodyExpression`](super::BodyExpression), as the end of a sentence.
+    pub(crate) fn advice_for_body(&self) -> String {
+        if let Self::Missing(path) | Self::NullInString(Some(path)) = self
+            && path.contains(['.', '['])
+        {
+            return format!("; for a default, write {{coalesce({path}, \"none\")}}");
+        }
+        if matches!(self, Self::Types { function: "+", .. }) {
+            return "; put a value into a text like \"It is {payload.temp} degrees\"".to_owned();
+        }
+        String::new()
     }
 
     /// The operator or function does not take values of these types.

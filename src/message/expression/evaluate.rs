@@ -6,13 +6,19 @@ use cel::common::ast::LiteralValue;
 use super::error::Failure;
 use super::functions::Call;
 use super::meter::steps_of;
-use super::operators;
+use super::operators::{self, Arithmetic, Operator};
+use super::output::to_json;
 use super::program::Scope;
 use super::text::Text;
-use super::tree::{Connective, Element, Loop, LoopBody, Node};
+use super::tree::{Connective, Element, Insertion, Loop, LoopBody, Node, StringPart};
 use super::value::Value;
+use crate::base::json;
+use crate::message::record::reformat_time;
 
 type Outcome<'a> = Result<Value<'a>, Failure>;
+
+/// Appends the value of a placeholder to its string.
+pub(crate) type Escape = fn(&str, &mut String);
 
 #[derive(Clone, Copy)]
 pub(super) struct Evaluator<'scope, 'a> {
@@ -33,6 +39,7 @@ impl<'scope, 'a> Evaluator<'scope, 'a> {
         let meter = &self.scope.meter;
         match node {
             Node::Literal(value) => Ok(literal(value)),
+            Node::String(parts) => self.string(parts, |value, text| text.push_str(value)),
             Node::Type(name) => Ok(Value::Type(name)),
             Node::Variable { index, is_optional } => self.variable(*index, *is_optional),
             Node::LoopVariable => self.read(self.loop_item.ok_or(Failure::NoSuchMember)?),
@@ -91,6 +98,51 @@ impl<'scope, 'a> Evaluator<'scope, 'a> {
                 })
             }
             Node::Loop(each) => self.run_loop(each),
+        }
+    }
+
+    /// As [`value`](Self::value), but `escape` writes the placeholders of the strings that make up the
+    /// result. The strings within a map, a list or a call stay as they are.
+    pub(super) fn escaped(self, node: &'a Node, escape: Escape) -> Outcome<'a> {
+        if let Node::String(parts) = node {
+            self.string(parts, escape)
+        } else if let Node::Conditional(operands) = node {
+            let [condition, then, otherwise] = &**operands;
+            let holds = self.condition("? :", condition)?;
+            self.escaped(if holds { then } else { otherwise }, escape)
+        } else if let Node::Binary(plus @ Operator::Arithmetic(Arithmetic::Add), operands) = node {
+            let [left, right] = &**operands;
+            let (left, right) = (self.escaped(left, escape)?, self.escaped(right, escape)?);
+            plus.apply(left, right, &self.scope.meter)
+        } else {
+            self.value(node)
+        }
+    }
+
+    fn string(self, parts: &'a [StringPart], escape: Escape) -> Outcome<'a> {
+        let mut text = String::new();
+        for part in parts {
+            let before = text.len();
+            match part {
+                StringPart::Text(literal) => text.push_str(literal),
+                StringPart::Value(insertion) => escape(&self.text_of(insertion)?, &mut text),
+            }
+            self.scope.meter.charge_text(text.len() - before)?;
+        }
+        Ok(Value::string(text))
+    }
+
+    /// The text that a template gives: a string without its quotes, and any other value as JSON.
+    fn text_of(self, insertion: &'a Insertion) -> Result<String, Failure> {
+        let path = || insertion.path.clone();
+        let value = self.value(&insertion.value)?.into_present();
+        let value = value.filter(|value| !value.is_null());
+        let json = to_json(&value.ok_or_else(|| Failure::NullInString(path()))?)?;
+        let text = json::string(&json).unwrap_or_else(|| json.as_str().into());
+        match &insertion.time_format {
+            Some(format) => reformat_time(&text, format)
+                .ok_or_else(|| Failure::NoTime(path().unwrap_or_default())),
+            None => Ok(text.into_owned()),
         }
     }
 

@@ -4,7 +4,10 @@
 //! `cel` parses ([`syntax`]). [`compile`] checks the names, and
 //! [`evaluate`] runs the result on the JSON text of the message, so that a value that is only
 //! passed on keeps its spelling. [`meter`] counts the work, and a [`Failure`] quotes no value.
+//! A [`BodyExpression`] also has placeholders, which [`braces`] and [`placeholder`] find.
 
+mod body;
+mod braces;
 mod compile;
 mod error;
 mod evaluate;
@@ -15,6 +18,7 @@ mod meter;
 mod operators;
 mod outline;
 mod output;
+mod placeholder;
 mod program;
 mod row;
 mod syntax;
@@ -32,12 +36,14 @@ use std::sync::Arc;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+pub(crate) use self::body::BodyExpression;
 pub(crate) use self::error::{ExpressionError, Failure};
+pub(crate) use self::functions::examples_for as function_examples;
 pub(crate) use self::item::{Item, ItemPath};
 pub(crate) use self::outline::{Comparison, Literal, Operand, Outline};
 pub(crate) use self::row::{Evaluation, RowExpression};
 
-use self::compile::Names;
+use self::compile::Dialect;
 use self::program::Program;
 use crate::base::json;
 use crate::message::record::{FieldPath, JsonBody, PathValue, Record, TextType};
@@ -58,9 +64,13 @@ enum Form {
 impl Expression {
     /// Checks and compiles an expression.
     pub(crate) fn parse(text: &str) -> Result<Self, ExpressionError> {
+        Self::parse_as(text, Dialect::Plain)
+    }
+
+    fn parse_as(text: &str, dialect: Dialect) -> Result<Self, ExpressionError> {
         let form = match FieldPath::parse(text.trim()) {
             Ok(path) => Form::Path(path),
-            Err(_) => Form::Program(Arc::new(compile::compile(text, Names::OfMessage)?)),
+            Err(_) => Form::Program(Arc::new(compile::compile(text, dialect)?)),
         };
         Ok(Self {
             text: text.to_owned(),

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use chrono::DateTime;
 
 use super::error::Failure;
-use super::evaluate::Evaluator;
+use super::evaluate::{Escape, Evaluator};
 use super::find;
 use super::item::{Item, ItemPath};
 use super::meter::Meter;
@@ -143,7 +143,15 @@ impl<'a> Scope<'a> {
     }
 
     pub(super) fn run(&self) -> Result<Value<'a>, Failure> {
-        let result = Evaluator::new(self).value(&self.program.tree);
+        self.run_with_escapes(None)
+    }
+
+    pub(super) fn run_with_escapes(&self, escape: Option<Escape>) -> Result<Value<'a>, Failure> {
+        let (evaluator, tree) = (Evaluator::new(self), &self.program.tree);
+        let result = match escape {
+            Some(escape) => evaluator.escaped(tree, escape),
+            None => evaluator.value(tree),
+        };
         // An optional access such as `.?name` swallows errors, so check the cost limit again.
         self.meter.charge(0)?;
         result

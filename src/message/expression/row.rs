@@ -7,7 +7,7 @@ use std::sync::Arc;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::compile::{Names, compile};
+use super::compile::{Dialect, compile};
 use super::item::{Item, ItemPath};
 use super::outline::{Operand, Outline};
 use super::program::{Program, Scope};
@@ -46,7 +46,7 @@ impl RowExpression {
         } else if let Some(path) = ItemPath::parse(text.trim()) {
             Form::Item(path)
         } else {
-            Form::Program(Arc::new(compile(text, Names::WithItem)?))
+            Form::Program(Arc::new(compile(text, Dialect::WithItem)?))
         };
         Ok(Self {
             text: text.to_owned(),

@@ -1,5 +1,6 @@
 mod against_cel;
 mod functions;
+mod placeholders;
 
 use proptest::prelude::{ProptestConfig, proptest};
 
@@ -198,7 +199,7 @@ fn a_mistake_is_refused_with_its_position_and_a_remedy() {
         ("size(tokens) > 1", "at column 6:", "tokens[0]"),
         ("subject.startswith('a')", "at column 19:", "startsWith?"),
         ("now() > timestamp", "at column 4:", "there is no clock"),
-        ("crc32(subject)", "at column", "no function crc32; docs/"),
+        ("crc32(subject)", "at column", "no function crc32; to list"),
         ("round(payload.a)", "at column", "did you mean math.round?"),
         ("parse_json(payload)", "at column", "mean json.decode?"),
         ("math.rund(1)", "at column", "did you mean math.round?"),

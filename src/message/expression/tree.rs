@@ -8,6 +8,8 @@ use super::operators::{Arithmetic, Operator};
 
 pub(super) enum Node {
     Literal(LiteralValue),
+    /// A string with placeholders.
+    String(Vec<StringPart>),
     Type(&'static str),
     /// The variable with this index. If it is optional, the message may lack its value.
     Variable {
@@ -98,6 +100,19 @@ fn is_nonzero_number(literal: &LiteralValue) -> bool {
         | LiteralValue::Null
         | LiteralValue::String(_) => false,
     }
+}
+
+pub(super) enum StringPart {
+    Text(String),
+    Value(Insertion),
+}
+
+/// A placeholder in a string.
+pub(super) struct Insertion {
+    pub(super) value: Node,
+    /// The field path, if the value is nothing else.
+    pub(super) path: Option<String>,
+    pub(super) time_format: Option<String>,
 }
 
 /// A value of a list or a map. An optional one is left out if it is empty.

@@ -3,5 +3,6 @@
 
 pub(crate) mod column;
 pub(crate) mod declared;
+mod measurement;
 pub(crate) mod names;
 pub(crate) mod shape;

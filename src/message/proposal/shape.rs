@@ -1,5 +1,6 @@
 //! The narrowest type that holds all values which a field has had.
 
+use super::measurement::is_measurement;
 use crate::base::clock::Timestamp;
 use crate::base::json;
 use crate::base::text::is_uuid;
@@ -38,7 +39,8 @@ pub(crate) struct Shape {
     empty_strings: usize,
     zeros: usize,
     numeric_strings: usize,
-    has_time_without_offset: bool,
+    /// A format of strftime for the first time without an offset.
+    local_time_format: Option<&'static str>,
     unix_time: UnixTime,
     longest: LongestNumbers,
 }
@@ -97,9 +99,21 @@ impl Shape {
         if let Some(text) = json::string(json) {
             // A code with leading zeros is no number of JSON.
             self.numeric_strings += usize::from(text.parse::<serde_json::Number>().is_ok());
-            self.has_time_without_offset |=
-                time_of(&text).is_some_and(|time| time.offset.is_none());
+            if self.local_time_format.is_none() {
+                self.local_time_format = local_time_format(&text);
+            }
         }
+    }
+
+    /// The format of its times, if some of them have no zone.
+    pub(crate) fn local_time_format(&self) -> Option<&'static str> {
+        let is_time = self.data_type() == DataType::Timestamp;
+        self.local_time_format.filter(|_| is_time)
+    }
+
+    /// Whether a field of this name needs a float, although its values have been whole so far.
+    pub(crate) fn is_whole_measurement(&self, name: &str) -> bool {
+        self.data_type() == DataType::Integer && !self.exceeds_float() && is_measurement(name)
     }
 
     /// What a person should know about a type that the values leave in doubt.
@@ -111,8 +125,6 @@ impl Shape {
             Some("always 0: use float if it can have a fraction")
         } else if is_always(self.numeric_strings) {
             Some("always numeric: use decimal to calculate with it")
-        } else if self.has_time_without_offset && self.data_type() == DataType::Timestamp {
-            Some("has no time zone")
         } else {
             None
         }
@@ -120,6 +132,9 @@ impl Shape {
 
     /// The options of a column for this field. `name` is in snake case.
     pub(crate) fn options(&self, name: &str) -> ColumnOptions {
+        if self.is_whole_measurement(name) {
+            return self.options_with(name, &DataType::Float);
+        }
         self.options_with(name, &self.data_type())
     }
 
@@ -291,6 +306,15 @@ fn time_of(text: &str) -> Option<WrittenTime> {
     WrittenTime::standard(text)
         .filter(|_| text.get(4..5) == Some("-"))
         .or_else(|| WrittenTime::printed(text).filter(|time| time.offset.is_some()))
+}
+
+/// `None` unless the text is a time of day without an offset.
+fn local_time_format(text: &str) -> Option<&'static str> {
+    const USUAL: &str = "%FT%T%.f";
+    time_of(text).filter(|time| time.offset.is_none() && text.contains(':'))?;
+    let others = ["%F %T%.f", "%F %T,%f", "%FT%H:%M", "%F %H:%M"];
+    let fits = |format: &&str| jiff::fmt::strtime::parse(format, text).is_ok();
+    Some(others.into_iter().find(fits).unwrap_or(USUAL))
 }
 
 /// The options for a type that a schema gives. Such messages have their bytes in base64.

@@ -6,7 +6,7 @@ use jiff::tz::{Offset, TimeZone};
 use crate::base::time::{Unit, WrittenTime};
 
 /// The time in UTC, by a format of strftime. `None` if the text is no time.
-pub(super) fn reformat(text: &str, format: &str) -> Option<String> {
+pub(crate) fn reformat(text: &str, format: &str) -> Option<String> {
     let utc = since_1970(text)
         .or_else(|| WrittenTime::standard(text))?
         .utc()?;

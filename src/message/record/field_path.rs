@@ -80,7 +80,7 @@ impl PathError {
                 nearest: Some(name),
             } => format!("did you mean {name}?"),
             Self::Unknown { nearest: None } => {
-                "docs/reference/expressions.md#field-paths describes each field".into()
+                "for a field of the payload, write payload.NAME (docs/reference/expressions.md#field-paths)".into()
             }
             Self::Shape { example } => format!("write it like {example}"),
             Self::Syntax => {
@@ -175,7 +175,7 @@ impl FieldPath {
     }
 
     /// Reads the path with which the text begins. Returns the rest as well.
-    pub(super) fn parse_start(text: &str) -> Result<(Self, &str), PathError> {
+    pub(crate) fn parse_start(text: &str) -> Result<(Self, &str), PathError> {
         let (name, mut rest) = identifier(text).ok_or(PathError::Syntax)?;
         let mut steps = Vec::new();
         while let Some((step, after)) = step(rest)? {
@@ -480,7 +480,7 @@ impl Target {
 }
 
 /// A name of letters, digits and `_` that does not begin with a digit, and what follows it.
-fn identifier(text: &str) -> Option<(&str, &str)> {
+pub(crate) fn identifier(text: &str) -> Option<(&str, &str)> {
     let is_part = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
     let end = text.find(|letter| !is_part(letter)).unwrap_or(text.len());
     let (name, rest) = text.split_at_checked(end)?;
@@ -642,7 +642,7 @@ mod tests {
             ("header", "did you mean headers?"),
             (
                 "zzzzzzzzz",
-                "docs/reference/expressions.md#field-paths describes each field",
+                "for a field of the payload, write payload.NAME (docs/reference/expressions.md#field-paths)",
             ),
             ("tokens", "write it like tokens[0]"),
             ("subject.a", "write it like subject"),

@@ -45,6 +45,10 @@ pub(crate) use template::FillError;
 pub(crate) use template::has_path_in_braces;
 pub(crate) use value_type::ValueType;
 
+pub(super) use event_time::reformat as reformat_time;
+pub(super) use field_path::identifier;
+pub(super) use template_expression::closing_brace;
+
 use self::body::ParseCache;
 use crate::message::envelope::{Envelope, SharedMetadata};
 

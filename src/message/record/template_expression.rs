@@ -18,7 +18,7 @@ pub(super) fn split(text: &str) -> Option<(&str, &str)> {
 }
 
 /// The offset of the first closing brace that belongs neither to a string nor to a map.
-fn closing_brace(text: &str) -> Option<usize> {
+pub(crate) fn closing_brace(text: &str) -> Option<usize> {
     let mut depth = 0_usize;
     let mut open_quote = None;
     let mut signs = text.char_indices();

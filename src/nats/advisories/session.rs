@@ -41,6 +41,8 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 const PULL_COMPLETION_TIMEOUT: Duration = Duration::from_millis(100);
 /// The queue to the runner has at most one message above this size.
 const LARGE_MESSAGE_BYTES: usize = 32 << 10;
+/// The queue to the runner has this size at most, if its messages are of one size.
+const QUEUE_BYTES: usize = 1 << 20;
 
 /// What follows from an advisory.
 enum Validated {
@@ -357,18 +359,25 @@ impl AdvisoryReader {
 
     /// Waits until the queue to the runner has room for the message.
     async fn hand_over(&self, received: Received, outcome: AdvisoryOutcome) -> Validated {
-        if received.envelope().weight() > LARGE_MESSAGE_BYTES {
-            drop(
-                self.to_runner
-                    .reserve_many(self.to_runner.max_capacity())
-                    .await,
-            );
+        let ahead = max_queued_ahead(received.envelope().weight());
+        let free = self.to_runner.max_capacity().saturating_sub(ahead);
+        if free > 1 {
+            drop(self.to_runner.reserve_many(free).await);
         }
         match self.to_runner.send(received).await {
             Ok(()) => Validated::HandedOver(outcome),
             // The runner has ended.
             Err(_) => Validated::Postponed(RETRY_DELAY),
         }
+    }
+}
+
+/// How many messages may be in the queue to the runner when one of this size joins them.
+fn max_queued_ahead(bytes: usize) -> usize {
+    if bytes > LARGE_MESSAGE_BYTES {
+        0
+    } else {
+        QUEUE_BYTES / bytes.max(1)
     }
 }
 
@@ -404,5 +413,16 @@ fn only_subject(filters: &[String]) -> Option<&str> {
     match filters {
         [filter] if !filter.split('.').any(|token| matches!(token, "*" | ">")) => Some(filter),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_queue_to_the_runner_is_shorter_for_larger_messages() {
+        let sizes = [512, 32 << 10, 33 << 10];
+        assert_eq!(sizes.map(max_queued_ahead), [2048, 32, 0]);
     }
 }

@@ -34,9 +34,9 @@ impl Watched {
     /// The ack wait of a watcher's messages. It is that of the advisory durable, because only the
     /// advisories are delivered to jetsink.
     pub(crate) const ACK_WAIT: Duration = crate::jetstream::api::ADVISORIES_ACK_WAIT;
-    /// How many messages can wait for the runner, so that their dead letters share a write to the
-    /// socket.
-    pub(crate) const QUEUE: usize = 32;
+    /// How many messages can wait for the runner. Its batches are no larger, and each takes two
+    /// round trips.
+    pub(crate) const QUEUE: usize = 250;
 
     pub(crate) async fn open(
         bound: &BoundConsumer,

@@ -14,7 +14,6 @@ use tracing::{debug, info, warn};
 
 use crate::base::activity::Activity;
 use crate::base::error::chain;
-use crate::base::secret::server_url;
 use crate::diagnostics::{Detail, NotReady, Warning};
 use crate::jetstream::api::{ConsumerInfo, StreamInfo};
 use crate::nats::client::api::Api;
@@ -53,6 +52,20 @@ pub trait Observer: Send + Sync + std::fmt::Debug {
 
 /// Ignores everything.
 impl Observer for () {}
+
+/// The observer of the client's events, which changes if the connection is handed over.
+#[derive(Clone, Debug)]
+pub(super) struct EventObserver(Arc<Mutex<Arc<dyn Observer>>>);
+
+impl EventObserver {
+    pub(super) fn new(observer: Arc<dyn Observer>) -> Self {
+        Self(Arc::new(Mutex::new(observer)))
+    }
+
+    pub(super) fn current(&self) -> Arc<dyn Observer> {
+        Arc::clone(&self.0.lock())
+    }
+}
 
 /// An observer that keeps the reason for a lost connection, so that a sink can report it.
 #[derive(Debug, Default)]
@@ -103,6 +116,7 @@ pub struct Connection {
     pub(in crate::nats) leaf_reads: Arc<LeafReads>,
     /// An update replaces all metadata of a consumer, so two at once would lose an entry.
     pub(in crate::nats) annotation_lock: Arc<tokio::sync::Mutex<()>>,
+    event_observer: EventObserver,
     reconnect_delay: Arc<ReconnectDelay>,
     closed: Arc<Notify>,
     /// The number of lost connections so far.
@@ -131,29 +145,22 @@ impl Connection {
             ))
         })?;
         tls_files::check(&settings.tls)?;
-        // Validation of the configuration gives this warning too, but cannot see the settings of a
-        // `nats` context.
-        if let Some(warning) = settings
-            .optional_tls_warning()
-            .filter(|_| settings.context.is_some())
-        {
-            warn!(connection = settings.name, "{warning}");
-        }
         let addresses = addresses(settings)?;
         let closed = Arc::new(Notify::new());
         let denied = Arc::new(Denied::default());
         let (loss_counter, losses) = watch::channel(0);
         let reconnect_delay = Arc::new(ReconnectDelay::default());
+        let event_observer = EventObserver::new(Arc::clone(&observer));
         let events = Events {
             reconnect_delay: Arc::clone(&reconnect_delay),
             name: settings.name.clone(),
-            observer: Arc::clone(&observer),
+            observer: event_observer.clone(),
             loss_counter,
             denied: Arc::clone(&denied),
             closed: Arc::clone(&closed),
             failure_reporter: Arc::new(FailureReporter::new(
                 settings.clone(),
-                Arc::clone(&observer),
+                event_observer.clone(),
             )),
             last_server_error: Mutex::default(),
         };
@@ -184,6 +191,7 @@ impl Connection {
             client,
             api,
             observer,
+            event_observer,
             denied,
             closed,
             losses,
@@ -194,6 +202,17 @@ impl Connection {
                 .clone()
                 .unwrap_or_else(|| "_INBOX".into()),
         })
+    }
+
+    /// Lets `observer` follow the connection as if it had opened it. `None` if it would have missed
+    /// a loss or a denial.
+    pub(crate) fn handed_to(self, observer: Arc<dyn Observer>) -> Option<Self> {
+        if !self.is_connected() || self.connects() > 1 || self.denied.count() > 0 {
+            return None;
+        }
+        observer.count(&|metrics| metrics.connects.increment());
+        *self.event_observer.0.lock() = Arc::clone(&observer);
+        Some(Self { observer, ..self })
     }
 
     /// Makes the timers and the polls of this connection follow its pipeline.
@@ -396,16 +415,11 @@ fn options(settings: &ConnectionSettings, events: Events) -> ConnectOptions {
     }
     options = if settings.tls.first {
         options.tls_first()
-    } else if settings.tls.required
-        || settings
-            .servers
-            .iter()
-            .all(|server| server_url::has_tls(server))
-    {
+    } else if settings.requires_tls() {
         options.require_tls(true)
     } else {
-        // Otherwise one `tls://` address or a certificate file would make the client refuse every
-        // server without TLS.
+        // Otherwise one `tls://` address or a TLS file would make the client refuse every server
+        // without TLS.
         options.tls_optional()
     };
     if let Some(file) = &settings.tls.ca_file {
@@ -421,7 +435,7 @@ fn options(settings: &ConnectionSettings, events: Events) -> ConnectOptions {
 struct Events {
     /// The name of the connection. jetsink can have a second one, for its sink.
     name: String,
-    observer: Arc<dyn Observer>,
+    observer: EventObserver,
     /// Counts lost connections.
     loss_counter: watch::Sender<u64>,
     denied: Arc<Denied>,
@@ -434,7 +448,7 @@ struct Events {
 
 impl Events {
     fn handle(&self, event: &Event) {
-        let observer = &*self.observer;
+        let observer = self.observer.current();
         match event {
             Event::Connected => {
                 info!(connection = self.name, "connected to NATS");

@@ -1,7 +1,6 @@
 //! Explains why connecting failed, and what to do. The texts of the client name neither settings
 //! nor files.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use async_nats::Server;
@@ -12,7 +11,7 @@ use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::secret::{SecretSource, server_url};
 use crate::diagnostics::{Detail, KnownCause, NotReady};
 use crate::nats::client::authentication;
-use crate::nats::client::connect::Observer;
+use crate::nats::client::connect::EventObserver;
 use crate::nats::settings::{ConnectionSettings, JetStreamApi, SignIn};
 
 const UNRESOLVED_HOST: &str = "a host name in nats.servers cannot be resolved";
@@ -104,8 +103,8 @@ fn remedy(error: &Detail, settings: &ConnectionSettings) -> Option<String> {
     } else if mentions(&["corrupt message"]) {
         "the server does not start with TLS: unset nats.tls.first, or set handshake_first at the server"
     } else if mentions(&["does not offer it"]) {
-        "the server does not offer TLS: enable TLS there, or unset nats.tls.required and write nats:// instead of tls:// in \
-         nats.servers"
+        "the server does not offer TLS: enable TLS there, or set nats.tls.required = false and write this server's \
+         address with nats:// instead of tls://"
     } else if mentions(&["got nothing", "timed out"]) && tls.first {
         "the server does not respond"
     } else if mentions(&["got nothing", "timed out"]) {
@@ -253,7 +252,7 @@ pub(super) fn authentication_key(settings: &ConnectionSettings) -> String {
 #[derive(Debug)]
 pub(super) struct FailureReporter {
     settings: ConnectionSettings,
-    observer: Arc<dyn Observer>,
+    observer: EventObserver,
     /// The number of passes that have begun since the last connection.
     passes: AtomicU32,
     /// The last text in the log, so that no text is repeated.
@@ -263,7 +262,7 @@ pub(super) struct FailureReporter {
 const MAX_NAMED_SERVERS: usize = 4;
 
 impl FailureReporter {
-    pub(super) fn new(settings: ConnectionSettings, observer: Arc<dyn Observer>) -> Self {
+    pub(super) fn new(settings: ConnectionSettings, observer: EventObserver) -> Self {
         Self {
             settings,
             observer,
@@ -314,7 +313,9 @@ impl FailureReporter {
                 "no server accepts the connection; trying again"
             );
         }
-        self.observer.readiness(NotReady::Disconnected, Some(text));
+        self.observer
+            .current()
+            .readiness(NotReady::Disconnected, Some(text));
     }
 
     fn faults(&self, servers: &[Server]) -> Detail {
@@ -338,6 +339,8 @@ impl FailureReporter {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
     use crate::base::secret::Secret;
 
@@ -423,7 +426,11 @@ mod tests {
         );
         let other = "Permissions Violation for Publish to \"$JS.ACK.S.C.1\"";
         assert_eq!(
-            FailureReporter::new(settings(SignIn::Anonymous), Arc::new(())).explain_denial(other),
+            FailureReporter::new(
+                settings(SignIn::Anonymous),
+                EventObserver::new(Arc::new(()))
+            )
+            .explain_denial(other),
             other
         );
     }

@@ -127,10 +127,10 @@ impl ConnectionSettings {
                 "write all servers as ws:// or wss://, or none",
             ));
         }
-        let needs_tls = self.tls.required || self.tls.first;
+        let needs_tls = self.requires_tls() || self.tls.first;
         (needs_tls && websockets.iter().any(|server| !server_url::has_tls(server))).then_some((
             "TLS is required, but ws:// does not use TLS",
-            "write it as wss://",
+            "write it as wss://, or remove the settings for TLS",
         ))
     }
 
@@ -264,21 +264,14 @@ impl ConnectionSettings {
             "certificate and key go together, and one of them is missing",
             "set both nats.tls.certificate_file and nats.tls.key_file",
         );
-        if let Some(warning) = self.optional_tls_warning() {
-            checks.warn(warning);
-        }
     }
 
-    /// The warning for TLS files without required TLS. The server then decides whether to use TLS,
-    /// so an attacker in between can turn it off.
-    pub(crate) fn optional_tls_warning(&self) -> Option<&'static str> {
-        let tls = &self.tls;
-        let means_tls = tls.ca_file.is_some() || tls.client_certificate.is_some();
-        let is_plain = |server: &String| !server_url::has_tls(server);
-        (means_tls && !tls.required && !tls.first && self.servers.iter().any(is_plain)).then_some(
-            "TLS files are configured, but jetsink connects without TLS if the server does not require it; set nats.tls.required \
-             = true, or write every server as tls:// or wss://",
-        )
+    /// A TLS file or one `tls://` address means TLS for every server, unless `tls.required` is `false`.
+    pub(super) fn requires_tls(&self) -> bool {
+        let has_files = self.tls.ca_file.is_some() || self.tls.client_certificate.is_some();
+        let has_tls = |server: &String| server_url::has_tls(server);
+        let is_implied = has_files || self.servers.iter().any(has_tls);
+        self.tls.required.unwrap_or(is_implied) || self.servers.iter().all(has_tls)
     }
 }
 
@@ -433,8 +426,9 @@ impl From<UserInfo> for SignIn {
 #[derive(Clone, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct TlsSettings {
-    /// Refuse a server without TLS.
-    pub required: bool,
+    /// Refuse a server without TLS. Not set: `true` if there is a TLS file or a `tls://` address.
+    /// With `false`, the server decides at a `nats://` address. Example: `true`.
+    pub required: Option<bool>,
     /// Start the TLS handshake at once, without waiting for the server's `INFO` line. The server
     /// must have `handshake_first` set.
     pub first: bool,

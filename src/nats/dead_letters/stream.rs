@@ -143,6 +143,8 @@ impl NatsPublisher {
             subjects: &self.subject.all(),
             source: &self.bound.names.stream,
             source_replicas: source.map_or(0, |source| source.num_replicas),
+            moves_from_disk: !self.bound.is_watched
+                && source.is_some_and(StreamConfig::deletes_settled_from_disk),
             fed_by: &source.map(StreamConfig::fed_by).unwrap_or_default(),
             filters: &self.bound.info.config.filters(),
             ack_wait: self

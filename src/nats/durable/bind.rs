@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use tracing::info;
+use tracing::{debug, info};
 
 use crate::base::subject::without_partition;
 use crate::jetstream::api::{ConsumerInfo, RECORD_KEY, StreamInfo, nanoseconds, version};
@@ -148,7 +148,8 @@ pub async fn bind(
             return Err(error.into());
         }
         Err(error) => {
-            warnings.push(format!("the stream cannot be read: {error}"));
+            // The checks of the start and the watch of the stream say what follows from this.
+            debug!(%error, "the stream cannot be read");
             None
         }
     };
@@ -169,9 +170,6 @@ pub async fn bind(
     if !absent::is_stand_in(&info) {
         refuse_name_collision(connection, settings, &info.created).await?;
         check_configuration(settings, &info)?;
-    }
-    if plan.last.is_none() {
-        warnings.extend(super::filter_hash::warning(settings, &info.config));
     }
     if created_now && resumption.is_some() {
         warnings.push(format!(
@@ -274,7 +272,10 @@ fn describe_creation(
 }
 
 /// Refuses a durable that differs from the settings, or that a watcher cannot use.
-fn check_configuration(settings: &ConsumerSettings, info: &ConsumerInfo) -> Result<(), NatsError> {
+pub(super) fn check_configuration(
+    settings: &ConsumerSettings,
+    info: &ConsumerInfo,
+) -> Result<(), NatsError> {
     if settings.watches()
         && let Some(refusal) = unwatchable(info, None)
     {

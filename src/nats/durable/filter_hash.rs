@@ -15,15 +15,20 @@ pub(super) fn record(settings: &ConsumerSettings, config: &mut Map<String, Value
     }
 }
 
-/// Returns a warning if the durable has recorded another hash.
-pub(super) fn warning(settings: &ConsumerSettings, durable: &ConsumerConfig) -> Option<String> {
-    if settings.filter_hash.as_ref()? == durable.metadata.get(METADATA_KEY)? {
-        return None;
+/// The entry that replaces the hash of a durable. `None` if the durable has no hash.
+pub(crate) fn filter_entry(
+    durable: &ConsumerConfig,
+    hash: String,
+) -> Option<(&'static str, String)> {
+    let has_hash = durable.metadata.contains_key(METADATA_KEY);
+    has_hash.then_some((METADATA_KEY, hash))
+}
+
+impl ConsumerSettings {
+    /// Whether the durable has recorded another hash.
+    pub(crate) fn has_other_filter_than(&self, durable: &ConsumerConfig) -> bool {
+        let recorded = durable.metadata.get(METADATA_KEY);
+        let hashes = self.filter_hash.as_ref().zip(recorded);
+        hashes.is_some_and(|(own, recorded)| own != recorded)
     }
-    Some(format!(
-        "durable {name} was created with another filter, and this command does not get the messages that \
-         the other filter has stored or skipped. For a separate job, add --durable NEW_NAME; to continue \
-         with the new filter, add --durable {name}",
-        name = settings.durable
-    ))
 }

@@ -10,7 +10,8 @@ use serde_json::{Map, Value};
 use crate::base::closed_set::closed_set;
 use crate::diagnostics::Finding;
 use crate::jetstream::api::{
-    FIRST_START_KEY, RECORD_KEY, REPORTED_LOSS_KEY, STOP_NOTE_KEY, WholeConsumer,
+    FIRST_START_KEY, LOAD_END_KEY, RECORD_KEY, REPLACED_KEY, REPORTED_LOSS_KEY, STOP_NOTE_KEY,
+    WholeConsumer,
 };
 use crate::nats::durable::bind::is_before_2_10;
 use crate::nats::durable::drift::unusable;
@@ -272,6 +273,8 @@ fn add_remaining_fields(
         REPORTED_LOSS_KEY,
         STOP_NOTE_KEY,
         FIRST_START_KEY,
+        LOAD_END_KEY,
+        REPLACED_KEY,
     ];
     let is_internal = |key: &str| key.starts_with("_nats") || own_keys.contains(&key);
     let metadata = metadata.filter(|(key, _)| !is_internal(key));

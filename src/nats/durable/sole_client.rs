@@ -1,5 +1,5 @@
 //! Checks that no other client uses a durable, for `ack_policy = "all"`
-//! (docs/guides/consumers.md#less-work-for-the-server) and for `jetsink columns --add`.
+//! (docs/guides/consumers.md#less-work-for-the-server), for `jetsink columns --add` and for `--load-again`.
 //!
 //! One `CONSUMER.INFO` is not enough. An idle client has no open pull for a moment after each of
 //! its pulls has expired. A busy client has none most of the time, since the server responds to its
@@ -7,17 +7,17 @@
 
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::jetstream::api::ConsumerInfo;
 use crate::nats::client::connect::Connection;
 use crate::nats::error::{ApiError, NatsError};
 use crate::nats::settings::ConsumerSettings;
 
-/// How often jetsink asks again.
-const CHECKS: u32 = 10;
+/// How long jetsink keeps asking.
+const WATCH_TIME: Duration = Duration::from_millis(500);
 /// The same if messages are unsettled, because a client can be in the middle of a slow write.
-const CHECKS_WHILE_UNSETTLED: u32 = 100;
+const WATCH_TIME_WHILE_UNSETTLED: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Watches the durable for half a second. `first` is its state now. Returns its state at the end.
@@ -32,7 +32,7 @@ pub(super) async fn refuse_other_client(
     let ConsumerSettings {
         stream, durable, ..
     } = settings;
-    let unused = watch_until_used(connection, settings, first, CHECKS).await?;
+    let unused = watch_until_used(connection, settings, first, WATCH_TIME).await?;
     unused.ok_or_else(|| {
         NatsError::Changed(format!(
             "another client pulls from durable {durable} of stream {stream}: with ack_policy = \"all\" an acknowledgement would also \
@@ -54,11 +54,11 @@ pub(crate) async fn has_client(
         Err(ApiError::ConsumerNotFound) => return Ok(false),
         first => first?,
     };
-    let checks = match first.num_ack_pending {
-        0 => CHECKS,
-        _ => CHECKS_WHILE_UNSETTLED,
+    let watch_time = match first.num_ack_pending {
+        0 => WATCH_TIME,
+        _ => WATCH_TIME_WHILE_UNSETTLED,
     };
-    let unused = watch_until_used(connection, settings, first, checks).await?;
+    let unused = watch_until_used(connection, settings, first, watch_time).await?;
     Ok(unused.is_none())
 }
 
@@ -67,16 +67,18 @@ async fn watch_until_used(
     connection: &Connection,
     settings: &ConsumerSettings,
     first: ConsumerInfo,
-    mut checks_left: u32,
+    watch_time: Duration,
 ) -> Result<Option<ConsumerInfo>, NatsError> {
     let deliveries = first.delivered.consumer_seq;
     let mut info = first;
+    let mut requested_at = Instant::now();
+    let end = requested_at + watch_time;
     while info.num_waiting == 0 && info.delivered.consumer_seq == deliveries {
-        if checks_left == 0 {
+        if requested_at >= end {
             return Ok(Some(info));
         }
-        checks_left -= 1;
         sleep(CHECK_INTERVAL).await;
+        requested_at = Instant::now();
         info = connection
             .api
             .consumer(&settings.stream, &settings.durable)

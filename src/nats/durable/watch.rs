@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
+use futures_util::future::try_join;
 use futures_util::stream;
 use serde_json::json;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
@@ -42,12 +43,30 @@ impl BoundConsumer {
         deleted_before: Option<u64>,
         at: Duration,
     ) -> Result<StreamSnapshot, ApiError> {
+        let account = async { Ok(self.account_since(last, at).await) };
+        let state = Box::pin(self.state_since(last, deleted_before, at));
+        let (state, account) = try_join(state, account).await?;
+        Ok(StreamSnapshot {
+            account,
+            reset_to: self.guard.take_reset(),
+            ..state
+        })
+    }
+
+    /// Reads stream and durable in turn, because their order decides what counts as lost.
+    async fn state_since(
+        &self,
+        last: Option<&StreamSnapshot>,
+        deleted_before: Option<u64>,
+        at: Duration,
+    ) -> Result<StreamSnapshot, ApiError> {
         let api = &self.connection.api;
         let name = &self.names.stream;
         let polled = self.guard.responses().borrow().clone();
         let mut delivered_before = polled.info.delivered.consumer_seq;
         // A cached value will do, except to count the publishes that an interest stream discards.
-        if last.is_none_or(|last| last.stream.config.retention == "interest") {
+        let known = last.map(|last| &last.stream).or(self.stream.as_deref());
+        if known.is_none_or(|stream| stream.config.retention == "interest") {
             delivered_before = api
                 .consumer(name, &self.names.consumer)
                 .await?
@@ -70,32 +89,35 @@ impl BoundConsumer {
             deleted = details.state.deleted.unwrap_or_default();
             deleted.sort_unstable();
         }
-        // An account without limits can get some, but rarely does.
-        let has_no_limit = |last: &StreamSnapshot| {
-            last.account
-                .as_ref()
-                .is_some_and(|account| account.fill_for(&stream.config).1.is_none())
-        };
-        let is_new_period = |last: &StreamSnapshot| {
-            last.at.as_secs() / ACCOUNT_POLL_INTERVAL.as_secs()
-                != at.as_secs() / ACCOUNT_POLL_INTERVAL.as_secs()
-        };
-        let account = match last {
-            Some(last) if has_no_limit(last) && !is_new_period(last) => None,
-            _ => self.account().await,
-        };
-        let reset_to = self.guard.take_reset();
         Ok(StreamSnapshot {
             stream,
             durable,
             delivered_before,
             deleted,
-            unstored: Vec::new(),
-            next_message: None,
-            reset_to,
-            account,
             at,
+            ..StreamSnapshot::default()
         })
+    }
+
+    async fn account_since(
+        &self,
+        last: Option<&StreamSnapshot>,
+        at: Duration,
+    ) -> Option<AccountInfo> {
+        // An account without limits can get some, but rarely does.
+        let has_no_limit = |last: &StreamSnapshot| {
+            last.account
+                .as_ref()
+                .is_some_and(|account| account.fill_for(&last.stream.config).1.is_none())
+        };
+        let is_new_period = |last: &StreamSnapshot| {
+            last.at.as_secs() / ACCOUNT_POLL_INTERVAL.as_secs()
+                != at.as_secs() / ACCOUNT_POLL_INTERVAL.as_secs()
+        };
+        match last {
+            Some(last) if has_no_limit(last) && !is_new_period(last) => None,
+            _ => self.account().await,
+        }
     }
 
     /// The sequence and the time of the first message that the durable has not delivered yet.

@@ -8,17 +8,17 @@ use std::time::Duration;
 
 use async_nats::{Message, StatusCode, Subscriber};
 use futures_util::{FutureExt as _, StreamExt as _};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::timeout;
 
 use super::leaf::consumer::stored;
 use super::stored::StreamMessage;
-use crate::jetstream::api::ConsumerInfo;
+use super::temporary::TemporaryConsumer;
 use crate::nats::client::connect::{Connection, SEND_TIMEOUT};
 use crate::nats::error::ApiError;
 use crate::nats::reply;
 
-const PULL_MESSAGES: usize = 2000;
+pub(super) const PULL_MESSAGES: usize = 5000;
 /// Bounds the memory. A pull always has room for the largest message.
 const PULL_BYTES: usize = 4 << 20;
 /// Room for the subjects of the largest message.
@@ -27,20 +27,15 @@ const DELIVERY_OVERHEAD_BYTES: usize = 64 << 10;
 const PULL_LIFETIME: Duration = Duration::from_secs(2);
 /// The longest wait for the next delivery or status.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The server deletes the consumer after this time if jetsink does not.
-const INACTIVE_THRESHOLD: Duration = Duration::from_secs(30);
 /// The server removes a consumer by itself if the request to delete it gets no response.
 pub(super) const DELETE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Delivers the messages from one sequence on, and leaves none out.
 #[derive(Debug)]
 pub(super) struct BulkReader {
-    /// The caller's connection, which creates and deletes the consumer.
-    main: Connection,
+    consumer: TemporaryConsumer,
     /// The separate connection that receives the messages.
     receiver: Connection,
-    /// The stream and the consumer's name as `STREAM.NAME`, for the subjects of the API.
-    consumer: String,
     pull: Option<Pull>,
     pull_messages: usize,
     delivered: u64,
@@ -57,44 +52,21 @@ struct Pull {
 }
 
 impl BulkReader {
-    /// Creates the consumer. Call [`close`](Self::close) at the end.
-    pub(super) async fn open(
-        main: &Connection,
-        stream: &str,
-        first: u64,
-        filter: Option<&str>,
-    ) -> Result<Self, ApiError> {
-        let inbox = main.client.new_inbox();
-        let unique = inbox.rsplit('.').next().unwrap_or_default();
-        let name = format!("jetsink_read_{unique}");
-        let config = json!({
-            "name": name,
-            "deliver_policy": "by_start_sequence",
-            "opt_start_seq": first.max(1),
-            "filter_subject": filter.unwrap_or_default(),
-            "ack_policy": "none",
-            "inactive_threshold": nanoseconds(INACTIVE_THRESHOLD),
-            "mem_storage": true,
-            "num_replicas": 1,
-        });
-        let consumer = format!("{stream}.{name}");
-        let operation = format!("CONSUMER.CREATE.{consumer}");
-        let request = json!({ "stream_name": stream, "config": config });
-        let created: ConsumerInfo = main.api.call(&operation, &request).await?;
+    /// Opens the connection for the messages, of which it pulls at most `limit` at a time. Call
+    /// [`close`](Self::close) at the end.
+    pub(super) async fn open(consumer: TemporaryConsumer, limit: usize) -> Result<Self, ApiError> {
         // The server gives each consumer its `max_request_batch`, and refuses a larger pull.
-        let max_batch = usize::try_from(created.config.max_batch)
+        let max_batch = usize::try_from(consumer.info.config.max_batch)
             .ok()
             .filter(|max_batch| *max_batch > 0);
         Ok(Self {
-            main: main.clone(),
-            receiver: main.leaf_reads.new_connection().await?,
-            consumer,
+            receiver: consumer.connection.leaf_reads.new_connection().await?,
             pull: None,
-            pull_messages: max_batch
-                .map_or(PULL_MESSAGES, |max_batch| max_batch.min(PULL_MESSAGES)),
+            pull_messages: max_batch.unwrap_or(limit).min(limit).max(1),
             delivered: 0,
-            has_more: created.num_pending > 0,
+            has_more: consumer.info.num_pending > 0,
             is_broken: false,
+            consumer,
         })
     }
 
@@ -144,13 +116,11 @@ impl BulkReader {
 
     /// Deletes the consumer.
     pub(super) async fn close(self) {
-        let operation = format!("CONSUMER.DELETE.{}", self.consumer);
-        let request = self.main.api.call_raw(&operation, &Value::Null);
-        let _expires_anyway = timeout(DELETE_TIMEOUT, request).await;
+        self.consumer.delete().await;
     }
 
     fn pull_subject(&self) -> String {
-        let operation = format!("CONSUMER.MSG.NEXT.{}", self.consumer);
+        let operation = format!("CONSUMER.MSG.NEXT.{}", self.consumer.path);
         self.receiver.api.subject(&operation)
     }
 

@@ -6,10 +6,12 @@
 
 use std::time::Duration;
 
+use futures_util::TryFutureExt as _;
 use tokio::time::sleep;
 
-use super::bulk::BulkReader;
+use super::bulk::{BulkReader, PULL_MESSAGES};
 use super::scan::{BATCH_BYTES, BATCH_MESSAGES, Batch, Scan, StreamScanner};
+use super::temporary::TemporaryConsumer;
 use crate::nats::error::{ApiError, NatsError};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -114,14 +116,10 @@ impl<'a> StreamFollower<'a> {
             return Ok(());
         }
         let stream = &scanner.stream().config.name;
-        match BulkReader::open(
-            &scanner.connection,
-            stream,
-            self.next,
-            self.filter.as_deref(),
-        )
-        .await
-        {
+        let filter = self.filter.as_deref();
+        let created = TemporaryConsumer::create(scanner.connection(), stream, self.next, filter);
+        let opening = created.and_then(|consumer| BulkReader::open(consumer, PULL_MESSAGES));
+        match opening.await {
             Ok(consumer) => {
                 self.source = FollowerSource::Consumer(Box::new(consumer));
                 // The consumer ends with its stream, so one check covers all its messages.

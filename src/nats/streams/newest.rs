@@ -3,9 +3,8 @@
 use futures_util::future::try_join_all;
 use serde_json::json;
 
-use super::pages::concurrency;
 use super::scan::{Batch, StreamScanner};
-use super::stored::{StreamReader, found};
+use super::stored::found;
 use crate::jetstream::api::StreamInfo;
 use crate::nats::error::{ApiError, NatsError};
 
@@ -17,7 +16,7 @@ impl StreamScanner<'_> {
         filter: &str,
         limit: usize,
     ) -> Result<Option<Vec<String>>, NatsError> {
-        let connection = &self.connection;
+        let connection = self.connection();
         if connection.leaf_reads.may_cross_leaf(connection) {
             return Ok(None);
         }
@@ -42,11 +41,11 @@ impl StreamScanner<'_> {
     /// Takes the subjects for one round trip from the list, and returns the newest message of those
     /// that have a message.
     pub(crate) async fn take_newest(&self, subjects: &mut Vec<String>) -> Result<Batch, NatsError> {
-        let count = concurrency(self.connection.max_payload());
+        let count = self.pages().concurrency().any;
         let taken = subjects.split_off(subjects.len().saturating_sub(count));
-        let reader = StreamReader::new(&self.connection, &self.stream().config.name);
+        let reader = self.pages().reader();
         let request = || async {
-            let connects = self.connection.connects();
+            let connects = self.connection().connects();
             let mut reads = Vec::new();
             for subject in &taken {
                 reads.push(async { found(reader.last(subject).await) });
@@ -55,7 +54,7 @@ impl StreamScanner<'_> {
             // A server that is stopping responds that it has no such message.
             if responses.contains(&None) {
                 self.current_state().await?;
-                if self.connection.connects() != connects {
+                if self.connection().connects() != connects {
                     return Err(ApiError::TimedOut(reader.subject()).into());
                 }
             }

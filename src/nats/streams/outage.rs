@@ -15,15 +15,12 @@ const MAX_NOT_FOUND_RESPONSES: u32 = 5;
 pub(super) type Notify<'a> = dyn Fn(&str) + Send + Sync + 'a;
 
 /// A retry policy: how long an outage may last, and whom to notify.
-pub(crate) struct Outages<'a> {
+pub(super) struct Outages<'a> {
     timeout: Duration,
     notify: &'a Notify<'a>,
 }
 
 impl<'a> Outages<'a> {
-    /// No retries, for a command that the operator can run again at no cost.
-    pub(crate) const NONE: Self = Self::lasting(Duration::ZERO, &|_| {});
-
     pub(super) const fn lasting(timeout: Duration, notify: &'a Notify<'a>) -> Self {
         Self { timeout, notify }
     }

@@ -6,15 +6,20 @@
 
 use std::future::ready;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, BoxStream};
 use roaring::RoaringTreemap;
 
+use super::concurrency::Concurrency;
 use super::likely::unknown_stream;
 use super::outage::Outages;
+use super::scan::average_size;
 use crate::base::clock::Timestamp;
 use crate::jetstream::api::StreamInfo;
+use crate::nats::client::api::saturating_usize;
 use crate::nats::client::connect::Connection;
 use crate::nats::error::{ApiError, NatsError};
 use crate::nats::streams::stored::{StreamMessage, StreamReader, found};
@@ -23,10 +28,6 @@ use crate::nats::streams::stored::{StreamMessage, StreamReader, found};
 const PAGE_BYTES: usize = 2 << 20;
 /// The maximum number of messages of one page.
 const PAGE_MESSAGES: usize = 500;
-const MAX_CONCURRENT_READS: usize = 128;
-/// The limit on the responses in flight. A message's size is unknown until it arrives, so each
-/// counts as the largest possible message.
-const MAX_IN_FLIGHT_BYTES: usize = 48 << 20;
 /// Shorter ranges are faster to read than to search.
 const SEARCH_TOLERANCE: u64 = 500;
 /// How often a page is read, if the connection is lost each time.
@@ -59,24 +60,25 @@ pub struct Page {
 }
 
 /// The messages to read next.
-pub(crate) struct PageRequest<'a> {
-    pub(crate) sequences: RangeInclusive<u64>,
+pub(super) struct PageRequest<'a> {
+    pub(super) sequences: RangeInclusive<u64>,
     /// If set, the other sequences of the range are not read.
-    pub(crate) only: Option<&'a RoaringTreemap>,
+    pub(super) only: Option<&'a RoaringTreemap>,
     /// A subject filter for the first message of the page. Later messages need not match.
-    pub(crate) filter: Option<&'a str>,
+    pub(super) filter: Option<&'a str>,
     /// The maximum number of messages.
-    pub(crate) limit: usize,
+    pub(super) limit: usize,
 }
 
 /// Reads one stream.
 #[derive(Clone, Debug)]
 pub struct StreamPages {
-    connection: Connection,
     stream: String,
     reader: StreamReader,
-    /// Messages that are read at a time.
-    concurrency: usize,
+    /// The stream as it was at the last call of [`state`](Self::state).
+    pub(super) info: Arc<StreamInfo>,
+    /// Shared by all scanners over these pages, so that a refused consumer is not asked for again.
+    pub(super) has_bulk_failed: Arc<AtomicBool>,
 }
 
 impl StreamPages {
@@ -90,10 +92,10 @@ impl StreamPages {
     ) -> Result<(Self, StreamState), NatsError> {
         let reader = StreamReader::new(connection, stream);
         let mut pages = Self {
-            connection: connection.clone(),
             stream: stream.to_owned(),
             reader,
-            concurrency: 1,
+            info: Arc::default(),
+            has_bulk_failed: Arc::default(),
         };
         let state = pages.state().await?;
         Ok((pages, state))
@@ -105,25 +107,36 @@ impl StreamPages {
         &self.stream
     }
 
+    pub(super) fn connection(&self) -> &Connection {
+        &self.reader.connection
+    }
+
+    pub(super) fn reader(&self) -> StreamReader {
+        self.reader.clone()
+    }
+
+    pub(super) fn concurrency(&self) -> Concurrency {
+        Concurrency::of(&self.info, self.connection().max_payload())
+    }
+
+    /// How many messages of the stream's average size have these bytes together; at least one.
+    pub(crate) fn messages_in(&self, bytes: usize) -> usize {
+        let state = &self.info.state;
+        (bytes / saturating_usize(average_size(state.bytes, state.messages))).max(1)
+    }
+
     /// The contents of the stream now.
     ///
     /// # Errors
     /// The request fails.
     pub async fn state(&mut self) -> Result<StreamState, NatsError> {
-        let info = match self.connection.api.stream(&self.stream).await {
+        let info = match self.connection().api.stream(&self.stream).await {
             Err(ApiError::StreamNotFound) => {
-                return Err(unknown_stream(&self.connection, &self.stream).await);
+                return Err(unknown_stream(self.connection(), &self.stream).await);
             }
             info => info?,
         };
-        let limit = usize::try_from(info.config.max_msg_size)
-            .ok()
-            .filter(|limit| *limit > 0);
-        self.concurrency = concurrency(
-            limit
-                .unwrap_or(usize::MAX)
-                .min(self.connection.max_payload()),
-        );
+        self.info = Arc::new(info.clone());
         Ok(StreamState {
             messages: info.state.messages,
             first: info.state.first_seq,
@@ -141,22 +154,24 @@ impl StreamPages {
     /// A request fails.
     pub async fn read(&mut self, from: u64, up_to: u64, limit: usize) -> Result<Page, NatsError> {
         let limit = limit.clamp(1, PAGE_MESSAGES);
-        let messages = self.reader.range(from..=up_to, self.concurrency.min(limit));
+        let concurrency = self.concurrency().up_to(up_to).min(limit);
+        let concurrency = concurrency.min(self.messages_in(PAGE_BYTES));
+        let messages = self.reader.range(from..=up_to, concurrency);
         Ok(fill_page(messages.boxed(), up_to, limit).await?)
     }
 
     /// A page whose gaps are real, and the stream as it is afterwards. A server that is stopping
     /// responds that it has no such message, so a page is read again if the connection was lost.
-    pub(crate) async fn read_verified(
+    pub(super) async fn read_verified(
         &self,
         request: &PageRequest<'_>,
         outages: &Outages<'_>,
     ) -> Result<(Page, StreamInfo), NatsError> {
         let read = || async {
-            let connects = self.connection.connects();
+            let connects = self.connection().connects();
             let page = self.read_page(request).await?;
-            let current = self.connection.stream(&self.stream).await?;
-            Ok((self.connection.connects() == connects).then_some((page, current)))
+            let current = self.connection().stream(&self.stream).await?;
+            Ok((self.connection().connects() == connects).then_some((page, current)))
         };
         for _ in 0..MAX_RECONNECTS {
             if let Some(verified) = Box::pin(outages.retry(read)).await? {
@@ -171,7 +186,7 @@ impl StreamPages {
     async fn read_page(&self, request: &PageRequest<'_>) -> Result<Page, NatsError> {
         let (from, up_to) = request.sequences.clone().into_inner();
         let limit = request.limit.clamp(1, PAGE_MESSAGES);
-        let concurrency = self.concurrency.min(limit);
+        let concurrency = self.concurrency().up_to(up_to).min(limit);
         let first = match (request.filter, request.only) {
             (None, None) => Some(from),
             (filter, _) => self.first_matching(from, filter.unwrap_or(">")).await?,
@@ -197,16 +212,17 @@ impl StreamPages {
         &self,
         mut sequences: Vec<u64>,
     ) -> Result<Vec<StreamMessage>, NatsError> {
-        sequences.truncate(PAGE_MESSAGES);
+        sequences.truncate(PAGE_MESSAGES.min(self.messages_in(PAGE_BYTES)));
         let page = fill_page(self.read_each(sequences), u64::MAX, PAGE_MESSAGES).await?;
         Ok(page.messages)
     }
 
     fn read_each(&self, sequences: Vec<u64>) -> BoxStream<'_, Result<StreamMessage, ApiError>> {
+        let concurrency = self.concurrency().among(sequences.iter().copied());
         let reads = sequences
             .into_iter()
             .map(|sequence| self.reader.get(sequence));
-        let responses = stream::iter(reads.collect::<Vec<_>>()).buffered(self.concurrency);
+        let responses = stream::iter(reads.collect::<Vec<_>>()).buffered(concurrency);
         responses
             .filter_map(|response| ready(found(response).transpose()))
             .boxed()
@@ -230,7 +246,7 @@ impl StreamPages {
         sequence: u64,
     ) -> Result<Option<StreamMessage>, NatsError> {
         Ok(found(
-            StreamReader::new(&self.connection, stream)
+            StreamReader::new(self.connection(), stream)
                 .get(sequence)
                 .await,
         )?)
@@ -311,27 +327,4 @@ async fn fill_page(
         }
     }
     Ok(page)
-}
-
-/// The number of reads at a time. Their responses are a third longer than the messages, for base64.
-pub(super) fn concurrency(largest: usize) -> usize {
-    (MAX_IN_FLIGHT_BYTES / largest.saturating_mul(4).div_ceil(3).max(1))
-        .clamp(1, MAX_CONCURRENT_READS)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn responses_in_flight_are_bounded_by_bytes() {
-        assert_eq!(
-            [
-                concurrency(1000),
-                concurrency(1 << 20),
-                concurrency(64 << 20)
-            ],
-            [MAX_CONCURRENT_READS, 35, 1]
-        );
-    }
 }

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::pages::concurrency;
+use super::concurrency::{Concurrency, MAX_CONCURRENT_READS};
 use super::stored::{StreamMessage, StreamReader};
 use crate::nats::client::connect::Connection;
 use crate::nats::error::ApiError;
 
 /// The messages of one round trip take this much, if they are no larger than those of the last.
-/// Otherwise [`concurrency`] bounds them.
+/// Otherwise [`Concurrency`] bounds them.
 const WINDOW_BYTES: usize = 2 << 20;
 
 /// A stream and a sequence.
@@ -28,8 +28,19 @@ pub(crate) struct ReadAhead {
     responses: VecDeque<Response>,
     /// The round trip for the messages after those of `responses`.
     in_flight: Option<AbortOnDropHandle<Vec<Response>>>,
-    /// How many messages the next round trip reads.
+    /// How many messages of the recent size fill a round trip.
     window: usize,
+    measured: Option<MeasuredStream>,
+    /// False once a stream's size could not be read, as without the permission.
+    may_measure: bool,
+}
+
+/// A stream whose size may allow more reads at a time.
+#[derive(Debug)]
+struct MeasuredStream {
+    name: Arc<str>,
+    last_sequence: u64,
+    concurrency: Concurrency,
 }
 
 impl ReadAhead {
@@ -40,6 +51,8 @@ impl ReadAhead {
             responses: VecDeque::new(),
             in_flight: None,
             window: 1,
+            measured: None,
+            may_measure: true,
         }
     }
 
@@ -100,17 +113,54 @@ impl ReadAhead {
             Err(_) => WINDOW_BYTES,
         });
         let bytes: usize = weights.clone().sum();
-        self.window = window(weights.max().unwrap_or(0), self.connection.max_payload());
+        self.window = window(weights.max().unwrap_or(0));
         self.responses = responses.into();
         if bytes < WINDOW_BYTES && !self.expected.is_empty() {
+            self.measure().await;
             self.in_flight = Some(AbortOnDropHandle::new(tokio::spawn(self.read_window())));
         }
+    }
+
+    /// Reads the size of the next message's stream, if that can save round trips.
+    async fn measure(&mut self) {
+        let Some((name, sequence)) = self.expected.front() else {
+            return;
+        };
+        let measured = self.measured.as_ref();
+        let is_known =
+            measured.is_some_and(|known| known.name == *name && known.last_sequence >= *sequence);
+        let of_stream = self.expected.iter().take_while(|(other, _)| other == name);
+        let could_read = of_stream.take(self.window).count();
+        if is_known || !self.may_measure || could_read <= 2 * self.concurrency() {
+            return;
+        }
+        let info = self.connection.stream(name).await.ok();
+        self.may_measure = info.is_some();
+        self.measured = info.map(|info| MeasuredStream {
+            name: Arc::clone(name),
+            last_sequence: info.state.last_seq,
+            concurrency: Concurrency::of(&info, self.connection.max_payload()),
+        });
+    }
+
+    /// How many of the expected messages may be read at a time.
+    fn concurrency(&self) -> usize {
+        let for_any_stream = Concurrency::for_largest(self.connection.max_payload()).any;
+        let Some(measured) = &self.measured else {
+            return for_any_stream;
+        };
+        let expected = self.expected.iter().take(MAX_CONCURRENT_READS);
+        let of_stream = expected.take_while(|(name, _)| *name == measured.name);
+        let sequences = of_stream.map(|(_, sequence)| *sequence);
+        let count = measured.concurrency.among(sequences.clone());
+        count.min(sequences.count()).max(for_any_stream)
     }
 
     /// Takes the next expected messages, and reads them in one round trip.
     fn read_window(&mut self) -> impl Future<Output = Vec<Response>> + use<> {
         let mut reads = Vec::new();
-        for (stream, sequence) in self.expected.drain(..self.window.min(self.expected.len())) {
+        let count = self.window.min(self.concurrency()).min(self.expected.len());
+        for (stream, sequence) in self.expected.drain(..count) {
             let reader = StreamReader {
                 connection: Arc::clone(&self.connection),
                 stream,
@@ -124,8 +174,8 @@ impl ReadAhead {
     }
 }
 
-fn window(largest_seen: usize, largest_possible: usize) -> usize {
-    (WINDOW_BYTES / largest_seen.max(1)).clamp(1, concurrency(largest_possible))
+fn window(largest_seen: usize) -> usize {
+    (WINDOW_BYTES / largest_seen.max(1)).clamp(1, MAX_CONCURRENT_READS)
 }
 
 #[cfg(test)]
@@ -134,9 +184,8 @@ mod tests {
 
     #[test]
     fn large_messages_are_read_few_at_a_time() {
-        assert_eq!(window(0, 1 << 20), 35);
-        assert_eq!(window(1 << 20, 1 << 20), 2);
-        assert_eq!(window(4 << 20, 8 << 20), 1);
-        assert_eq!(window(100, 64 << 20), 1);
+        assert_eq!(window(0), MAX_CONCURRENT_READS);
+        assert_eq!(window(1 << 20), 2);
+        assert_eq!(window(4 << 20), 1);
     }
 }

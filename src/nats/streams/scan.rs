@@ -7,27 +7,35 @@
 
 use std::collections::VecDeque;
 use std::ops::{Range, RangeInclusive};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use roaring::RoaringTreemap;
 
-use super::bulk::BulkReader;
+use super::bulk::{BulkReader, PULL_MESSAGES};
 use super::outage::{Notify, Outages};
 use super::pages::{PageRequest, StreamPages};
-use super::stored::{StreamMessage, StreamReader};
+use super::stored::StreamMessage;
+use super::temporary::{TemporaryConsumer, is_on_leader};
 use crate::jetstream::api::{StreamInfo, StreamState};
+use crate::nats::client::api::saturating_usize;
 use crate::nats::client::connect::Connection;
 use crate::nats::error::{ApiError, NatsError};
 
 pub(super) const BATCH_MESSAGES: usize = 500;
 pub(super) const BATCH_BYTES: usize = 1 << 20;
 /// What fits into this many pages is not worth a consumer and a connection.
-const MAX_PAGES_WITHOUT_BULK: u64 = 2;
+const MAX_PAGES_WITHOUT_BULK: usize = 2;
+/// A consumer and its connection take about this many round trips.
+const BULK_ROUND_TRIPS: usize = 8;
 /// A bulk read brings unwanted messages too. It pays off if one in this many is wanted.
 const MAX_BULK_SPREAD: u64 = 16;
 /// After this many failed bulk reads in a row, the rest is read in pages.
 const MAX_BULK_FAILURES: u32 = 3;
+/// A cluster puts a consumer on a random replica of its stream. So many are created, at most, to get
+/// one on the leader.
+const MAX_PLACEMENTS: u32 = 20;
 /// How long a scan waits for a server that restarts, or for a new leader.
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -49,37 +57,45 @@ pub(crate) enum Removed {
 }
 
 /// A stream to read from. All its scans fail once it is replaced by another stream of its name.
+#[derive(Clone)]
 pub(crate) struct StreamScanner<'a> {
-    pub(super) connection: Connection,
-    /// The stream as it was when the scanner was opened.
-    stream: StreamInfo,
     pages: StreamPages,
-    allows_bulk: AtomicBool,
-    pub(super) notify: Box<Notify<'a>>,
+    outage_timeout: Duration,
+    pub(super) notify: Arc<Notify<'a>>,
 }
 
 impl<'a> StreamScanner<'a> {
-    /// `notify` gets a sentence when reading becomes slow.
+    /// Opens a scanner that waits for a server that restarts. `notify` gets a sentence when reading
+    /// becomes slow.
     pub(crate) async fn open(
         connection: &Connection,
         name: &str,
         notify: impl Fn(&str) + Send + Sync + 'a,
     ) -> Result<Self, NatsError> {
         let (pages, _) = StreamPages::open(connection, name).await?;
-        let stream = connection.stream(name).await?;
-        let allows_bulk = stream.config.tolerates_temporary_consumers();
         Ok(Self {
-            connection: connection.clone(),
-            stream,
             pages,
-            allows_bulk: AtomicBool::new(allows_bulk),
-            notify: Box::new(notify),
+            outage_timeout: OUTAGE_TIMEOUT,
+            notify: Arc::new(notify),
         })
     }
 
+    /// A silent scanner without retries, for a command that can be run again at no cost.
+    pub(crate) fn over(pages: StreamPages) -> Self {
+        Self {
+            pages,
+            outage_timeout: Duration::ZERO,
+            notify: Arc::new(|_: &str| {}),
+        }
+    }
+
     /// The stream as it was at the start.
-    pub(crate) const fn stream(&self) -> &StreamInfo {
-        &self.stream
+    pub(crate) fn stream(&self) -> &StreamInfo {
+        &self.pages.info
+    }
+
+    pub(super) fn connection(&self) -> &Connection {
+        self.pages.connection()
     }
 
     pub(crate) const fn pages(&self) -> &StreamPages {
@@ -87,10 +103,12 @@ impl<'a> StreamScanner<'a> {
     }
 
     /// Reads a range. The server leaves out most messages that do not match the filter.
-    pub(crate) fn range(&self, sequences: RangeInclusive<u64>, filter: Option<String>) -> Scan<'_> {
-        let state = &self.stream.state;
+    pub(crate) fn range(&self, sequences: RangeInclusive<u64>, filter: Option<String>) -> Scan<'a> {
+        let state = &self.stream().state;
         Scan {
-            scanner: self,
+            scanner: self.clone(),
+            bulk_source: BulkSource::AnyReplica,
+            max_ahead: PULL_MESSAGES,
             only: None,
             filters_bulk: filter.is_some(),
             filter,
@@ -109,7 +127,7 @@ impl<'a> StreamScanner<'a> {
     }
 
     /// Reads those of the sequences that the stream has.
-    pub(crate) fn set<'s>(&'s self, sequences: &'s RoaringTreemap) -> Scan<'s> {
+    pub(crate) fn set(&self, sequences: RoaringTreemap) -> Scan<'a> {
         let range = sequences.min().unwrap_or(1).max(1)..=sequences.max().unwrap_or(0);
         Scan {
             only: Some(sequences),
@@ -129,26 +147,27 @@ impl<'a> StreamScanner<'a> {
 
     /// Whether a temporary consumer is harmless and has not failed.
     pub(super) fn allows_bulk(&self) -> bool {
-        self.allows_bulk.load(Ordering::Relaxed)
+        self.stream().config.tolerates_temporary_consumers()
+            && !self.pages.has_bulk_failed.load(Ordering::Relaxed)
     }
 
     /// The present state of the stream. Waits for a server that restarts.
     pub(crate) async fn current_state(&self) -> Result<StreamState, NatsError> {
-        let request = || async { Ok(self.connection.stream(&self.stream.config.name).await?) };
+        let request = || async { Ok(self.connection().stream(&self.stream().config.name).await?) };
         match Box::pin(self.outages().retry(request)).await {
-            Ok(current) if current.is_same_as(self.stream.created_at()) => Ok(current.state),
+            Ok(current) if current.is_same_as(self.stream().created_at()) => Ok(current.state),
             Ok(_) | Err(NatsError::Api(ApiError::StreamNotFound)) => Err(self.replaced()),
             Err(error) => Err(error),
         }
     }
 
     pub(super) fn replaced(&self) -> NatsError {
-        NatsError::StreamReplaced(self.stream.config.name.clone())
+        NatsError::StreamReplaced(self.stream().config.name.clone())
     }
 
     /// Makes a batch of messages that were read by requests, in which a subject can be inexact.
     pub(super) async fn batch_of(&self, messages: Vec<StreamMessage>) -> Result<Batch, NatsError> {
-        let reader = StreamReader::new(&self.connection, &self.stream.config.name);
+        let reader = self.pages.reader();
         let mut inexact_subjects = Vec::new();
         for message in &messages {
             let is_exact = || async { Ok(reader.is_subject_exact(message).await?) };
@@ -163,11 +182,11 @@ impl<'a> StreamScanner<'a> {
     }
 
     pub(super) fn outages(&self) -> Outages<'_> {
-        Outages::lasting(OUTAGE_TIMEOUT, &*self.notify)
+        Outages::lasting(self.outage_timeout, &*self.notify)
     }
 
     pub(super) fn give_up_bulk(&self, error: &ApiError) {
-        self.allows_bulk.store(false, Ordering::Relaxed);
+        self.pages.has_bulk_failed.store(true, Ordering::Relaxed);
         let cause = if let ApiError::Denied(_) = error {
             "this user may not use a temporary consumer".to_owned()
         } else {
@@ -175,17 +194,28 @@ impl<'a> StreamScanner<'a> {
         };
         (self.notify)(&format!(
             "Reading stream {} with one request for each message, which is slow: {cause}.",
-            self.stream.config.name
+            self.stream().config.name
         ));
     }
 }
 
+/// Where the consumer of a bulk read may be.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum BulkSource {
+    AnyReplica,
+    Leader,
+    Nowhere,
+}
+
 /// Reads each wanted message once. Call [`close`](Self::close) if you stop before the end.
 pub(crate) struct Scan<'a> {
-    scanner: &'a StreamScanner<'a>,
+    scanner: StreamScanner<'a>,
+    bulk_source: BulkSource,
+    /// The most messages of a page or a pull.
+    max_ahead: usize,
     sequences: RangeInclusive<u64>,
     /// If set, the sequences to read; the others of the range are skipped.
-    only: Option<&'a RoaringTreemap>,
+    only: Option<RoaringTreemap>,
     filter: Option<String>,
     /// Whether a bulk read uses the filter. False once the server has refused it.
     filters_bulk: bool,
@@ -209,6 +239,29 @@ pub(crate) struct Scan<'a> {
 }
 
 impl Scan<'_> {
+    /// Reads only from the stream's leader. Another replica can still have deleted messages.
+    pub(crate) const fn on_leader(mut self) -> Self {
+        self.bulk_source = BulkSource::Leader;
+        self
+    }
+
+    /// Uses no consumer.
+    pub(crate) const fn in_pages(mut self) -> Self {
+        self.bulk_source = BulkSource::Nowhere;
+        self
+    }
+
+    /// Reads at most `limit` messages at a time.
+    pub(crate) const fn at_most(mut self, limit: usize) -> Self {
+        self.max_ahead = limit;
+        self
+    }
+
+    /// The first sequence that no batch has covered; `None` after the last.
+    pub(crate) fn position(&self) -> Option<u64> {
+        (self.next < self.end()).then_some(self.next)
+    }
+
     /// The number of sequences of the range that are read.
     pub(crate) const fn done(&self) -> u64 {
         self.next - *self.sequences.start()
@@ -223,7 +276,7 @@ impl Scan<'_> {
     pub(crate) fn removed(&self) -> Removed {
         let counted = self.first_read.filter(|_| self.filter.is_none());
         let holes = counted.map_or(0, |first| self.next - first - self.messages_read);
-        let new_holes = holes.saturating_sub(deleted_sequences(&self.scanner.stream.state));
+        let new_holes = holes.saturating_sub(deleted_sequences(&self.scanner.stream().state));
         if new_holes > 0 {
             Removed::AtLeast(new_holes)
         } else if self.may_lack_keys || (self.is_overtaken && (holes > 0 || self.filter.is_some()))
@@ -266,7 +319,7 @@ impl Scan<'_> {
             }
         }
         self.close().await;
-        let stream = &self.scanner.stream;
+        let stream = self.scanner.stream();
         if stream.config.max_msgs_per_subject > 0 && self.filter.is_some() {
             let state = self.scanner.current_state().await?;
             let removed = |state: &StreamState| state.last_seq.saturating_sub(state.messages);
@@ -295,7 +348,11 @@ impl Scan<'_> {
                 Ok(Some(message)) if message.sequence >= end => next = end,
                 Ok(Some(message)) if message.sequence >= next => {
                     next = message.sequence + 1;
-                    if self.only.is_none_or(|only| only.contains(message.sequence)) {
+                    if self
+                        .only
+                        .as_ref()
+                        .is_none_or(|only| only.contains(message.sequence))
+                    {
                         bytes += message.weight();
                         messages.push(message);
                     }
@@ -321,7 +378,7 @@ impl Scan<'_> {
         }
         // Where every gap is a removed message, counting them needs no request.
         let has_other_gaps =
-            self.filter.is_some() || deleted_sequences(&self.scanner.stream.state) > 0;
+            self.filter.is_some() || deleted_sequences(&self.scanner.stream().state) > 0;
         if has_other_gaps && let Some(gap) = self.gap_in(&messages, next) {
             // Only the state after the read shows a purge during the read. If the request fails, a
             // page reads these messages again.
@@ -368,45 +425,75 @@ impl Scan<'_> {
 
     /// Opens a bulk read, if the stream allows it and it is worth the effort.
     async fn open_consumer(&mut self) {
-        let scanner = self.scanner;
-        let span = self.end().saturating_sub(self.next);
-        let wanted = self.only.map_or(span, |only| {
-            only.len() - only.rank(self.next.saturating_sub(1))
-        });
-        if !is_bulk_worthwhile(wanted, span, self.page_messages) || !scanner.allows_bulk() {
+        if self.bulk_source == BulkSource::Nowhere
+            || !self.scanner.allows_bulk()
+            || !self.is_bulk_worthwhile()
+        {
             return;
         }
-        let name = &scanner.stream.config.name;
-        let filter = self.filter.as_deref().filter(|_| self.filters_bulk);
-        match BulkReader::open(&scanner.connection, name, self.next, filter).await {
-            Ok(bulk) => {
-                self.bulk = Some(Box::new(bulk));
-                // The consumer ends with its stream, so one check covers all its messages.
-                if self.current_state().await.is_err() {
-                    self.close().await;
-                }
-            }
+        match self.open_bulk().await {
+            Ok(bulk) => self.bulk = bulk.map(Box::new),
             // nats-server 2.9 refuses a filter that is wider than the subjects of the stream.
             Err(ApiError::Refused(_)) if self.filters_bulk => self.filters_bulk = false,
             Err(error) => self.note_bulk_failure(&error),
         }
     }
 
+    fn is_bulk_worthwhile(&self) -> bool {
+        let state = &self.scanner.stream().state;
+        let last = *self.sequences.end();
+        let mut span = self.end().saturating_sub(self.next);
+        if last <= state.last_seq {
+            span = span.min(state.messages);
+        }
+        let wanted = self.only.as_ref().map_or(span, |only| {
+            span.min(only.len() - only.rank(self.next.saturating_sub(1)))
+        });
+        let concurrency = self.scanner.pages.concurrency().up_to(last);
+        is_bulk_worthwhile(wanted, span, self.page_messages, concurrency)
+    }
+
+    /// `None` if a page has to come next.
+    async fn open_bulk(&mut self) -> Result<Option<BulkReader>, ApiError> {
+        let connection = self.scanner.connection();
+        let name = self.scanner.pages.stream();
+        let filter = self.filter.as_deref().filter(|_| self.filters_bulk);
+        for _ in 0..MAX_PLACEMENTS {
+            let consumer = TemporaryConsumer::create(connection, name, self.next, filter).await?;
+            // The consumer ends with its stream, so one check covers all its messages.
+            let current = connection.stream(name).await.ok();
+            let Some(current) = current.filter(|current| self.is_same(current)) else {
+                return Ok(None);
+            };
+            if self.bulk_source == BulkSource::AnyReplica || is_on_leader(&consumer.info, &current)
+            {
+                return BulkReader::open(consumer, self.max_ahead).await.map(Some);
+            }
+        }
+        self.bulk_source = BulkSource::Nowhere;
+        Ok(None)
+    }
+
     fn note_bulk_failure(&mut self, error: &ApiError) {
         self.bulk_failures += 1;
-        if !error.is_transient() || self.bulk_failures >= MAX_BULK_FAILURES {
+        // A leaf node drops a denied request without a word.
+        let connection = self.scanner.connection();
+        let may_be_denied = matches!(error, ApiError::TimedOut(_))
+            && connection.leaf_reads.may_cross_leaf(connection)
+            && self.messages_read == 0;
+        if !error.is_transient() || may_be_denied || self.bulk_failures >= MAX_BULK_FAILURES {
             self.scanner.give_up_bulk(error);
         }
     }
 
     async fn read_page(&mut self) -> Result<Batch, NatsError> {
-        let scanner = self.scanner;
+        let scanner = self.scanner.clone();
         let outages = scanner.outages();
         let request = PageRequest {
             sequences: self.next..=*self.sequences.end(),
-            only: self.only,
+            only: self.only.as_ref(),
             filter: self.filter.as_deref(),
-            limit: self.page_messages,
+            limit: self.page_messages.min(self.max_ahead),
         };
         let (mut page, current) = match scanner.pages.read_verified(&request, &outages).await {
             Err(NatsError::Api(ApiError::StreamNotFound)) => return Err(scanner.replaced()),
@@ -425,25 +512,31 @@ impl Scan<'_> {
     }
 
     async fn current_state(&self) -> Result<StreamState, NatsError> {
-        let name = &self.scanner.stream.config.name;
-        self.verify(self.scanner.connection.stream(name).await?)
+        let name = &self.scanner.stream().config.name;
+        self.verify(self.scanner.connection().stream(name).await?)
     }
 
-    /// The present state, if the sequences still stand for the same messages.
     fn verify(&self, current: StreamInfo) -> Result<StreamState, NatsError> {
-        let stream = &self.scanner.stream;
-        let last = stream.state.last_seq.min(*self.sequences.end());
-        if current.state.last_seq >= last && current.is_same_as(stream.created_at()) {
+        if self.is_same(&current) {
             Ok(current.state)
         } else {
             Err(self.scanner.replaced())
         }
     }
+
+    /// Whether the sequences still stand for the same messages.
+    fn is_same(&self, current: &StreamInfo) -> bool {
+        let stream = self.scanner.stream();
+        let last = stream.state.last_seq.min(*self.sequences.end());
+        current.state.last_seq >= last && current.is_same_as(stream.created_at())
+    }
 }
 
-/// Whether so many wanted messages among `span` sequences are many, and close together.
-fn is_bulk_worthwhile(wanted: u64, span: u64, page_messages: usize) -> bool {
-    wanted > MAX_PAGES_WITHOUT_BULK * to_u64(page_messages) && span / wanted <= MAX_BULK_SPREAD
+/// Whether so many wanted messages among `span` sequences are close together, and too many for
+/// pages that read `concurrency` at a time.
+fn is_bulk_worthwhile(wanted: u64, span: u64, page_messages: usize, concurrency: usize) -> bool {
+    let in_pages = (MAX_PAGES_WITHOUT_BULK * page_messages).min(BULK_ROUND_TRIPS * concurrency);
+    wanted > to_u64(in_pages) && span / wanted <= MAX_BULK_SPREAD
 }
 
 /// The first sequence of the range that is not among the ascending sequences that were read.
@@ -453,12 +546,15 @@ fn first_missing(mut range: Range<u64>, mut read: impl Iterator<Item = u64>) -> 
 
 /// How many messages fill a batch, if `count` messages have `bytes` together.
 fn messages_per_batch(bytes: u64, count: u64) -> usize {
-    let average = bytes.checked_div(count).unwrap_or(0).max(1);
-    let average = usize::try_from(average).unwrap_or(usize::MAX);
-    (BATCH_BYTES / average).clamp(1, BATCH_MESSAGES)
+    (BATCH_BYTES / saturating_usize(average_size(bytes, count))).clamp(1, BATCH_MESSAGES)
 }
 
-fn to_u64(number: usize) -> u64 {
+/// The size of one message, if `count` have `bytes` together; at least 1.
+pub(super) fn average_size(bytes: u64, count: u64) -> u64 {
+    bytes.checked_div(count).unwrap_or(0).max(1)
+}
+
+pub(super) fn to_u64(number: usize) -> u64 {
     u64::try_from(number).unwrap_or(u64::MAX)
 }
 
@@ -474,10 +570,11 @@ mod tests {
 
     #[test]
     fn only_many_close_sequences_are_read_in_bulk() {
-        assert!(is_bulk_worthwhile(2500, 2500, BATCH_MESSAGES));
-        assert!(!is_bulk_worthwhile(1000, 1000, BATCH_MESSAGES));
-        assert!(!is_bulk_worthwhile(0, 0, BATCH_MESSAGES));
-        assert!(!is_bulk_worthwhile(5000, 500_000, BATCH_MESSAGES));
+        assert!(is_bulk_worthwhile(2500, 2500, BATCH_MESSAGES, 250));
+        assert!(!is_bulk_worthwhile(1000, 1000, BATCH_MESSAGES, 250));
+        assert!(is_bulk_worthwhile(1000, 1000, BATCH_MESSAGES, 36));
+        assert!(!is_bulk_worthwhile(0, 0, BATCH_MESSAGES, 250));
+        assert!(!is_bulk_worthwhile(5000, 500_000, BATCH_MESSAGES, 250));
     }
 
     #[test]

@@ -19,7 +19,7 @@ pub async fn stream_configuration(
         .call::<Value>(&format!("STREAM.INFO.{stream}"), &Value::Null)
         .await
     {
-        Ok(mut info) => Ok(info.get_mut("config").map(Value::take)),
+        Ok(info) => Ok(config_of(info)),
         Err(ApiError::StreamNotFound) => Ok(None),
         Err(error) => Err(error.into()),
     }
@@ -46,7 +46,7 @@ pub(crate) async fn stream_subjects(
     Ok(Some(subjects.into_keys().collect()))
 }
 
-/// Creates a stream.
+/// Creates a stream, and returns its configuration as the server has it.
 ///
 /// # Errors
 /// The server refuses, for instance since another stream captures one of the subjects.
@@ -54,23 +54,23 @@ pub async fn create_stream(
     connection: &Connection,
     stream: &str,
     config: &Value,
-) -> Result<(), NatsError> {
-    connection
-        .api
-        .call::<Value>(&format!("STREAM.CREATE.{stream}"), config)
-        .await?;
-    Ok(())
+) -> Result<Option<Value>, NatsError> {
+    let operation = format!("STREAM.CREATE.{stream}");
+    Ok(config_of(connection.api.call(&operation, config).await?))
 }
 
-/// Replaces the configuration of a stream.
+/// Replaces the configuration of a stream, and returns it as the server has it.
 pub(crate) async fn update_stream(
     connection: &Connection,
     stream: &str,
     config: &Value,
-) -> Result<(), NatsError> {
+) -> Result<Option<Value>, NatsError> {
     let operation = format!("STREAM.UPDATE.{stream}");
-    connection.api.call::<Value>(&operation, config).await?;
-    Ok(())
+    Ok(config_of(connection.api.call(&operation, config).await?))
+}
+
+fn config_of(mut info: Value) -> Option<Value> {
+    info.get_mut("config").map(Value::take)
 }
 
 /// The names of all streams of the account.

@@ -6,16 +6,14 @@
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 
-use bytes::Bytes;
-
 use super::destinations::SinkReaders;
 use super::snapshot::AuditSnapshot;
 use crate::base::subject::without_partition;
 use crate::config::Settings;
-use crate::message::envelope::{Body, Envelope, SourceNames};
+use crate::message::envelope::{Envelope, SourceNames};
 use crate::nats::StreamMessage;
 use crate::operations::preview::{
-    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
+    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck, omit_body,
 };
 use crate::sinks::{RecordShape, RowKey};
 use crate::stages::GateError;
@@ -90,13 +88,7 @@ impl RecordPredictor {
         let partition = durable.and_then(|durable| durable.partition);
         envelope.subject = without_partition(envelope.subject, partition);
         if durable.is_some_and(|durable| durable.info.config.headers_only) {
-            let size = std::mem::take(&mut envelope.payload).len();
-            let header = Bytes::from(size.to_string());
-            envelope.headers.append("Nats-Msg-Size", header);
-            envelope.body = Body::Omitted {
-                original_size: size.try_into().ok(),
-                malformed: false,
-            };
+            omit_body(&mut envelope);
         }
         envelope.headers.sort_by_name();
         envelope

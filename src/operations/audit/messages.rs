@@ -1,7 +1,9 @@
 //! Reads sets of stored messages, and shows the progress.
 
+use parking_lot::Mutex;
 use roaring::RoaringTreemap;
 
+use super::kept::KeptMessages;
 use crate::nats::{ApiError, Connection, NatsError, Scan, StreamMessage, StreamScanner};
 use crate::operations::progress::{PhaseGuard, ProgressReporter};
 
@@ -13,11 +15,19 @@ pub(super) struct StoredMessages<'a> {
     connection: &'a Connection,
     scanner: StreamScanner<'a>,
     progress: &'a dyn ProgressReporter,
+    /// `None` until [`keep_from_now`](Self::keep_from_now).
+    kept: Option<Mutex<KeptMessages>>,
 }
 
 /// The messages of a set of sequences, in their order.
 pub(super) struct StoredMessageScan<'a> {
+    /// Reads the messages that are not kept.
     scan: Scan<'a>,
+    /// The next message of the scan, while kept messages come before it.
+    scanned: Option<StreamMessage>,
+    kept: Option<&'a Mutex<KeptMessages>>,
+    /// The sequences of the kept messages that are still to be returned.
+    from_memory: RoaringTreemap,
     sequences: &'a RoaringTreemap,
     /// How many messages were returned.
     count: u64,
@@ -36,7 +46,21 @@ impl<'p> StoredMessages<'p> {
             connection,
             scanner,
             progress,
+            kept: None,
         })
+    }
+
+    /// Keeps the messages that are read from now on, as far as they fit. A later read returns them
+    /// even if the stream has removed them.
+    pub(super) fn keep_from_now(&mut self) {
+        self.kept = Some(Mutex::default());
+    }
+
+    /// Makes the next read of these messages ask the stream.
+    pub(super) fn forget(&self, sequences: &RoaringTreemap) {
+        if let Some(kept) = &self.kept {
+            kept.lock().retain(|sequence| !sequences.contains(sequence));
+        }
     }
 
     /// Starts reading the messages with these sequences, and skips any that the stream no longer
@@ -46,8 +70,14 @@ impl<'p> StoredMessages<'p> {
         phase: &'static str,
         sequences: &'a RoaringTreemap,
     ) -> StoredMessageScan<'a> {
+        let kept = self.kept.as_ref();
+        let from_memory = kept.map(|kept| kept.lock().prepare(sequences));
+        let from_memory = from_memory.unwrap_or_default();
         StoredMessageScan {
-            scan: self.scanner.set(sequences),
+            scan: self.scanner.set(sequences - &from_memory),
+            scanned: None,
+            kept,
+            from_memory,
             sequences,
             count: 0,
             phase: PhaseGuard::begin(self.progress, phase, Some(sequences.len())),
@@ -81,7 +111,7 @@ impl<'p> StoredMessages<'p> {
 impl StoredMessageScan<'_> {
     /// The next message; `None` at the end.
     pub(super) async fn next(&mut self) -> Result<Option<StreamMessage>, NatsError> {
-        let message = self.scan.next().await?;
+        let message = self.next_in_order().await?;
         self.count += 1;
         if let Some(message) = &message
             && self.count.is_multiple_of(PROGRESS_STEP)
@@ -89,6 +119,25 @@ impl StoredMessageScan<'_> {
             self.phase.advance(self.sequences.rank(message.sequence));
         }
         Ok(message)
+    }
+
+    /// Merges the kept messages with those of the scan.
+    async fn next_in_order(&mut self) -> Result<Option<StreamMessage>, NatsError> {
+        if self.scanned.is_none() {
+            self.scanned = self.scan.next().await?;
+        }
+        let Some(kept) = self.kept else {
+            return Ok(self.scanned.take());
+        };
+        let mut kept = kept.lock();
+        let scanned = self.scanned.as_ref();
+        if let Some(sequence) = self.from_memory.min()
+            && scanned.is_none_or(|scanned| sequence < scanned.sequence)
+        {
+            self.from_memory.remove(sequence);
+            return Ok(kept.get(sequence));
+        }
+        Ok(self.scanned.take().inspect(|message| kept.insert(message)))
     }
 }
 

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `auditor` | runs the steps in an order that is safe beside a daemon |
 //! | `snapshot` | the durables and the stream when the audit begins |
-//! | `messages` | reads stored messages |
+//! | `messages`, `kept` | read stored messages, and keep them for a repair |
 //! | `expectation` | what today's configuration makes of a message |
 //! | `letters`, `discarded` | read the dead letters of the pipeline, and which were discarded |
 //! | `destinations` | reads the records |
@@ -24,6 +24,7 @@ mod discarded;
 mod expectation;
 mod fill;
 mod in_flight;
+mod kept;
 mod letters;
 mod lost_commits;
 mod messages;

@@ -78,6 +78,7 @@ impl Auditor<'_> {
             self.check_in_stream(*range.end())?;
             named.insert_range(range.clone());
         }
+        self.stream.keep_from_now();
         let mut plan = RepairPlan {
             tally: self.audit(&named).await?,
             named,
@@ -135,6 +136,8 @@ impl Auditor<'_> {
 
     /// Writes the messages of the plan, and audits the named messages again.
     pub(crate) async fn repair(&mut self, plan: RepairPlan) -> Result<AuditReport, AuditError> {
+        // The stream may have removed messages while the operator was asked.
+        self.stream.forget(&plan.tally.missing);
         let mut tally = plan.tally;
         let mut written = 0;
         for (durable, pipeline) in (0..=u16::MAX).zip(self.settings.pipelines()) {

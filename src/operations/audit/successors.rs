@@ -99,7 +99,9 @@ pub(super) async fn tally_replaced(
         if has_keys {
             // Drop the candidates that have left the stream meanwhile: a key-value bucket can
             // remove a message together with the message that superseded it.
-            candidates = read_candidates(auditor, &sequences_of(&candidates), tally).await?;
+            let sequences = sequences_of(&candidates);
+            auditor.stream.forget(&sequences);
+            candidates = read_candidates(auditor, &sequences, tally).await?;
         }
         let remaining = sequences_of(&candidates);
         tally.add_absent(

@@ -1,5 +1,7 @@
 //! Deletes dead letters, and finds out what became of each.
 
+use std::collections::BTreeSet;
+
 use super::letter::Letter;
 use super::session::DlqSession;
 use crate::nats::{Answer, NatsError, Refused, Requests};
@@ -45,14 +47,30 @@ pub(in crate::operations) async fn delete<'a>(
         }
         sent.push(tickets);
     }
-    let (mut responses, ended) = session.responses(requests).await;
+    let (mut responses, mut ended) = session.responses(requests).await;
+    let mut repeated_sequences = BTreeSet::new();
+    // A redriven letter that stays would be sent again by the next redrive.
+    if Box::pin(session.has_reconnected(&ended)).await {
+        for (sequence, ticket) in sent.iter_mut().flatten() {
+            if ticket
+                .as_ref()
+                .is_ok_and(|ticket| !responses.contains_key(ticket))
+            {
+                *ticket = requests.delete(session.pages.stream(), *sequence).await;
+                repeated_sequences.insert(*sequence);
+            }
+        }
+        let mut repeated;
+        (repeated, ended) = session.responses(requests).await;
+        responses.append(&mut repeated);
+    }
     // After one failed request, further reads would probably each wait for their timeout.
     let mut may_read = ended.is_ok();
     let mut deletions = Vec::new();
     for tickets in sent {
         let mut of_letter = Deletion::GoneAlready;
         for (sequence, ticket) in tickets {
-            let of_part = match ticket.map(|ticket| responses.remove(&ticket)) {
+            let mut of_part = match ticket.map(|ticket| responses.remove(&ticket)) {
                 Ok(Some(Answer::Deleted(Ok(true)))) => Deletion::Deleted,
                 Ok(Some(Answer::Deleted(Ok(false)))) => Deletion::GoneAlready,
                 // Servers have one error for a missing message and for a deletion that fails. Only
@@ -72,6 +90,10 @@ pub(in crate::operations) async fn delete<'a>(
                 ),
                 Err(error) => Deletion::Failed(error.to_string()),
             };
+            if of_part == Deletion::GoneAlready && repeated_sequences.contains(&sequence) {
+                // The first request has deleted it.
+                of_part = Deletion::Deleted;
+            }
             of_letter = of_letter.and(of_part);
         }
         deletions.push(of_letter);

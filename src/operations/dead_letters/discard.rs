@@ -22,7 +22,7 @@ use crate::nats::Requests;
 use crate::operations::discards::DiscardRecorder;
 
 /// About this many stored messages are deleted as a group, after one sync of the audit file.
-const GROUP_MESSAGES: usize = 256;
+const GROUP_MESSAGES: usize = 500;
 
 /// Which dead letters to discard, and why.
 pub(crate) struct DiscardRequest {
@@ -191,8 +191,8 @@ impl DiscardRequest {
             lines.push('\n');
         }
         let (Some(file), Some(path)) = (file, &self.audit_file) else {
-            session.reporter.audit_lines(&lines);
-            return Ok(());
+            let written = session.reporter.audit_lines(&lines);
+            return written.map_err(DlqError::AuditLines);
         };
         let length = file.metadata().map(|before| before.len());
         let written = file

@@ -49,6 +49,9 @@ pub(crate) enum DlqError {
     /// The operation's output cannot be written.
     #[error("cannot write the output: {0}")]
     Output(#[from] io::Error),
+    /// Unlike for other output, it is a failure too if the reader has ended.
+    #[error("cannot write the audit lines, so the other dead letters are unchanged: {0}")]
+    AuditLines(io::Error),
     #[error(transparent)]
     Kept(#[from] KeepReason),
     #[error(transparent)]

@@ -1,4 +1,4 @@
-//! `jetsink dlq tail`: polls a dead-letter stream for new letters, without creating a consumer.
+//! `jetsink dlq tail`: polls a dead-letter stream for new letters.
 
 use std::io;
 use std::time::Duration;

@@ -38,6 +38,26 @@ pub(crate) struct Letter {
 pub(crate) type FoundLetter = (Letter, Option<StreamMessage>);
 
 impl Letter {
+    /// Its approximate size in memory, in bytes.
+    pub(super) fn weight(&self) -> usize {
+        let summary = &self.summary;
+        let texts = [
+            &summary.stream,
+            &summary.consumer,
+            &summary.reason,
+            &summary.stage,
+            &summary.error_type,
+            &summary.error,
+            &summary.error_position,
+            &summary.message_id,
+            &summary.idempotency_key,
+            &summary.sink,
+            &summary.body_unavailable,
+        ];
+        let text_bytes: usize = texts.into_iter().flatten().map(String::len).sum();
+        size_of::<Self>() + summary.subject.len() + text_bytes
+    }
+
     /// Creates a letter from its first stored message. The reader adds any further parts.
     pub(super) fn new(message: &StreamMessage, summary: Summary) -> Self {
         Self {

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,8 +26,8 @@ pub(crate) trait Reporter: ProgressReporter {
         self.note(&note.to_string());
     }
 
-    /// Receives the audit lines of a discard that has no audit file. None may be dropped.
-    fn audit_lines(&self, lines: &str);
+    /// Receives the audit lines of a discard that has no audit file. A failure stops the discard.
+    fn audit_lines(&self, lines: &str) -> io::Result<()>;
 }
 
 /// A remark about the result for one dead letter. The text can contain whatever a publisher has
@@ -174,6 +175,20 @@ impl DlqSession {
         };
         requests.forget();
         (responses, ended)
+    }
+
+    /// Whether a lost connection has `ended` a wait for responses, and the same stream can be reached
+    /// again. The open requests can then be repeated.
+    pub(in crate::operations) async fn has_reconnected(
+        &self,
+        ended: &Result<(), NatsError>,
+    ) -> bool {
+        if !matches!(ended, Err(NatsError::Connect(_))) {
+            return false;
+        }
+        // The client sends the request once it has reconnected.
+        let stream = self.connection.stream(self.pages.stream()).await;
+        stream.is_ok_and(|stream| stream.created == self.state.created)
     }
 
     /// Reports what has become of one dead letter.

@@ -49,6 +49,7 @@ use super::setup::columns::UnsuitableConfiguration;
 use crate::base::subject::SubjectPattern;
 use crate::config::Settings;
 use crate::nats::{Connection, NatsError, Removed, StreamScanner};
+use crate::pipeline::changes::check_export;
 #[cfg(feature = "object_store")]
 use crate::sinks::ParquetFileError;
 use crate::sinks::TableOutline;
@@ -139,6 +140,9 @@ pub(crate) async fn export(
     };
     let opened = stop.run_until_cancelled(Box::pin(opening)).await;
     let (scanner, mut sequences) = opened.ok_or(ExportError::Interrupted)??;
+    if let Some(settings) = request.pipeline {
+        check_export(settings, scanner.stream(), request.subjects).map_err(NatsError::from)?;
+    }
     let subjects = ExportSubjects::new(request.pipeline, request.subjects);
     let range = &request.range;
     let reader = ExportReader {

@@ -54,7 +54,7 @@ impl ExportReader<'_> {
             }
             remove_deletes(batch);
         };
-        self.drain(&mut self.scanner.set(&wanted), prepare, receiver)
+        self.drain(&mut self.scanner.set(wanted), prepare, receiver)
             .await?;
         if unread.is_empty() {
             return Ok(Removed::NoneSeen);

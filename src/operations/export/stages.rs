@@ -4,18 +4,16 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-
 use super::subjects::ExportSubjects;
 use crate::base::reason::ReasonCode;
 use crate::config::Settings;
 use crate::disposition::Refusal;
 use crate::jetstream::api::StreamConfig;
-use crate::message::envelope::{Body, Envelope, SourceNames};
+use crate::message::envelope::SourceNames;
 use crate::message::record::Record;
 use crate::nats::{HeadersOnly, StreamMessage};
 use crate::operations::preview::{
-    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
+    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck, omit_body,
 };
 use crate::stages::GateError;
 use crate::stages::transform::ReplicaEvents;
@@ -155,15 +153,4 @@ const fn undeliverable(detail: String) -> NotExported {
         reason: ReasonCode::UndeliverableMessage,
         detail,
     })
-}
-
-/// Does what the server does for a headers-only durable.
-fn omit_body(envelope: &mut Envelope) {
-    let size = std::mem::take(&mut envelope.payload).len();
-    let header = Bytes::from(size.to_string());
-    envelope.headers.append("Nats-Msg-Size", header);
-    envelope.body = Body::Omitted {
-        original_size: size.try_into().ok(),
-        malformed: false,
-    };
 }

@@ -1,9 +1,16 @@
-//! A dry run of a pipeline for one message, as `jetsink explain`, `test`, `audit` and `export` need
-//! it.
+//! A dry run of a pipeline for one message, as `jetsink explain`, `run --dry-run`, `test`, `audit`
+//! and `export` need it.
 //!
 //! The real stages run: the checks, the transform and the encryption, which together form the
 //! *gate*. The sink's settings then predict a refusal or the rows. The sink is never opened.
+//!
+//! | file | what it does |
+//! |---|---|
+//! | `input` | adds what the destination would get, without credentials |
+//! | `newest` | finds the message for `run --dry-run` |
 
+mod input;
+pub(crate) mod newest;
 #[cfg(test)]
 mod tests;
 
@@ -12,7 +19,7 @@ use bytes::Bytes;
 use crate::config::Settings;
 use crate::delivery::{Effect, Gate as _, Rejection, Verdict};
 use crate::disposition::Refusal;
-use crate::message::envelope::{Envelope, SharedMetadata};
+use crate::message::envelope::{Body, Envelope, SharedMetadata};
 use crate::message::record::Record;
 use crate::sinks::{SinkTable, TableRows};
 use crate::stages::authenticity::Authenticity;
@@ -63,6 +70,8 @@ pub(crate) struct Previewer {
     /// Encryption runs separately, so that a preview also has the unencrypted body.
     encryption: Gate,
     sink: Box<SinkTable>,
+    /// The credentials that the transform writes into payloads.
+    written_credentials: Vec<String>,
 }
 
 /// What would happen to one message.
@@ -148,6 +157,7 @@ impl Previewer {
                 ..GateSettings::default()
             })?,
             sink: settings.sink.clone(),
+            written_credentials: settings.gate.transform.written_credentials(),
         })
     }
 
@@ -221,4 +231,15 @@ impl Previewer {
             },
         }
     }
+}
+
+/// Does what the server does for a headers-only durable.
+pub(super) fn omit_body(envelope: &mut Envelope) {
+    let size = std::mem::take(&mut envelope.payload).len();
+    let header = Bytes::from(size.to_string());
+    envelope.headers.append("Nats-Msg-Size", header);
+    envelope.body = Body::Omitted {
+        original_size: size.try_into().ok(),
+        malformed: false,
+    };
 }

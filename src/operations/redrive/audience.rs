@@ -119,6 +119,18 @@ impl Audience {
         Ok(repeats)
     }
 
+    /// Whether `--load-again` has given the letter's durable the original again since the rejection.
+    pub(super) async fn was_loaded_again(
+        &mut self,
+        session: &DlqSession,
+        letter: &Summary,
+    ) -> bool {
+        let stream = letter.stream.as_deref().unwrap_or_default();
+        self.list(session, stream).await;
+        let durable = self.receiver(stream, letter);
+        durable.is_some_and(|durable| is_in_later_load(&durable.info, letter))
+    }
+
     /// Whether a copy may be the retry of another durable than that of its letter.
     pub(super) fn may_retry_others(&self) -> bool {
         // A copy of a copy also retries the first original, whose sequence is not noted here.
@@ -247,6 +259,13 @@ fn gets_both(consumer: &ConsumerInfo, stream: &str, letter: &Summary, subject: &
     let starts_later = identity(letter)
         .is_some_and(|original| is_source && DurableStart::is_after(consumer, original));
     delivers(subject) && delivers(&letter.subject) && !starts_later
+}
+
+fn is_in_later_load(durable: &ConsumerInfo, letter: &Summary) -> bool {
+    let loaded_at = Timestamp(nanoseconds(&durable.created));
+    durable.load_end().is_some()
+        && letter.failed_at.is_some_and(|time| time < loaded_at)
+        && identity(letter).is_some_and(|original| !DurableStart::is_after(durable, original))
 }
 
 fn repeat_warning(session: &DlqSession, stream: &str, receiver: &ReceivingConsumer) -> String {

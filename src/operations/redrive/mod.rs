@@ -348,6 +348,7 @@ impl RedrivePlan {
             safety_counts: SafetyCounts::default(),
             durables: CountsByDurable::default(),
             pipeline_warnings,
+            confirmed_at: Instant::now(),
         };
         let mut survey_tally = None;
         if pass.overwrites.needs_order() {
@@ -458,7 +459,7 @@ impl RedriveRequest {
     ) -> Result<(), DlqError> {
         let rate = if pass.is_dry_run { None } else { self.rate };
         let mut pacer = Pacer::new(rate);
-        let mut confirmed_at = Instant::now();
+        pass.confirmed_at = Instant::now();
         let mut sent = 0;
         while sent < self.limit {
             pass.lock.require_running()?;
@@ -497,9 +498,9 @@ impl RedriveRequest {
             } else if let Err(why) = destination {
                 pass.keep(&letter, &why.0);
             }
-            if confirmed_at.elapsed() >= CONFIRM_INTERVAL {
+            if pass.confirmed_at.elapsed() >= CONFIRM_INTERVAL {
                 sender.confirm(pass).await?;
-                confirmed_at = Instant::now();
+                pass.confirmed_at = Instant::now();
             }
         }
         Ok(())

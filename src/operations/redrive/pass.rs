@@ -80,6 +80,8 @@ pub(super) struct RedrivePass<'a> {
     /// The confirmed messages, or those that a dry run would send, counted by durable.
     pub(super) durables: CountsByDurable,
     pub(super) pipeline_warnings: PipelineWarnings,
+    /// When everything that was sent was last confirmed, and its letters were deleted.
+    pub(super) confirmed_at: Instant,
 }
 
 /// A dead letter whose message is on its way.

@@ -1,6 +1,6 @@
-//! Finds the table of each subject of a stream, for `jetsink init --table '*'`.
+//! Finds the table of each subject of a stream, for `--table '*'`.
 //!
-//! A table is named after the last token of its subject, and is created if necessary. A subject
+//! A subject gets the existing table of its last token, or else a new one with a fuller name. A subject
 //! with Debezium's change events mirrors a source table, so it needs an existing table with a
 //! key. `partitions` keeps two subjects from writing the same rows.
 
@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use self::partitions::PartitionOverlap;
 use super::sample::{self, SampleRequest};
 use crate::base::subject::SubjectPattern;
-use crate::message::proposal::names::{numbered, snake_case};
+use crate::message::proposal::names::{is_field_name, numbered, snake_case};
 use crate::nats::{Connection, NatsError, stream_subjects};
 use crate::sinks::ReadBackError;
 use crate::sinks::table::catalog::{ExistingTable, TableCatalog};
@@ -20,6 +20,8 @@ use crate::stages::transform::{DebeziumKind, DebeziumOrigin};
 
 /// More subjects suggest that they have ids in them.
 const MAX_SUBJECTS: usize = 500;
+/// The server lists at most this many subjects at once.
+const MAX_LISTED_SUBJECTS: usize = 100_000;
 /// The number of messages that are sampled to recognize Debezium's events. Some may be empty
 /// tombstones, so one is not enough.
 const RECOGNITION_MESSAGES: u64 = 10;
@@ -34,7 +36,8 @@ pub(crate) enum TableSearchError {
     #[error(transparent)]
     Database(#[from] ReadBackError),
     #[error(
-        "stream {0} has more than {MAX_SUBJECTS} subjects, and each would get a table and a pipeline; choose some with --subject"
+        "stream {0} has more than {MAX_SUBJECTS} subjects, and each would get a table and a pipeline. Choose some with \
+         --subject. If the subjects have ids in them, name one table for all, or for each --subject"
     )]
     TooManySubjects(String),
     #[error(
@@ -70,6 +73,29 @@ pub(crate) enum SubjectExclusion {
     Overlap(PartitionOverlap),
 }
 
+impl SubjectExclusion {
+    /// Whether the database lacks rows because of it.
+    pub(crate) const fn leaves_rows_out(&self) -> bool {
+        match self {
+            Self::Metadata(_) => false,
+            Self::Overlap(overlap) => matches!(overlap, PartitionOverlap::BothHaveChanges(_)),
+            Self::NotLiteral
+            | Self::NoTable(_)
+            | Self::NoKey(_)
+            | Self::SharedTable(_)
+            | Self::ForbiddenSchema { .. } => true,
+        }
+    }
+}
+
+/// The selected subjects that have messages.
+#[derive(Default)]
+pub(crate) struct Subjects {
+    pub(crate) uncovered: BTreeSet<String>,
+    /// How many have a file.
+    pub(crate) covered: usize,
+}
+
 /// A subject and its table.
 pub(crate) struct SubjectTable {
     pub(crate) subject: String,
@@ -95,6 +121,8 @@ pub(crate) struct SubjectTables {
 pub(crate) struct TableSearch<'a> {
     pub(crate) connection: &'a Connection,
     pub(crate) stream: &'a str,
+    /// The subjects in the stream's configuration.
+    pub(crate) captured: &'a [String],
     pub(crate) catalog: &'a dyn TableCatalog,
     /// The name of each table, with `*` for the part that comes from the subject.
     pub(crate) pattern: &'a str,
@@ -105,33 +133,44 @@ pub(crate) struct TableSearch<'a> {
 }
 
 impl TableSearch<'_> {
-    /// Returns the subjects that have messages and match a filter. Without filters, all subjects
-    /// match.
+    /// Returns the subjects that match a filter, or all without filters. `covering` are the filters
+    /// of the existing files.
     pub(crate) async fn subjects(
         &self,
         filters: &[String],
-    ) -> Result<BTreeSet<String>, TableSearchError> {
-        let everything = [">".to_owned()];
-        let filters = if filters.is_empty() {
-            &everything
+        covering: &[SubjectPattern],
+    ) -> Result<Subjects, TableSearchError> {
+        let mut filters =
+            Vec::from_iter(filters.iter().flat_map(|text| SubjectPattern::parse(text)));
+        if filters.is_empty() {
+            filters.push(SubjectPattern::everything());
+        }
+        let literals = covering.iter().filter(|filter| filter.is_literal()).count();
+        // One file with a wildcard can store any number of subjects with ids.
+        let limit = if literals == covering.len() {
+            MAX_SUBJECTS + literals
         } else {
-            filters
+            MAX_LISTED_SUBJECTS
         };
         let too_many = || TableSearchError::TooManySubjects(self.stream.to_owned());
-        let mut subjects = BTreeSet::new();
+        let mut all = BTreeSet::new();
         for filter in filters {
-            let listed =
-                stream_subjects(self.connection, self.stream, filter, MAX_SUBJECTS).await?;
-            subjects.extend(listed.ok_or_else(too_many)?);
+            let listed = stream_subjects(self.connection, self.stream, filter.as_str(), limit);
+            all.extend(listed.await?.ok_or_else(too_many)?);
         }
-        if subjects.len() > MAX_SUBJECTS {
+        let (covered, uncovered): (BTreeSet<_>, BTreeSet<_>) = all
+            .into_iter()
+            .partition(|subject| covering.iter().any(|filter| filter.matches(subject)));
+        if !uncovered.is_empty() && uncovered.len() + literals > MAX_SUBJECTS {
             return Err(too_many());
         }
-        Ok(subjects)
+        Ok(Subjects {
+            uncovered,
+            covered: covered.len(),
+        })
     }
 
-    /// Assigns each subject its own table, or a reason why it is left out. If several subjects want
-    /// the same name, tables for plain events are named after the whole subject instead.
+    /// Assigns each subject its own table, or a reason why it is left out.
     pub(crate) async fn tables(
         &self,
         subjects: BTreeSet<String>,
@@ -154,24 +193,39 @@ impl TableSearch<'_> {
                     .push(self.table_for_last_token(subject, debezium, origin).await?),
             }
         }
-        let mut claimed = self.taken.to_vec();
-        claimed.extend(preferred_tables.iter().map(|table| table.name.clone()));
+        let mut wanted = self.taken.to_vec();
+        let with_table = preferred_tables
+            .iter()
+            .filter(|table| table.has_fixed_name());
+        wanted.extend(with_table.map(|table| table.name.clone()));
+        let mut unnamed = Vec::new();
         for mut table in preferred_tables {
             if table.is_replica {
                 table.use_unique_key();
             }
-            let is_shared = self.count(&claimed, &table.name) > 1;
+            let is_shared = self.count(&wanted, &table.name) > 1;
             if let Some(exclusion) = table.exclusion(is_shared) {
                 tables.left_out.push((table.subject, exclusion));
-                continue;
+            } else if table.has_fixed_name() && !is_shared {
+                tables.found.push(table);
+            } else {
+                unnamed.push(table);
             }
-            if is_shared {
+        }
+        let mut claimed = self.taken.to_vec();
+        claimed.extend(tables.found.iter().map(|table| table.name.clone()));
+        for mut table in unnamed {
+            table.name = self.new_name(telling_part(&table.subject, self.captured), &[]);
+            if self.count(&claimed, &table.name) > 0 {
                 table.name = self.new_name(&table.subject, &claimed);
-                self.read_table(&mut table).await?;
-                claimed.push(table.name.clone());
             }
+            self.read_table(&mut table).await?;
+            claimed.push(table.name.clone());
             tables.found.push(table);
         }
+        tables
+            .found
+            .sort_by(|one, other| one.subject.cmp(&other.subject));
         Ok(tables)
     }
 
@@ -206,7 +260,7 @@ impl TableSearch<'_> {
         }
     }
 
-    pub(crate) async fn recognize(
+    async fn recognize(
         &self,
         subject: &str,
     ) -> Result<(Option<DebeziumKind>, DebeziumOrigin), NatsError> {
@@ -321,6 +375,11 @@ impl TableSearch<'_> {
 }
 
 impl SubjectTable {
+    /// Whether the table of the last token is meant: it exists, or is the copy of a source's table.
+    const fn has_fixed_name(&self) -> bool {
+        self.existing.is_some() || self.is_replica || self.debezium.is_some()
+    }
+
     /// Lets the only unique index of a copied table stand in for a missing primary key.
     fn use_unique_key(&mut self) {
         if self.debezium.is_some()
@@ -362,4 +421,48 @@ fn is_plain_name(name: &str) -> bool {
 
 fn last_token(name: &str) -> &str {
     name.rsplit('.').next().unwrap_or(name)
+}
+
+/// The subject without the first tokens that all `captured` subjects have, but with at least two tokens.
+/// It does not depend on the subjects that have messages, so a later subject changes no name.
+fn telling_part<'a>(subject: &'a str, captured: &[String]) -> &'a str {
+    let mut rest = subject;
+    for position in 0.. {
+        let Some((token, tail)) = rest.split_once('.') else {
+            break;
+        };
+        let has_token = |pattern: &String| pattern.split('.').nth(position) == Some(token);
+        if captured.is_empty() || !captured.iter().all(has_token) || !tail.contains('.') {
+            break;
+        }
+        rest = tail;
+    }
+    rest
+}
+
+/// Whether a token of the subject is probably data, such as a number or a UUID.
+pub(crate) fn has_id(subject: &str) -> bool {
+    !subject.split('.').all(is_field_name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_drops_only_the_common_start_of_its_stream() {
+        for (captured, subject, expected) in [
+            ("orders.>", "orders.placed", "orders.placed"),
+            ("shop.>", "shop.orders.placed", "orders.placed"),
+            ("shop.>", "shop.orders.placed.v2", "orders.placed.v2"),
+            ("a.shop.x.> a.shop.y.>", "a.shop.x.b.c", "x.b.c"),
+            ("shop.> crm.>", "shop.orders.placed", "shop.orders.placed"),
+            ("*.orders.>", "eu.orders.placed", "eu.orders.placed"),
+            ("", "shop.orders.placed", "shop.orders.placed"),
+            ("ping", "ping", "ping"),
+        ] {
+            let captured = Vec::from_iter(captured.split_whitespace().map(str::to_owned));
+            assert_eq!(telling_part(subject, &captured), expected);
+        }
+    }
 }

@@ -14,8 +14,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use tokio::time::timeout;
-
 use self::fields::SampledPaths;
 use super::preview::{PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck};
 use super::sample::{self, SampleRequest};
@@ -35,7 +33,7 @@ use crate::stages::watch::{MatchKind, MatchReport, SubjectRule, subject_rules};
 /// The stages count path matches exactly only for their first messages. The sample stays below that
 /// limit.
 const SAMPLE_MESSAGES: u64 = 500;
-/// With a slow link or large messages, the sample has what was read within this time.
+/// With a slow link or large messages, the sample has the newest that were read in this time.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Previews recent messages that match `filters`, and returns the findings. `tables` checks their
@@ -59,16 +57,16 @@ pub(crate) async fn run(
         is_partitioned: consumer.partitions.count.is_some(),
         messages: SAMPLE_MESSAGES,
     };
-    let reading = sample::read(connection, selection, |message| {
+    let reading = sample::read_within(SAMPLE_TIMEOUT, connection, selection, |message| {
         let envelope = message.into_envelope(&source, 1);
         if !envelope.looks_like_a_marker() {
             trial.add(envelope);
         }
     });
-    let why_none = match timeout(SAMPLE_TIMEOUT, reading).await {
-        Ok(Ok(())) => "the stream has no message for this durable".to_owned(),
-        Ok(Err(error)) => chain(&error),
-        Err(_) => format!("no message was read within {SAMPLE_TIMEOUT:?}"),
+    let why_none = match reading.await {
+        Ok(true) => "the stream has no message for this durable".to_owned(),
+        Err(error) => chain(&error),
+        Ok(false) => format!("no message was read within {SAMPLE_TIMEOUT:?}"),
     };
     if trial.all.messages() == 0 {
         if !trial.has_work() {

@@ -166,6 +166,11 @@ impl DestinationRecord {
         (has_same_address && !self.has_other_cluster(other)) || agree(&self.ledgers, &other.ledgers)
     }
 
+    /// Whether 0.10.0 has written this record. Later releases give each address a `place`.
+    pub(super) const fn is_of_first_version(&self) -> bool {
+        self.address.is_some() && self.place.is_none()
+    }
+
     /// Whether this is the bucket and the directory of `sink`, with another format of objects.
     pub(super) fn is_other_format_of(&self, sink: &SinkFacts) -> bool {
         let DestinationKind::Bucket { other_formats } = &sink.kind else {

@@ -12,6 +12,7 @@ use crate::base::text::on_one_line;
 use crate::config::Settings;
 use crate::delivery::BoxFuture;
 use crate::jetstream::api::{ConsumerInfo, StreamInfo};
+use crate::jetstream::preflight::refill_advice;
 use crate::nats::{Connection, ConsumerSettings};
 
 /// Finds out whether a ledger lacks acknowledged messages. The daemon supplies it, since audits
@@ -61,7 +62,10 @@ impl Review<'_> {
 
     async fn vanished_destination(&mut self) -> Option<Harm> {
         let recorded = self.recorded()?.target;
-        if !self.current.target.has_filled(&recorded) {
+        let durable = self.durable.as_ref();
+        let begins_load =
+            durable.is_some_and(|durable| durable.load_end().is_some() && !durable.has_settled());
+        if begins_load || !self.current.target.has_filled(&recorded) {
             return None;
         }
         let state = self.destination().await?;
@@ -75,7 +79,10 @@ impl Review<'_> {
                 self.settings.sink_facts().destination,
                 self.settings.consumer.durable
             ),
-            remedy: "restore the destination, or fill it again with a new durable".to_owned(),
+            remedy: format!(
+                "bring the destination back, or {}",
+                refill_advice(self.stream.as_ref())
+            ),
         })
     }
 

@@ -5,7 +5,7 @@
 use std::fmt;
 
 use crate::base::text::short_digest;
-use crate::config::Settings;
+use crate::config::{Settings, accept_flag};
 use crate::diagnostics::{Code, Finding};
 use crate::nats::{ConsumerSettings, NatsError};
 
@@ -18,6 +18,7 @@ pub(crate) enum HarmKind {
     SignaturesLost,
     PolicyLost,
     SettingLost,
+    FilterChanged,
     HashKeyChanged,
     ColumnsLost,
     VariableUnset,
@@ -30,6 +31,7 @@ pub(crate) enum HarmKind {
     SubjectsUnencrypted,
     ExpiryUnmarked,
     DeletesLost,
+    DeletesAll,
     TriggersFire,
     ZoneUndecided,
     TimesShifted,
@@ -40,6 +42,7 @@ pub(crate) enum HarmKind {
     GatewayLoop,
     CopyLoop,
     Replay,
+    LoadRepeats,
     SegmentsUnindexed,
     ForeignFiles,
     OtherFormat,
@@ -59,6 +62,7 @@ impl HarmKind {
             Self::SignaturesLost => ("signatures_lost", Code::PipelineChanged),
             Self::PolicyLost => ("policy_lost", Code::PipelineChanged),
             Self::SettingLost => ("setting_lost", Code::PipelineChanged),
+            Self::FilterChanged => ("filter_changed", Code::PipelineChanged),
             Self::HashKeyChanged => ("hash_key_changed", Code::PipelineChanged),
             Self::ColumnsLost => ("columns_lost", Code::PipelineChanged),
             Self::VariableUnset => ("variable_unset", Code::PipelineChanged),
@@ -71,6 +75,7 @@ impl HarmKind {
             Self::SubjectsUnencrypted => ("subjects_unencrypted", Code::SubjectUnencrypted),
             Self::ExpiryUnmarked => ("expiry_unmarked", Code::SinkTable),
             Self::DeletesLost => ("deletes_lost", Code::SinkTable),
+            Self::DeletesAll => ("deletes_all", Code::CannotStart),
             Self::OldRowsKept => ("old_rows_kept", Code::SinkTable),
             Self::SourceTablesMixed => ("source_tables_mixed", Code::SinkTable),
             Self::Misread => ("misread", Code::CannotStart),
@@ -81,6 +86,7 @@ impl HarmKind {
             Self::GatewayLoop => ("loop", Code::GatewayLoop),
             Self::CopyLoop => ("loop", Code::SinkStream),
             Self::Replay => ("replay", Code::EffectsRepeated),
+            Self::LoadRepeats => ("load_repeats", Code::EffectsRepeated),
             Self::SegmentsUnindexed => ("replay", Code::SegmentsUnindexed),
             Self::ForeignFiles => ("replay", Code::ForeignFiles),
             Self::OtherFormat => ("other_format", Code::ForeignFiles),
@@ -116,13 +122,25 @@ impl Harm {
         self.has_token() && consumer.accept.contains(&self.token(consumer))
     }
 
-    /// `include_payload` and `time_zone` already are the ways to accept the first two.
+    /// `include_payload`, `time_zone` and `--durable` already are the ways to accept the first three.
     fn has_token(&self) -> bool {
         !matches!(
             self.kind,
-            HarmKind::PayloadUndecided | HarmKind::ZoneUndecided | HarmKind::Misread
+            HarmKind::PayloadUndecided
+                | HarmKind::ZoneUndecided
+                | HarmKind::FilterChanged
+                | HarmKind::Misread
         )
     }
+}
+
+/// The accepted tokens, and those of the `harms`.
+fn tokens(harms: &[Harm], consumer: &ConsumerSettings) -> Vec<String> {
+    let acceptable = harms.iter().filter(|harm| harm.has_token());
+    let accepted = consumer.accept.iter().cloned();
+    accepted
+        .chain(acceptable.map(|harm| harm.token(consumer)))
+        .collect()
 }
 
 /// The name that all partitions share, so that one token serves them all.
@@ -154,14 +172,21 @@ impl Refusal {
         if harms.is_empty() {
             return Ok(());
         }
-        let mut tokens = consumer.accept.clone();
-        let acceptable = harms.iter().filter(|harm| harm.has_token());
-        tokens.extend(acceptable.map(|harm| harm.token(consumer)));
         Err(Self {
+            acceptance: settings.location.accept_setting(&tokens(&harms, consumer)),
             harms,
             notes: Vec::new(),
-            acceptance: settings.location.accept_setting(&tokens),
         })
+    }
+
+    /// Advises a flag even if the pipeline has a file, since the token is of no use afterwards. For the
+    /// same reason, it leaves out the tokens of earlier loads.
+    pub(super) fn for_one_command(mut self, settings: &Settings) -> Self {
+        let mut consumer = settings.consumer.clone();
+        let (name, _) = HarmKind::LoadRepeats.names();
+        consumer.accept.retain(|token| !token.starts_with(name));
+        self.acceptance = accept_flag(&tokens(&self.harms, &consumer));
+        self
     }
 
     pub(super) fn with_notes(mut self, notes: impl IntoIterator<Item = String>) -> Self {

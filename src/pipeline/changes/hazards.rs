@@ -14,8 +14,9 @@ impl Review<'_> {
         let (settings, is_new) = (self.settings, self.is_new());
         let search = || Box::pin(settings.sink.hazards(&settings.consumer.stream, is_new));
         let mut found = search().await;
-        // The destination can have come back in between.
+        // The destination can have come back in between, or have room for only one connection.
         if found.is_none() && self.destination().await.is_some() {
+            self.checked = None;
             found = search().await;
         }
         let hazards = found.into_iter().flatten();

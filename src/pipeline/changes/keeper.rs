@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tracing::debug;
+use tracing::{debug, warn};
 
 use super::gaps::Gaps;
 use super::harm::Refusal;
@@ -20,7 +20,7 @@ use crate::base::activity::QuietSleep;
 use crate::config::Settings;
 use crate::delivery::Received;
 use crate::jetstream::api::ConsumerInfo;
-use crate::nats::{BoundConsumer, ConsumerNotes, MetadataError};
+use crate::nats::{ApiError, BoundConsumer, ConsumerNotes, MetadataError};
 use crate::stages::Gate;
 use crate::telemetry::{Health, Metrics};
 
@@ -52,6 +52,8 @@ struct State {
     is_new: bool,
     /// The server has refused the record. Only a reload tries again, since each denial is logged there.
     is_rejected: bool,
+    /// The server has reported a failure, such as a full disk, and has not taken the record since.
+    is_failing: bool,
     /// The reader of advisories lacks the proof that the durable has stored messages.
     needs_mark: bool,
     /// The subject of the message at which a gap of the rules has stopped the pipeline.
@@ -76,6 +78,7 @@ impl RecordKeeper {
             pending_since: Some(metrics.messages_committed.value()),
             is_new: false,
             is_rejected: false,
+            is_failing: false,
             needs_mark: false,
             held_subject: None,
             ahead_at: None,
@@ -136,7 +139,7 @@ impl RecordKeeper {
         &self,
         durable: &ConsumerInfo,
     ) -> Result<(), Refusal> {
-        let recorded = PipelineRecord::read(durable).filter(|_| durable.delivered.consumer_seq > 0);
+        let recorded = PipelineRecord::read(durable).filter(|_| !durable.is_unused());
         let (settings, current, _) = self.in_effect();
         let reach = self.gate.reach();
         let harms =
@@ -153,7 +156,7 @@ impl RecordKeeper {
             let state = self.state.lock();
             (Arc::clone(&state.settings), state.confirmed.clone())
         };
-        let mut harms = losses::of_shared_rules(new);
+        let mut harms = losses::of_rules(new);
         harms.extend(letters::harms(new));
         harms.extend(super::wrong_rows::harms(new));
         let names = |settings: &Settings| {
@@ -226,9 +229,13 @@ impl RecordKeeper {
     /// Updates the record whenever that is due, until it is dropped. The pipeline never waits for it.
     pub(in crate::pipeline) async fn keep_current(self: Arc<Self>, bound: BoundConsumer) {
         loop {
-            Box::pin(self.update_if_due(&bound)).await;
-            if self.state.lock().pending_since.is_some() {
-                let activity = self.health.activity();
+            let is_done = Box::pin(self.update_if_due(&bound)).await;
+            let activity = self.health.activity();
+            if !is_done {
+                activity
+                    .sleep(POLL_INTERVAL, QuietSleep::PollInterval)
+                    .await;
+            } else if self.state.lock().pending_since.is_some() {
                 activity.sleep(POLL_INTERVAL, QuietSleep::UntilWoken).await;
             } else {
                 self.reloaded.notified().await;
@@ -236,8 +243,9 @@ impl RecordKeeper {
         }
     }
 
-    /// Does what a stored message, or a durable that is new, has made due.
-    pub(in crate::pipeline) async fn update_if_due(&self, bound: &BoundConsumer) {
+    /// Does what a stored message, or a durable that is new, has made due. Returns false if a later try
+    /// can do better.
+    pub(in crate::pipeline) async fn update_if_due(&self, bound: &BoundConsumer) -> bool {
         let stored = self.metrics.messages_committed.value();
         let (pending_since, is_new, needs_mark) = {
             let state = self.state.lock();
@@ -250,14 +258,20 @@ impl RecordKeeper {
             self.state.lock().needs_mark = false;
         }
         let is_due = has_stored || (is_new && bound.info.config.is_of_pipeline());
-        if is_due && self.store(bound, has_stored).await {
+        if !is_due {
+            return true;
+        }
+        let is_done = self.store(bound, has_stored).await;
+        if is_done {
             let mut state = self.state.lock();
             state.is_new = false;
             // A reload can have come meanwhile.
             if has_stored && state.pending_since == pending_since {
                 state.pending_since = None;
             }
+            state.is_failing = false;
         }
+        is_done
     }
 
     /// Returns false if a later try can do better.
@@ -284,13 +298,29 @@ impl RecordKeeper {
         let update = store_record(bound.connection(), &settings, &current, &bound.info);
         match Box::pin(update).await {
             Ok(()) => self.state.lock().at_server = Some(current),
-            Err(MetadataError::Api(error)) if error.is_transient() => return false,
+            Err(MetadataError::Api(error)) if error.is_transient() => {
+                self.note_transient(&error);
+                return false;
+            }
             Err(error) => {
                 self.state.lock().is_rejected = true;
                 note_failure(&error);
             }
         }
         true
+    }
+
+    /// A server that does not respond has a warning of its own.
+    fn note_transient(&self, error: &ApiError) {
+        if matches!(error, ApiError::Server(_))
+            && !std::mem::replace(&mut self.state.lock().is_failing, true)
+        {
+            warn!(
+                %error,
+                "jetsink cannot record the pipeline in its durable, and tries again while it runs. Until then, a start that lacks a \
+                 new mask or rule is not refused"
+            );
+        }
     }
 }
 

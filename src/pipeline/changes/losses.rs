@@ -130,12 +130,55 @@ fn dropped_settings(
     dropped
 }
 
-/// What a section of the file drops of the rules in a file that it extends, apart from those for
-/// dead letters.
-pub(super) fn of_shared_rules(settings: &Settings) -> Vec<Harm> {
+/// What the file drops of its own masks, and of the rules in a file that it extends, apart from those
+/// for dead letters.
+pub(super) fn of_rules(settings: &Settings) -> Vec<Harm> {
     let dropped = settings.dropped_rules.iter();
     let dropped = dropped.filter(|dropped| dropped.section != "dead_letter");
-    dropped.map(of_dropped_rules).collect()
+    let mut harms = Vec::from_iter(dropped.map(of_dropped_rules));
+    harms.extend(of_skipped_masks(settings));
+    harms
+}
+
+fn of_skipped_masks(settings: &Settings) -> Vec<Harm> {
+    let reachable = crate::pipeline::reach(settings, None, None).patterns();
+    let mut harms = Vec::new();
+    for skipped in settings.gate.transform.skipped_masks() {
+        let ((first, subject), (later, later_subject)) = (skipped.first, skipped.later);
+        if !reachable.iter().any(|pattern| pattern.overlaps(subject)) {
+            continue;
+        }
+        let paths = skipped.paths.join(", ");
+        harms.push(Harm {
+            kind: HarmKind::MaskSkipped,
+            mark: format!("{subject}\n{paths}"),
+            seen: format!(
+                "transform.rules[{first}] (subject {subject}) applies instead of transform.rules[{later}] \
+                 (subject {later_subject}), and does not hide {paths}"
+            ),
+            remedy: "repeat these paths in the first rule".to_owned(),
+        });
+    }
+    harms
+}
+
+/// What the flag `--set` drops of the protection in the `written` file.
+pub(super) fn of_overrides(
+    written: &Settings,
+    actual: &Settings,
+    reach: &ReachableSubjects,
+) -> Vec<Harm> {
+    let exposed = Protection::of(&written.gate).exposed_by(&Protection::of(&actual.gate), reach);
+    let lists = exposures(&exposed).into_iter().zip(marks(&exposed));
+    lists
+        .filter(|((_, _, names), _)| !names.is_empty())
+        .map(|((kind, loss, names), mark)| Harm {
+            kind,
+            mark: mark.join("\n"),
+            seen: format!("--set replaces rules of the file ({})", clause(loss, names)),
+            remedy: "repeat them in --set".to_owned(),
+        })
+        .collect()
 }
 
 pub(super) fn of_dropped_rules(dropped: &DroppedRules) -> Harm {

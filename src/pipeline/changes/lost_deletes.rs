@@ -68,7 +68,8 @@ fn unknown_key(settings: &Settings) -> Option<Harm> {
         ),
         remedy: format!(
             "name each value by kv_key, the bucket's key, and by nothing of the payload, the headers or the time: change \
-             {key} (docs/guides/changes.md#mirrors-of-a-key-value-bucket)"
+             {key}, and if that renames stored values, empty the destination and load it again \
+             (docs/reference/refusals.md#mirrors-of-a-key-value-bucket)"
         ),
     })
 }
@@ -94,6 +95,15 @@ mod tests {
         );
         let loaded = config::parse(&text, Path::new("t.toml"), &Environment::with([]));
         of_file(&loaded.unwrap().settings).map(|harm| harm.mark)
+    }
+
+    #[test]
+    fn the_url_for_deletes_alone_must_follow_from_the_key() {
+        for (path, expected) in [("{payload.id}", Some("delete_url")), ("{kv_key}", None)] {
+            let lines =
+                format!("url = 'http://127.0.0.1:1/{{payload.kind}}'\ndelete_url = '/{path}'");
+            assert_eq!(refused("KV_a", "http", &lines).as_deref(), expected);
+        }
     }
 
     #[test]

@@ -63,9 +63,13 @@ impl UsedDurable {
 
 /// The description of `holder`, with the position at which a durable was ahead of its stream.
 pub(super) fn describe_ahead(holder: &ConsumerInfo, position: u64) -> String {
-    let description = &holder.config.description;
-    let plain = description.split(AHEAD).next().unwrap_or_default();
-    format!("{plain}{AHEAD}{position}")
+    format!("{}{AHEAD}{position}", plain_description(holder))
+}
+
+/// The description without that position.
+pub(super) fn plain_description(holder: &ConsumerInfo) -> &str {
+    let mut parts = holder.config.description.split(AHEAD);
+    parts.next().unwrap_or_default()
 }
 
 pub(super) fn ahead_at(holder: &ConsumerInfo) -> Option<u64> {

@@ -18,6 +18,7 @@
 //! | `new_durable`, `stored_again`, `restored` | what a new durable would repeat |
 //! | `hazards` | what the destination's triggers, time zone or stored types would spoil |
 //! | `gone` | what has gone from outside, and makes a pipeline hold |
+//! | `load_again/` | moves a durable back, unless that would skip or repeat messages |
 //! | `start`, `keeper`, `update` | decide on a pipeline's start and reloads, and keep its record |
 
 #[cfg(test)]
@@ -29,6 +30,7 @@ mod harm;
 mod hazards;
 mod keeper;
 mod letters;
+mod load_again;
 mod losses;
 mod lost_deletes;
 mod mark;
@@ -50,14 +52,18 @@ use self::gaps::Gaps;
 pub(crate) use self::gone::LedgerAudit;
 pub(crate) use self::harm::{Harm, HarmKind, Refusal};
 pub(super) use self::keeper::RecordKeeper;
+pub(crate) use self::load_again::{LoadError, LoadPlan};
 pub(crate) use self::losses::{describe_hidden, describe_subjects, lost_protection};
 pub(crate) use self::record::PipelineRecord;
 pub(crate) use self::review::DestinationState;
 use self::review::Review;
 pub(super) use self::start::Verdict;
+use crate::base::subject::SubjectPattern;
 use crate::config::Settings;
 use crate::diagnostics::Finding;
+use crate::jetstream::api::StreamInfo;
 use crate::nats::{BindMode, Connection, ConsumerSettings, MetadataError};
+use crate::stages::watch::ReachableSubjects;
 
 /// What would refuse or hold a start of this one pipeline, now or at some message. `destination` is
 /// `None` if it is down.
@@ -137,9 +143,9 @@ pub(crate) async fn check_writer(
 /// The harms of a start that need no server.
 ///
 /// # Errors
-/// As [`check_shared_rules`] and [`check_letters`], or a sink with a key would get wrong rows.
+/// As [`check_rules`] and [`check_letters`], or a sink with a key would get wrong rows.
 pub(crate) fn check_file(settings: &Settings) -> Result<(), Refusal> {
-    let mut harms = losses::of_shared_rules(settings);
+    let mut harms = losses::of_rules(settings);
     harms.extend(letters::harms(settings));
     harms.extend(wrong_rows::harms(settings));
     harms.extend(lost_deletes::of_file(settings));
@@ -155,9 +161,49 @@ pub(crate) fn check_meaning(settings: &Settings) -> Result<(), Refusal> {
 }
 
 /// # Errors
-/// A section replaces masks or encryption of a shared file.
-pub(crate) fn check_shared_rules(settings: &Settings) -> Result<(), Refusal> {
-    Refusal::unless_accepted(losses::of_shared_rules(settings), settings)
+/// A rule skips the masks of a later one, or a section replaces masks or encryption of a shared file.
+pub(crate) fn check_rules(settings: &Settings) -> Result<(), Refusal> {
+    Refusal::unless_accepted(losses::of_rules(settings), settings)
+}
+
+/// # Errors
+/// The flag `--set` drops protection of the `written` file from the `subjects` of an export.
+pub(crate) fn check_overrides(
+    written: &Settings,
+    actual: &Settings,
+    subjects: &[SubjectPattern],
+) -> Result<(), Refusal> {
+    let harms = losses::of_overrides(written, actual, &export_reach(actual, None, subjects));
+    Refusal::unless_accepted(harms, actual).map_err(|refusal| refusal.for_one_command(actual))
+}
+
+/// # Errors
+/// The rules protect only some of the `subjects` of an export.
+pub(crate) fn check_export(
+    settings: &Settings,
+    stream: &StreamInfo,
+    subjects: &[SubjectPattern],
+) -> Result<(), Refusal> {
+    let harms = Gaps::of(settings).within(&export_reach(settings, Some(stream), subjects));
+    Refusal::unless_accepted(harms, settings).map_err(|refusal| refusal.for_one_command(settings))
+}
+
+/// The subjects that an export names, or else those of its pipeline.
+fn export_reach(
+    settings: &Settings,
+    stream: Option<&StreamInfo>,
+    subjects: &[SubjectPattern],
+) -> ReachableSubjects {
+    if subjects.is_empty() {
+        return super::reach(settings, stream, None);
+    }
+    let filters = Vec::from_iter(subjects.iter().map(ToString::to_string));
+    let is_partitioned = settings.consumer.partitions.count.is_some();
+    ReachableSubjects::new(
+        stream.map(|stream| &stream.config),
+        &filters,
+        is_partitioned,
+    )
 }
 
 /// # Errors

@@ -13,11 +13,11 @@ use crate::base::subject::filters_overlap;
 use crate::base::text::{counted, on_one_line};
 use crate::config::Settings;
 use crate::jetstream::api::{ConsumerInfo, nanoseconds};
+use crate::message::envelope::SourceNames;
 use crate::nats::{DeliverPolicy, StreamReader};
+use crate::sinks::ListedData;
 
 const MAX_NAMED: usize = 5;
-/// A directory can create hundreds of named durables at once, and each would list all the others.
-const MAX_COMPARED: usize = 256;
 
 /// Another durable of the stream that shares a subject with the pipeline.
 #[derive(Debug)]
@@ -42,22 +42,11 @@ impl Review<'_> {
 
     async fn neighbours(&self) -> Vec<Neighbour> {
         let consumer = &self.settings.consumer;
-        let count = self
-            .stream
-            .as_ref()
-            .map(|stream| stream.state.consumer_count);
-        let is_alone = count == Some(usize::from(self.durable.is_some()));
-        let is_listed = self.settings.location.derives(&consumer.durable)
-            || count.is_some_and(|count| count <= MAX_COMPARED);
-        if is_alone || !is_listed {
-            return Vec::new();
-        }
         let filters = match &self.durable {
             Some(durable) => durable.config.filters(),
             None => consumer.filter_subjects.clone(),
         };
-        let consumers = self.facts().consumers(&consumer.stream).await;
-        let others = consumers.found().into_iter().flatten();
+        let others = self.consumers().await.iter();
         let mut neighbours: Vec<_> = others
             .filter(|other| other.name != consumer.durable)
             .filter(|other| filters_overlap(&other.config.filters(), &filters))
@@ -181,22 +170,31 @@ impl Review<'_> {
         self.replay_of(earlier, "send").await
     }
 
-    /// A ledger belongs to one pipeline, so a new one does not know what the table has got. A key makes
-    /// that harmless.
+    /// A ledger belongs to one pipeline, so a new one does not know what the table has got. A key or an
+    /// empty table makes that harmless.
     async fn second_ledger(&mut self, neighbours: &[Neighbour]) -> Option<Harm> {
         if self.settings.sink_facts().key.is_some() {
             return None;
         }
         let earlier = self.predecessors_with_same_condition(neighbours);
         let harm = self.replay_of(earlier, "apply").await?;
-        self.destination().await?.is_missing.then_some(harm)
+        self.destination().await.filter(|state| state.is_missing)?;
+        let consumer = &self.settings.consumer;
+        let source = SourceNames::shared(&consumer.stream, &consumer.durable);
+        let list = self.settings.sink.abilities().message_list?;
+        let is_empty = matches!(list.listed_data(&source).await, Ok(ListedData::Gone));
+        (!is_empty).then_some(harm)
     }
 
     /// Different conditions can divide the messages among the pipelines of one destination.
     fn predecessors_with_same_condition<'n>(&self, all: &'n [Neighbour]) -> Vec<&'n Neighbour> {
         let filter = &self.current.filter;
         let mut earlier = self.predecessors(all);
-        earlier.retain(|other| filter.is_none() || other.record.filter == *filter);
+        earlier.retain(|other| {
+            let record = &other.record;
+            // 0.10.0 has recorded no condition, so that can be the same one.
+            filter.is_none() || record.filter == *filter || record.target.is_of_first_version()
+        });
         earlier
     }
 

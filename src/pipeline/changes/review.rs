@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use futures_util::future::join;
+use tokio::sync::OnceCell;
 
 use super::destination::other_destination;
 use super::gaps::Gaps;
-use super::harm::Harm;
+use super::harm::{Harm, HarmKind};
 use super::losses;
 use super::record::PipelineRecord;
 use crate::base::clock::Timestamp;
@@ -14,13 +15,16 @@ use crate::config::Settings;
 use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
 use crate::jetstream::preflight::DestinationHistory;
 use crate::nats::{ApiError, Connection, FactsReader, NatsError, StreamMessage, StreamReader};
-use crate::pipeline::check_sink;
+use crate::pipeline::open_sink::{check_before_opening, check_sink};
 use crate::sinks::DestinationCheck;
 use crate::sinks::OpenError;
+use crate::sinks::table::checked::CheckedSink;
 use crate::stages::watch::ReachableSubjects;
 
 /// For the requests that only add evidence.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// A directory can create hundreds of named durables at once, and each would list all the others.
+const MAX_COMPARED: usize = 256;
 
 /// What a sink has seen at its destination, before it has created anything.
 #[derive(Clone, Debug)]
@@ -59,8 +63,11 @@ pub(super) struct Review<'a> {
     pub(super) advisory_reader: Option<ConsumerInfo>,
     /// The destination is looked at only if a decision needs that. The inner `None`: it is down.
     pub(super) destination: Option<Option<DestinationState>>,
+    /// That look, if it has kept its connections.
+    pub(super) checked: Option<Box<CheckedSink>>,
     /// Why a decision had to be left open.
     pub(super) outage: Option<OpenError>,
+    consumers: OnceCell<Vec<ConsumerInfo>>,
 }
 
 impl<'a> Review<'a> {
@@ -90,7 +97,9 @@ impl<'a> Review<'a> {
             durable,
             advisory_reader: None,
             destination: None,
+            checked: None,
             outage: None,
+            consumers: OnceCell::new(),
         };
         if review.has_foreign_durable() || settings.sink_facts().has_lasting_effects {
             let found = Box::pin(find_advisory_reader(connection, settings)).await;
@@ -107,6 +116,26 @@ impl<'a> Review<'a> {
         crate::pipeline::reach(self.settings, self.stream.as_ref(), self.durable.as_ref())
     }
 
+    /// The stream's consumers. Empty if there is no other one, or if they cannot be listed or are too many.
+    pub(super) async fn consumers(&self) -> &[ConsumerInfo] {
+        let consumer = &self.settings.consumer;
+        let count = self
+            .stream
+            .as_ref()
+            .map(|stream| stream.state.consumer_count);
+        let is_alone = count == Some(usize::from(self.durable.is_some()));
+        let is_listed = self.settings.location.derives(&consumer.durable)
+            || count.is_some_and(|count| count <= MAX_COMPARED);
+        if is_alone || !is_listed {
+            return &[];
+        }
+        let list = || async {
+            let consumers = self.facts().consumers(&consumer.stream).await;
+            consumers.found().cloned().unwrap_or_default()
+        };
+        self.consumers.get_or_init(list).await
+    }
+
     fn has_foreign_durable(&self) -> bool {
         let durable = self.durable.as_ref();
         durable.is_some_and(|durable| !durable.config.is_of_pipeline())
@@ -115,7 +144,7 @@ impl<'a> Review<'a> {
     /// A durable is new until it has delivered.
     pub(super) fn is_new(&self) -> bool {
         match &self.durable {
-            Some(durable) => durable.delivered.consumer_seq == 0,
+            Some(durable) => durable.is_unused(),
             None => self.settings.consumer.may_create(),
         }
     }
@@ -138,22 +167,47 @@ impl<'a> Review<'a> {
     /// `None` if the destination is down.
     pub(super) async fn destination(&mut self) -> Option<DestinationState> {
         if self.destination.is_none() {
-            let check = Box::pin(check_sink(self.settings)).await;
-            self.destination = Some(DestinationState::of(&check));
-            self.outage = check.outage.map(OpenError::Down);
+            self.checked = Box::pin(check_before_opening(self.settings)).await;
+            let check = match &self.checked {
+                Some(checked) => &checked.check,
+                None => &Box::pin(check_sink(self.settings)).await,
+            };
+            self.destination = Some(DestinationState::of(check));
+            self.outage = check.outage.clone().map(OpenError::Down);
         }
         self.destination.clone().flatten()
     }
 
     /// What any write with these settings would lose of the record, or of a shared file.
     pub(super) async fn losses(&mut self) -> Vec<Harm> {
-        let mut harms = losses::of_shared_rules(self.settings);
+        let mut harms = losses::of_rules(self.settings);
         if let Some(recorded) = self.recorded() {
             let (current, reach) = (&self.current, self.reach());
             harms.extend(losses::of_record(&recorded, current, self.settings, &reach));
         }
+        harms.extend(self.other_filter());
         harms.extend(self.second_destination().await);
         harms
+    }
+
+    /// The harm, if two lines derive one durable, and each would acknowledge the other's messages.
+    fn other_filter(&self) -> Option<Harm> {
+        let consumer = &self.settings.consumer;
+        let durable = self.durable.as_ref().filter(|_| !self.is_new())?;
+        let name = &consumer.durable;
+        consumer.has_other_filter_than(&durable.config).then(|| Harm {
+            kind: HarmKind::FilterChanged,
+            mark: String::new(),
+            seen: format!(
+                "durable {name} has run with another filter, so this command would not get the messages that the \
+                 other filter has stored or skipped"
+            ),
+            remedy: format!(
+                "restore that filter, or for a separate job, add --durable NEW_NAME; to continue with the new filter, \
+                 run once with:\n  {}",
+                self.settings.location.durable_setting(name)
+            ),
+        })
     }
 
     /// The harm, if the durable's messages would be divided between two destinations.

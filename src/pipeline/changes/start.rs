@@ -11,6 +11,7 @@ use crate::diagnostics::NotReady;
 use crate::nats::{Connection, ConsumerNotes, NatsError};
 use crate::pipeline::create_durable;
 use crate::sinks::OpenError;
+use crate::sinks::table::checked::CheckedSink;
 
 /// A token for one of these harms is spent when the record is replaced.
 const MOVES: [HarmKind; 4] = [
@@ -25,6 +26,7 @@ pub(in crate::pipeline) enum Verdict {
     Start {
         /// The record has another address, so a new table or topic is no surprise.
         expects_new_destination: bool,
+        checked: Option<Box<CheckedSink>>,
     },
     /// Somebody must change the configuration.
     Refuse(Refusal),
@@ -46,11 +48,23 @@ impl RecordKeeper {
         is_first: bool,
     ) -> Result<Verdict, NatsError> {
         let (settings, current, gaps) = self.in_effect();
-        let mut review = Review::read(connection, &settings, current, gaps).await?;
+        let read = || {
+            Box::pin(Review::read(
+                connection,
+                &settings,
+                current.clone(),
+                gaps.clone(),
+            ))
+        };
+        let mut review = read().await?;
+        if review.restore_from_spare().await? {
+            review = read().await?;
+        }
         let mut changes = Vec::new();
         if is_first {
             changes = Box::pin(review.changes()).await;
             if let Err(refusal) = Refusal::unless_accepted(changes.clone(), &settings) {
+                review.checked = None;
                 let notes = [review.keep_interest().await, review.expiry_note().await];
                 return Ok(Verdict::Refuse(
                     refusal.with_notes(notes.into_iter().flatten()),
@@ -88,6 +102,7 @@ impl RecordKeeper {
             .is_some_and(|recorded| recorded.target.has_other_address(&review.current.target));
         Ok(Verdict::Start {
             expects_new_destination: has_moved || has_other_address,
+            checked: review.checked,
         })
     }
 }

@@ -9,7 +9,7 @@ use super::record::PipelineRecord;
 use super::review::find_advisory_reader;
 use crate::config::Settings;
 use crate::jetstream::api::{ConsumerInfo, RECORD_KEY};
-use crate::nats::{Connection, ConsumerNotes, MetadataError};
+use crate::nats::{Connection, ConsumerNotes, MetadataError, filter_entry};
 
 /// Writes what `notes_for` makes of the consumer that holds the record of `durable`.
 pub(super) async fn annotate_holder(
@@ -38,7 +38,7 @@ pub(super) async fn store_record(
 ) -> Result<(), MetadataError> {
     let stream = connection.stream(&settings.consumer.stream).await?;
     let reach = crate::pipeline::reach(settings, Some(&stream), Some(durable));
-    let is_new = durable.config.is_of_pipeline() && durable.delivered.consumer_seq == 0;
+    let is_new = durable.config.is_of_pipeline() && durable.is_unused();
     let notes_for = |holder: &ConsumerInfo| {
         // The record from a durable's creation binds nobody.
         let is_from_creation = |recorded: &PipelineRecord| {
@@ -55,8 +55,12 @@ pub(super) async fn store_record(
                 current.clone().succeeding(&recorded)
             }
         };
+        let mut metadata = vec![(RECORD_KEY, successor.encode())];
+        // The filter can change before the first delivery, or with a named durable.
+        let filter = settings.gate.transform.filter_hash();
+        metadata.extend(filter_entry(&holder.config, filter));
         ConsumerNotes {
-            metadata: vec![(RECORD_KEY, successor.encode())],
+            metadata,
             description: None,
         }
     };

@@ -1,8 +1,9 @@
-//! The settings that would leave wrong rows in a sink with a key, and that no other setting permits.
+//! The settings that would leave wrong rows in a mirror, and that no other setting permits.
 //! Does no I/O.
 
 use super::harm::{Harm, HarmKind};
 use crate::config::Settings;
+use crate::sinks::deletes::CollectionDelete;
 
 pub(super) fn harms(settings: &Settings) -> Vec<Harm> {
     let mut harms = Vec::new();
@@ -25,9 +26,17 @@ pub(super) fn harms(settings: &Settings) -> Vec<Harm> {
             seen: "the key reads change events of any subject, so rows of several source tables would replace each \
                 other where their keys are equal"
                 .to_owned(),
-            remedy: "list the subject of each wanted table in consumer.filter_subjects, or let a column of the key \
-                read the subject"
+            remedy: "name the subject of one table in consumer.filter_subjects, or let a column of the key read \
+                the subject"
                 .to_owned(),
+        });
+    }
+    if let Some(CollectionDelete { seen, remedy }) = settings.sink_facts().deletes.of_collection {
+        harms.push(Harm {
+            kind: HarmKind::DeletesAll,
+            mark: String::new(),
+            seen,
+            remedy,
         });
     }
     harms

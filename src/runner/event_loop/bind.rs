@@ -6,12 +6,13 @@ use std::sync::atomic::Ordering;
 use tokio::time::Instant;
 
 use super::Runner;
-use crate::delivery::{Sink, StopNotes};
+use crate::delivery::{BacklogStrategy, Sink, StopNotes};
 use crate::runner::binding::{ActiveBinding, Binding};
 use crate::runner::dead_letters::PublishQueue;
 use crate::runner::limits::{
-    BatchLimits, allows_large_batches, fit_crash_limit, fit_memory, fit_waiting_room,
+    BatchLimits, fit_crash_limit, fit_large_batches, fit_memory, fit_waiting_room,
 };
+use crate::runner::output::Window;
 
 impl Runner {
     /// Continues with this binding of the durable, and lowers limits to what the durable allows.
@@ -42,19 +43,18 @@ impl Runner {
             batch_size,
             permits: bounds.batches.messages,
         };
-        let may_be_large = allows_large_batches(settings, durable.max_ack_pending)
-            && self.output.sink_takes_large_batches();
+        let large = fit_large_batches(settings, durable.max_ack_pending)
+            .filter(|_| self.output.sink_takes_large_batches());
         self.output
             .large_batches()
-            .bind(may_be_large.then_some(ordinary));
+            .bind(ordinary, large, settings.write_timeout);
+        let has_window = settings.backlog_strategy == BacklogStrategy::Window;
+        let window = has_window.then(|| Window::new(ordinary.permits, settings.max_messages()));
+        self.output.set_window(window);
         self.context
             .unacked
             .set_bounds(bounds, durable.settles_together, durable.max_ack_pending);
-        let permits = if may_be_large {
-            BatchLimits::LARGE.permits
-        } else {
-            ordinary.permits
-        };
+        let permits = large.unwrap_or(ordinary).permits;
         self.intake
             .bind(source, &durable, permits, crash_limit, &mut self.output);
         self.output.bind(batch_size, durable.ack_wait, now);
@@ -64,6 +64,7 @@ impl Runner {
             (keeps_order && !self.context.settings.orders_only_keys()) || durable.settles_together;
         // The waiting room is extra memory for failed messages, so that newer messages can pass.
         self.context.unacked.set_waiting_room(fit_waiting_room(
+            settings,
             bounds,
             durable.max_ack_pending,
             waiting_blocks_others,

@@ -345,7 +345,7 @@ impl Runner {
         let untried = if limits.may_fill_waiting_room {
             usize::MAX
         } else {
-            self.output.followers_in_waiting_room()
+            self.output.followers_in_waiting_room() + self.output.window_growth(Instant::now())
         };
         self.context.unacked.allow_untried_in_waiting_room(untried);
         let inputs = FlowInputs {

@@ -26,14 +26,14 @@ pub(super) struct ProbationBatch {
 }
 
 impl ProbationBatch {
-    pub(super) const fn new(settings: &DeliverySettings) -> Self {
+    pub(super) fn new(settings: &DeliverySettings) -> Self {
         Self {
             suspects: Vec::new(),
             others: Vec::new(),
             bytes: 0,
             due: None,
             limits: Budget {
-                messages: settings.batch_size,
+                messages: settings.ordinary_batch_size(),
                 bytes: settings.batch_bytes,
             },
             linger: settings.linger,

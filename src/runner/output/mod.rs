@@ -12,6 +12,7 @@ mod round;
 mod running;
 mod status;
 mod waits;
+mod window;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +27,7 @@ use self::handover::Handover;
 pub(super) use self::round::RoundExecutor;
 use self::round::{HeldAck, RoundOutcome, RoundPurpose};
 use self::running::{OutputTask, RunningRounds};
+pub(super) use self::window::Window;
 use super::context::RunnerContext;
 use super::modes::{AllowedWork, ModeLimits};
 use super::outcome::RunError;
@@ -35,7 +37,7 @@ use super::settlement::Redelivery;
 use super::unacked::MemoryLoad;
 use super::work::Work;
 use super::writer::LargeBatches;
-use crate::delivery::{BacklogStrategy, Committed, Received, Skipped};
+use crate::delivery::{Committed, Received, Skipped};
 use crate::diagnostics::Detail;
 use crate::disposition::{BypassRule, Fault};
 use crate::telemetry::BatchEnd;
@@ -60,6 +62,8 @@ pub(super) struct Output {
     /// The running probes. A graceful stop does not wait for them.
     probes: JoinSet<FinishedTask>,
     running: RunningRounds,
+    /// `None` unless the number of messages in memory follows the rate of the sink.
+    window: Option<Window>,
     /// When the next trial of a failing destination is due.
     next_destination_trial: Option<Instant>,
     context: Arc<RunnerContext>,
@@ -83,7 +87,9 @@ enum FinishedTask {
     /// jetsink has given up on failing records, except for these. They stay, because the sink did
     /// not say whether it has stored them.
     Undecided(Vec<Work>),
-    /// Settlements that belong to no round were sent.
+    /// The stored messages of a round were acknowledged, which took this long.
+    Acknowledged(Duration),
+    /// Other settlements that belong to no round were sent.
     Settled,
     /// Messages were given back to the server, except these.
     Kept(Vec<Work>),
@@ -135,6 +141,7 @@ impl Output {
             tasks: JoinSet::new(),
             probes: JoinSet::new(),
             running: RunningRounds::default(),
+            window: None,
             next_destination_trial: None,
             context: Arc::clone(context),
             rounds: Arc::new(rounds),
@@ -155,6 +162,15 @@ impl Output {
 
     pub(super) fn set_batch_size(&mut self, batch_size: usize) {
         self.queues.lanes.set_batch_size(batch_size);
+    }
+
+    pub(super) const fn set_window(&mut self, window: Option<Window>) {
+        self.window = window;
+    }
+
+    /// Returns how many more messages than usual may be in memory, because the sink is fast.
+    pub(super) fn window_growth(&self, now: Instant) -> usize {
+        self.window.as_ref().map_or(0, |window| window.growth(now))
     }
 
     pub(super) fn large_batches(&self) -> &LargeBatches {
@@ -310,6 +326,9 @@ impl Output {
             None => BatchEnd::Linger,
         });
         self.running.begin(OutputTask::Round(purpose));
+        if let Some(window) = &mut self.window {
+            window.begin_round(Instant::now());
+        }
         let bypass = self.take_bypass(&mut batch.work);
         let rounds = Arc::clone(&self.rounds);
         self.tasks
@@ -361,6 +380,10 @@ impl Output {
         match finished.map_err(|error| RunError::task_failed(&error))? {
             FinishedTask::Round(outcome) => {
                 self.running.end(OutputTask::Round(outcome.purpose));
+                if let Some(window) = &mut self.window {
+                    let stored = outcome.unacknowledged.len();
+                    window.end_round(stored, self.running.is_writing(), Instant::now());
+                }
                 self.handle_outcome(outcome);
                 return Ok(OutputEvent::RoundEnded);
             }
@@ -369,6 +392,11 @@ impl Output {
                 self.handle_outcome(outcome);
             }
             FinishedTask::Undecided(work) => self.queues.put_back(work),
+            FinishedTask::Acknowledged(elapsed) => {
+                if let Some(window) = &mut self.window {
+                    window.note_confirmation(elapsed);
+                }
+            }
             FinishedTask::Settled => {}
             FinishedTask::Kept(work) => {
                 self.running.end(OutputTask::GiveBack);
@@ -438,14 +466,11 @@ impl Output {
     /// Sends the acknowledgements that a round has left to the loop, in separate tasks.
     fn start_acknowledging(&mut self, committed: Vec<Committed>, skipped: Vec<Skipped>) {
         if !committed.is_empty() {
-            if self.context.settings.backlog_strategy == BacklogStrategy::EarlyPulls {
-                let identities = committed.iter().map(|message| message.proof().identity());
-                self.context.unacked.move_stored_to_waiting_room(identities);
-            }
             let settler = Arc::clone(&self.rounds.settler);
             self.tasks.spawn(async move {
+                let began = Instant::now();
                 settler.acknowledge(committed).await;
-                FinishedTask::Settled
+                FinishedTask::Acknowledged(began.elapsed())
             });
         }
         if !skipped.is_empty() {
@@ -572,12 +597,14 @@ impl Output {
     /// Returns whether the stop can write no more: the sink is down or too slow, or a strict lane
     /// or a key waits.
     pub(super) fn is_blocked(&self) -> bool {
+        // A wide window takes too long if its sink has turned slow.
+        let may_take_long = self.window.is_some() || !self.queues.followers.is_empty();
         self.hold.is_active()
             || self.scheduler.health().is_trials_only
             || self.queues.lanes.is_blocked()
             || (self.queues.keeps_key_order() && self.queues.has_failed())
             || !self.queues.doubted_deletes.is_empty()
-            || (!self.queues.followers.is_empty() && self.rounds.is_out_of_time())
+            || (may_take_long && self.rounds.is_out_of_time())
             || self.phase == OutputPhase::OutOfTime
     }
 

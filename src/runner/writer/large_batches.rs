@@ -12,8 +12,11 @@ use tokio::time::Instant;
 use super::write_timer::SLOW_WRITE_THRESHOLD;
 use crate::runner::limits::BatchLimits;
 
-/// The most time that a fast sink needs for one message. A large batch then takes five seconds.
+/// The most time that a fast sink needs for one message. A batch of 10,000 then takes five
+/// seconds.
 const FAST_TIME_PER_MESSAGE: Duration = Duration::from_micros(500);
+/// A fast sink also stores a large batch within this fraction of `delivery.write_timeout`.
+const TIMEOUT_DIVISOR: u32 = 3;
 /// How long a write shows that the sink is fast. A table can change while no backlog measures it.
 const EVIDENCE_LIFETIME: Duration = Duration::from_secs(10);
 
@@ -25,6 +28,9 @@ pub(in crate::runner) struct LargeBatches(Mutex<SinkSpeed>);
 struct SinkSpeed {
     /// The limits for a sink that is not fast. `None` if the binding allows no large batches.
     ordinary: Option<BatchLimits>,
+    large: Option<BatchLimits>,
+    /// The most time that the sink may need for one message to count as fast.
+    time_per_message: Duration,
     fast_until: Option<Instant>,
     /// How many messages were stored since the graceful stop began.
     stored_during_stop: Option<usize>,
@@ -40,20 +46,30 @@ pub(super) struct TimedWrite {
 }
 
 impl LargeBatches {
-    /// Takes the ordinary limits of a binding that allows large batches, or else `None`.
-    pub(in crate::runner) fn bind(&self, ordinary: Option<BatchLimits>) {
-        self.0.lock().ordinary = ordinary;
+    /// Takes the limits of a binding. `large` is `None` if it allows no large batches.
+    pub(in crate::runner) fn bind(
+        &self,
+        ordinary: BatchLimits,
+        large: Option<BatchLimits>,
+        write_timeout: Duration,
+    ) {
+        let messages = large.map_or(1, |large| large.batch_size.max(1));
+        let messages = u32::try_from(messages).unwrap_or(u32::MAX);
+        let mut speed = self.0.lock();
+        speed.ordinary = large.and(Some(ordinary));
+        speed.large = large;
+        speed.time_per_message =
+            FAST_TIME_PER_MESSAGE.min(write_timeout / TIMEOUT_DIVISOR / messages);
     }
 
     /// Returns the limits for new batches, or `None` if the limits of the binding do not vary.
     pub(in crate::runner) fn limits(&self, now: Instant) -> Option<BatchLimits> {
         let speed = self.0.lock();
-        let ordinary = speed.ordinary?;
-        Some(if speed.is_fast(now) {
-            BatchLimits::LARGE
+        if speed.is_fast(now) {
+            speed.large
         } else {
-            ordinary
-        })
+            speed.ordinary
+        }
     }
 
     /// Returns how many messages the next write may have. That is 0 once a stop has given a slow
@@ -107,9 +123,9 @@ impl LargeBatches {
         }
         let batch_size = speed.ordinary.map_or(0, |ordinary| ordinary.batch_size);
         let elapsed = now.duration_since(write.began);
-        if !sink_agrees || elapsed > times(FAST_TIME_PER_MESSAGE, stored.max(batch_size)) {
+        if !sink_agrees || elapsed > times(speed.time_per_message, stored.max(batch_size)) {
             speed.fast_until = None;
-        } else if stored >= batch_size / 2 && elapsed <= times(FAST_TIME_PER_MESSAGE, stored) {
+        } else if stored >= batch_size / 2 && elapsed <= times(speed.time_per_message, stored) {
             speed.fast_until = Some(now + EVIDENCE_LIFETIME);
         }
     }
@@ -139,6 +155,10 @@ mod tests {
         batch_size: 2000,
         permits: 8000,
     };
+    const LARGE: BatchLimits = BatchLimits {
+        batch_size: 10_000,
+        permits: 30_000,
+    };
 
     /// Runs writes, each given as its messages and milliseconds. Returns when the last has ended.
     fn after(large_batches: &LargeBatches, writes: &[(usize, u64)]) -> Instant {
@@ -153,7 +173,7 @@ mod tests {
 
     fn allowed() -> LargeBatches {
         let large_batches = LargeBatches::default();
-        large_batches.bind(Some(ORDINARY));
+        large_batches.bind(ORDINARY, Some(LARGE), Duration::from_secs(60));
         large_batches
     }
 
@@ -172,16 +192,22 @@ mod tests {
         for (writes, is_fast) in cases {
             let large_batches = allowed();
             let now = after(&large_batches, writes);
-            let expected = if is_fast {
-                BatchLimits::LARGE
-            } else {
-                ORDINARY
-            };
+            let expected = if is_fast { LARGE } else { ORDINARY };
             assert_eq!(large_batches.limits(now), Some(expected), "{writes:?}");
             assert_eq!(
                 large_batches.limits(now + EVIDENCE_LIFETIME),
                 Some(ORDINARY)
             );
+        }
+    }
+
+    #[test]
+    fn a_short_write_timeout_asks_for_a_faster_sink() {
+        for (milliseconds, expected) in [(200, LARGE), (201, ORDINARY)] {
+            let large_batches = LargeBatches::default();
+            large_batches.bind(ORDINARY, Some(LARGE), Duration::from_secs(3));
+            let now = after(&large_batches, &[(2000, milliseconds)]);
+            assert_eq!(large_batches.limits(now), Some(expected));
         }
     }
 

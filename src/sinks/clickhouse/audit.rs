@@ -23,7 +23,7 @@ const SETTINGS: &str = "SETTINGS final = 1, read_overflow_mode = 'throw', \
 const MAX_ROW_BYTES: usize = 100;
 
 const NO_UPDATES: &str =
-    "ClickHouse cannot update single rows; read the stream into a new table with a new durable";
+    "ClickHouse cannot update single rows; empty the table, and use jetsink run --load-again";
 
 pub(super) struct ClickhouseAudit {
     settings: ClickhouseSettings,

@@ -14,12 +14,13 @@ use super::typed_settings::UnfitSettings;
 use crate::base::value::Checks;
 use crate::delivery::{BoxFuture, Sink};
 use crate::diagnostics::{Code, Finding};
-use crate::disposition::PartialOutages;
+use crate::disposition::{PartialOutages, Refusal};
 use crate::message::envelope::SourceNames;
+use crate::message::record::Record;
 use crate::sinks::deletes::DeleteHandling;
 use crate::sinks::{
     DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext, LateWrite, OpenError, Sharing,
-    SinkAddress, SinkFacts, SinkSettings,
+    SinkAddress, SinkFacts, SinkInput, SinkSettings,
 };
 
 const NO_OPENER: &str = "this program has no custom sink; run the file with the program that has it \
@@ -78,6 +79,16 @@ impl SinkSettings for CustomSettings {
             },
             delivery: DeliveryNeeds::default(),
         }
+    }
+
+    fn input(&self, record: &Record) -> Result<SinkInput, Refusal> {
+        let mut input = SinkInput::default();
+        input.add("subject", &record.subject);
+        for (name, value) in record.headers.iter() {
+            input.add_header(name, value);
+        }
+        input.add("payload", &record.payload);
+        Ok(input)
     }
 
     fn check_destination<'a>(

@@ -24,6 +24,7 @@ mod nodes;
 mod own_indices;
 mod payload_text;
 mod plain_mapping;
+mod preview;
 mod read_back;
 mod response;
 mod settings;

@@ -28,7 +28,7 @@ use crate::sinks::misreading::KeyValue;
 use crate::sinks::{
     Abilities, BatchDefaults, DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext,
     LateWrite, OpenError, Outage, ReadBack, ReadBackError, RecordKey, RowValue, Sharing,
-    SinkAddress, SinkFacts, SinkSettings, TableRows,
+    SinkAddress, SinkFacts, SinkInput, SinkSettings, TableRows,
 };
 
 secret_setting! {
@@ -387,9 +387,6 @@ impl ElasticsearchSettings {
             checks.refuse("index", error.to_string(), remedy);
         }
         let key = checks.path_of("index");
-        if let Some(warning) = self.index.warning() {
-            checks.warn(format!("{key}: {warning}"));
-        }
         if self.id.is_some() && self.index.to_string().contains("{timestamp") {
             checks.warn(format!(
                 "{key} changes with time, so one id can have a separate document in each index"
@@ -521,6 +518,7 @@ impl SinkSettings for ElasticsearchSettings {
                 takes_markers: self.has_deletes_by_subject(pipeline.stream),
                 addressed_by: self.id.is_none().then(Vec::new),
                 may_only_append: false,
+                of_collection: None,
             },
             decisive_settings,
             keys_reading_body: self.keys_reading_body(),
@@ -549,6 +547,10 @@ impl SinkSettings for ElasticsearchSettings {
 
     fn refuses(&self, record: &Record) -> Option<Refusal> {
         Bulk::new(self, &[]).add(self, record).err()
+    }
+
+    fn input(&self, record: &Record) -> Result<SinkInput, Refusal> {
+        super::preview::input(self, record)
     }
 
     fn check_destination<'a>(

@@ -1,9 +1,10 @@
 //! `--to elasticsearch://USER@HOST/INDEX`.
 
-use url::{Host, Url};
+use url::Url;
 
 use super::settings::ElasticsearchSettings;
 use crate::base::value::InvalidValue;
+use crate::base::value::address::is_loopback;
 use crate::sinks::{Address, Destination, Forms, Shorthand};
 
 const DEFAULT_PORT: u16 = 9200;
@@ -55,11 +56,7 @@ impl Shorthand for ElasticsearchSettings {
 }
 
 fn is_on_this_machine(url: &Url) -> bool {
-    url.host().is_some_and(|host| match host {
-        Host::Domain(name) => name == "localhost",
-        Host::Ipv4(address) => address.is_loopback(),
-        Host::Ipv6(address) => address.is_loopback(),
-    })
+    url.host_str().is_some_and(is_loopback)
 }
 
 /// The index is taken as it is written, since a template is no valid path of a URL.

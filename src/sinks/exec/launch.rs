@@ -20,7 +20,7 @@ use crate::base::input::expand_home;
 use crate::base::secret::{Secret, names_credential};
 
 /// An ordinary command expects these variables of jetsink's environment.
-const PASSED_TO_COMMANDS: [&str; 2] = ["PATH", "HOME"];
+pub(super) const PASSED_TO_COMMANDS: [&str; 2] = ["PATH", "HOME"];
 
 /// The plug-in's standard input, output and error.
 pub(super) type Pipes = (ChildStdin, ChildStdout, ChildStderr);
@@ -28,7 +28,7 @@ pub(super) type Pipes = (ChildStdin, ChildStdout, ChildStderr);
 /// All configured variables that the program gets. It has no `Debug`, since they include secrets.
 #[derive(PartialEq, Eq)]
 pub(super) struct Environment {
-    variables: BTreeMap<String, OsString>,
+    pub(super) variables: BTreeMap<String, OsString>,
     secrets: Vec<Secret>,
 }
 

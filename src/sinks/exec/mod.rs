@@ -8,6 +8,7 @@
 //! | `process` | one run of the plug-in: its greeting, its requests, its end |
 //! | `protocol` | parses what the plug-in prints |
 //! | `launch` | finds the program, and builds its environment |
+//! | `preview` | shows the command line and its input, without starting anything |
 //! | `group` | ends the plug-in and its children, also when the daemon is killed |
 //! | `stderr`, `redaction` | bring the plug-in's own texts into the log, within limits |
 //! | `tester` | the cases of `jetsink plugin test` |
@@ -16,6 +17,7 @@ mod each_message;
 mod error;
 mod group;
 mod launch;
+mod preview;
 mod process;
 mod protocol;
 mod redaction;

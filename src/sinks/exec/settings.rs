@@ -24,7 +24,8 @@ use crate::sinks::deletes::DeleteHandling;
 use crate::sinks::misreading::{Corrected, Misreading};
 use crate::sinks::{
     Abilities, BatchDefaults, CommandFacts, DeliveryNeeds, DestinationCheck, DestinationKind,
-    FactsContext, LateWrite, OpenError, Sharing, SinkAddress, SinkFacts, SinkSettings, WrittenIn,
+    FactsContext, LateWrite, OpenError, Sharing, SinkAddress, SinkFacts, SinkInput, SinkSettings,
+    WrittenIn,
 };
 
 /// How long the plug-in gets to exit after a check.
@@ -221,6 +222,10 @@ impl SinkSettings for ExecSettings {
         RecordEncoder::new(RecordContent::Full, self.payload_mode)
             .write_record(record, &mut Vec::new())
             .err()
+    }
+
+    fn input(&self, record: &Record) -> Result<SinkInput, Refusal> {
+        super::preview::input(self, record)
     }
 
     fn check_destination<'a>(

@@ -12,7 +12,7 @@ use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
 use crate::sinks::kit::disk::{DirectoryHandle, FileFailure};
 
-const NAME: &str = "forgotten";
+pub(super) const FORGOTTEN_FILE: &str = "forgotten";
 const MAX_BYTES: u64 = 64;
 
 /// The end of the messages that the sink no longer recognizes.
@@ -27,7 +27,7 @@ pub(super) struct Forgotten {
 impl Forgotten {
     pub(super) fn read(state_dir: &DirectoryHandle) -> Option<Self> {
         let mut text = String::new();
-        let file = state_dir.open_to_read(NAME).ok()?;
+        let file = state_dir.open_to_read(FORGOTTEN_FILE).ok()?;
         file.take(MAX_BYTES).read_to_string(&mut text).ok()?;
         let (sequence, time) = text.trim().split_once(' ')?;
         Some(Self {
@@ -38,10 +38,14 @@ impl Forgotten {
 
     /// Overwrites the file. The line always has the same length, so one write replaces it.
     pub(super) fn save(self, state_dir: &DirectoryHandle) -> Result<(), FileFailure> {
-        drop(state_dir.open_or_create(NAME)?);
+        drop(state_dir.open_or_create(FORGOTTEN_FILE)?);
         let line = format!("{:020} {:020}\n", self.sequence, self.settled_by);
-        let written = state_dir.open(NAME)?.write_all_at(line.as_bytes(), 0);
-        written.map_err(|cause| FileFailure::new("write", &state_dir.path().join(NAME), cause))
+        let written = state_dir
+            .open(FORGOTTEN_FILE)?
+            .write_all_at(line.as_bytes(), 0);
+        written.map_err(|cause| {
+            FileFailure::new("write", &state_dir.path().join(FORGOTTEN_FILE), cause)
+        })
     }
 
     /// Whether this message was settled before the sink forgot it.

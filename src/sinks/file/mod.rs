@@ -20,6 +20,7 @@ mod index;
 mod index_reader;
 mod indexed;
 mod lines;
+mod load_again;
 mod read_back;
 mod recovery;
 mod removed;

@@ -22,8 +22,8 @@ use crate::sinks::deletes::DeleteHandling;
 use crate::sinks::kit::disk::{self, Layout, OutputDirectory, Partition};
 use crate::sinks::{
     Abilities, DeliveryNeeds, DestinationCheck, DestinationKind, ExclusiveUse, FactsContext,
-    LateWrite, OpenError, ReadBack, ReadBackError, Sharing, SinkAddress, SinkFacts, SinkSettings,
-    UnrecognizedContents, archive,
+    LateWrite, OpenError, ReadBack, ReadBackError, Sharing, SinkAddress, SinkFacts, SinkInput,
+    SinkSettings, UnrecognizedContents, archive,
 };
 
 /// Each new segment needs several syncs, so smaller segments would make the sink slow.
@@ -147,6 +147,7 @@ impl SinkSettings for FileSettings {
             shorthand: Some(self),
             audit: Some(self),
             files: Some(self),
+            message_list: Some(self),
             // Files that `show-config` of 0.10.0 has printed have this key.
             unsupported_keys: &[(
                 &["layout"],
@@ -157,8 +158,8 @@ impl SinkSettings for FileSettings {
         }
     }
 
-    fn refuses(&self, record: &Record) -> Option<Refusal> {
-        self.as_directory().refuses(record)
+    fn input(&self, record: &Record) -> Result<SinkInput, Refusal> {
+        self.as_directory().input(record)
     }
 
     fn check_destination<'a>(

@@ -19,8 +19,8 @@ use crate::sinks::deletes::DeleteHandling;
 use crate::sinks::kit::disk::{self, Layout, OutputDirectory, Partition};
 use crate::sinks::{
     Abilities, DeliveryNeeds, DestinationCheck, DestinationKind, ExclusiveUse, FactsContext,
-    LateWrite, OpenError, ReadBack, ReadBackError, Sharing, SinkAddress, SinkFacts, SinkSettings,
-    archive,
+    LateWrite, OpenError, ReadBack, ReadBackError, Sharing, SinkAddress, SinkFacts, SinkInput,
+    SinkSettings, archive,
 };
 
 /// Writes one file for each message. See docs/guides/file-sink.md.
@@ -96,8 +96,8 @@ impl SinkSettings for FilesSettings {
         }
     }
 
-    fn refuses(&self, record: &Record) -> Option<Refusal> {
-        self.as_directory().refuses(record)
+    fn input(&self, record: &Record) -> Result<SinkInput, Refusal> {
+        self.as_directory().input(record)
     }
 
     fn check_destination<'a>(

@@ -57,6 +57,16 @@ impl BodyRule {
             "has no effect unless a field of the response is named",
             "set sink.http.response.error_field or success_field",
         );
+        // Such a field would never be found, so every error would count as a success.
+        for (key, path) in [
+            ("response.error_field", &self.error_field),
+            ("response.success_field", &self.success_field),
+        ] {
+            if let Some(path) = path.as_deref().and_then(corrected) {
+                let problem = "is a path into the response, which has only names and dots";
+                checks.refuse(key, problem, format!("write it as {path}"));
+            }
+        }
     }
 
     pub(super) const fn is_set(&self) -> bool {
@@ -84,7 +94,7 @@ impl BodyRule {
         };
         let has_one_per_message = elements.len() == messages;
         let mut failed: Vec<_> = elements.into_iter().enumerate().collect();
-        failed.retain(|(_, element)| field(element, path).is_some_and(is_truthy));
+        failed.retain(|(_, element)| reports_error(element, path));
         if failed.is_empty() {
             return None;
         }
@@ -98,7 +108,7 @@ impl BodyRule {
 
     fn error_of_request(&self, body: &Value) -> Option<String> {
         if let Some(path) = &self.error_field
-            && field(body, path).is_some_and(is_truthy)
+            && reports_error(body, path)
         {
             return Some(format!("the field {path} of its body reports an error"));
         }
@@ -111,6 +121,25 @@ impl BodyRule {
         (found.as_ref() != Some(&self.success_value))
             .then(|| format!("the field {path} of its body is not {}", self.success_value))
     }
+}
+
+/// The names of a path in the syntax of JSONPath, JSON Pointer or jq, up to a wildcard. `None` if the
+/// path has no such syntax.
+fn corrected(path: &str) -> Option<String> {
+    let has_other_syntax =
+        path.starts_with(['.', '/']) || path.starts_with("$.") || path.contains(['[', '*']);
+    let names = path.split(['.', '/', '[', ']', '"', '\'']);
+    let names = names.filter(|name| !["", "$"].contains(name));
+    // A path applies to each element of an array response anyway.
+    let names = names.skip_while(|name| *name == "*");
+    let names = Vec::from_iter(names.take_while(|name| *name != "*"));
+    has_other_syntax.then(|| names.join("."))
+}
+
+/// `errors.0` means any error, so it also finds one text or map in place of the list.
+fn reports_error(body: &Value, path: &str) -> bool {
+    let whole = || field(body, path.strip_suffix(".0")?);
+    field(body, path).or_else(whole).is_some_and(is_truthy)
 }
 
 fn field<'a>(body: &'a Value, path: &str) -> Option<&'a Value> {
@@ -139,6 +168,35 @@ mod tests {
     fn errors<const N: usize>(rule: &str, bodies: [&str; N]) -> [bool; N] {
         let rule: BodyRule = toml::from_str(rule).unwrap();
         bodies.map(|body| rule.errors_in(body.as_bytes(), 1).is_some())
+    }
+
+    #[test]
+    fn a_path_in_another_syntax_is_corrected_to_the_same_field() {
+        for (path, expected) in [
+            ("$.errors[0]", Some("errors.0")),
+            ("/errors/0/code", Some("errors.0.code")),
+            (".data['errors']", Some("data.errors")),
+            ("errors.*.message", Some("errors")),
+            ("$[*].error", Some("error")),
+            ("errors.0", None),
+            ("$error", None),
+        ] {
+            assert_eq!(corrected(path).as_deref(), expected, "{path}");
+        }
+    }
+
+    #[test]
+    fn the_first_error_is_found_in_any_shape() {
+        let bodies = [
+            r#"{"errors":["no"]}"#,
+            r#"{"errors":"denied"}"#,
+            r#"{"errors":{"name":["missing"]}}"#,
+            r#"{"errors":[]}"#,
+            r#"{"errors":[null]}"#,
+            r#"{"errors":{}}"#,
+        ];
+        let expected = [true, true, true, false, false, false];
+        assert_eq!(errors("error_field = 'errors.0'", bodies), expected);
     }
 
     #[test]

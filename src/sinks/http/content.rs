@@ -88,7 +88,7 @@ fn stated(message: &Envelope, name: &str) -> Option<HeaderValue> {
     HeaderValue::from_bytes(message.headers.all_ignoring_case(name).next()?.trim_ascii()).ok()
 }
 
-fn is_kind_of_json(media_type: &HeaderValue) -> bool {
+pub(super) fn is_kind_of_json(media_type: &HeaderValue) -> bool {
     name_of(media_type) == "application/json" || has_json_suffix(media_type)
 }
 
@@ -97,7 +97,7 @@ fn has_json_suffix(media_type: &HeaderValue) -> bool {
 }
 
 /// A media type without its parameters, in lower case.
-fn name_of(media_type: &HeaderValue) -> String {
+pub(super) fn name_of(media_type: &HeaderValue) -> String {
     let without_parameters = media_type.to_str().unwrap_or_default().split(';').next();
     without_parameters
         .unwrap_or_default()

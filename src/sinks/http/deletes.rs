@@ -40,18 +40,18 @@ impl HttpSettings {
     pub(super) fn bucket_deletes_at(&self, url: &UrlTemplate) -> BucketDeletes {
         let is_mirror = match self.delete_when {
             Some(_) => self.delete_condition().is_some(),
-            None => self.method != Method::Post,
+            None => self.method != Method::Post || self.has_delete_url(),
         };
-        let url = match url {
-            UrlTemplate::PerMessage(url) if self.is_of_bucket && is_mirror => url,
-            UrlTemplate::PerMessage(_) | UrlTemplate::Fixed(_) => return BucketDeletes::Stored,
+        let key = url.key_template();
+        let Some((setting, url)) = key.filter(|_| self.is_of_bucket && is_mirror) else {
+            return BucketDeletes::Stored;
         };
         // Several keys can patch one resource, and a DELETE would remove the parts of them all.
         let may_be_shared =
             self.method == Method::Patch && !url.paths().any(FieldPath::identifies_subject);
-        match BucketDeletes::by_templates(&[("url", url)]) {
+        match BucketDeletes::by_templates(&[(setting, url)]) {
             BucketDeletes::Applied if self.batch != Batching::None => BucketDeletes::Lost("batch"),
-            BucketDeletes::Applied if may_be_shared => BucketDeletes::Lost("url"),
+            BucketDeletes::Applied if may_be_shared => BucketDeletes::Lost(setting),
             deletes @ (BucketDeletes::Stored | BucketDeletes::Applied | BucketDeletes::Lost(_)) => {
                 deletes
             }
@@ -62,8 +62,9 @@ impl HttpSettings {
     pub(in crate::sinks) fn addressing_paths(&self) -> Vec<FieldPath> {
         let of_method = self.delete_when.iter().flat_map(Expression::paths);
         let mut paths = Vec::from_iter(of_method.cloned());
-        if let Ok(UrlTemplate::PerMessage(url)) = self.url_template() {
-            paths.extend(url.paths().cloned());
+        if let Ok(url) = self.url_template() {
+            let templates = url.templates();
+            paths.extend(templates.flat_map(|(_, url)| url.paths().cloned()));
         }
         paths
     }

@@ -4,10 +4,13 @@
 
 mod body_rule;
 mod content;
+mod delete_url;
 mod deletes;
 mod echo;
 mod error;
 mod json_types;
+mod media_type;
+mod preview;
 mod probe;
 mod request;
 mod secrets;
@@ -118,9 +121,13 @@ impl HttpSink {
             && status == StatusCode::NOT_FOUND
             && !self.settings.statuses.contains_key(status.as_str())
         {
-            call.note_absent(match self.settings.method {
-                settings::Method::Put => NewerWrites::Replace,
-                settings::Method::Post | settings::Method::Patch => NewerWrites::Merge,
+            // A PUT to another URL than the document's own can be a partial update.
+            let replaces =
+                self.settings.method == settings::Method::Put && !self.settings.has_delete_url();
+            call.note_absent(if replaces {
+                NewerWrites::Replace
+            } else {
+                NewerWrites::Merge
             });
             return Err(Fault::Refused(Refusal::by_sink(
                 "the endpoint responds to DELETE with status 404, as a gateway without a route does too",

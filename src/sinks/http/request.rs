@@ -15,6 +15,7 @@ use reqwest::{Method, RequestBuilder, Url};
 use sha2::{Digest as _, Sha256};
 
 use super::content::{Content, JSON, TEXT};
+use super::media_type;
 use super::secrets::Secrets;
 use super::settings::{self, Batching, Compression, HttpSettings};
 use super::url::UrlTemplate;
@@ -22,7 +23,7 @@ use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::json;
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::envelope::{EDITED_HEADER, Envelope, RequestKey, TRACEPARENT, TraceParent};
-use crate::message::expression::Expression;
+use crate::message::expression::{BodyExpression, Failure};
 use crate::message::record::{FillError, Record, RecordContent, RecordEncoder, Template};
 use crate::sinks::kit::web_client::WebClient;
 
@@ -50,7 +51,7 @@ pub(super) struct Request {
     pub(super) method: Method,
     pub(super) url: Url,
     pub(super) headers: HeaderMap,
-    body: Bytes,
+    pub(super) body: Bytes,
     /// The `Content-Type`, if it is a special type of JSON and no configured header has set it.
     pub(super) publisher_json_type: Option<HeaderValue>,
 }
@@ -98,6 +99,7 @@ impl Draft {
             let body = evaluate_body(expression, record)?;
             match unquoted(settings, &body) {
                 Some(text) => {
+                    media_type::check_line(expression, record, &text)?;
                     let line = text.strip_suffix('\n').unwrap_or(&text);
                     self.body.extend_from_slice(line.as_bytes());
                 }
@@ -121,8 +123,17 @@ impl Draft {
         url: &UrlTemplate,
         record: &Record,
     ) -> Result<Destination, Refusal> {
-        let address = url.of(record)?;
+        let key = url.key_of(record)?;
+        let destination = match url.key_template() {
+            Some(_) => Destination::named(key.as_str()),
+            None => Destination::default(),
+        };
         self.is_delete = settings.is_delete(url, record)?;
+        let address = if settings.has_delete_url() && !self.is_delete {
+            url.of(record)?
+        } else {
+            key
+        };
         let mut headers = HeaderMap::new();
         if !self.is_delete {
             let content = self.write_body(settings, record)?;
@@ -145,11 +156,6 @@ impl Draft {
             headers.insert(TRACEPARENT, trace);
         }
         add_configured_headers(&mut headers, &settings.headers, record)?;
-        let destination = if url.is_per_message() {
-            Destination::named(address.as_str())
-        } else {
-            Destination::default()
-        };
         self.head = Some((address, headers));
         Ok(destination)
     }
@@ -197,6 +203,10 @@ impl Draft {
         {
             headers.insert(CONTENT_TYPE, media_type.clone());
             publisher_json_type = Some(media_type);
+        }
+        // Only now is the type known, since it can be among the secret headers.
+        if let (Batching::None, false, [message]) = (settings.batch, self.is_delete, messages) {
+            body = media_type::encode(settings, message, &headers, body).map_err(Fault::Refused)?;
         }
         if settings.oauth2.is_set() {
             headers.remove(AUTHORIZATION);
@@ -264,7 +274,7 @@ pub(super) fn destination_name(
     url: &UrlTemplate,
     record: &Record,
 ) -> Result<String, Refusal> {
-    let mut name = String::from(url.of(record)?);
+    let mut name = String::from(url.key_of(record)?);
     if settings.batch != Batching::None {
         let mut headers = HeaderMap::new();
         add_configured_headers(&mut headers, &settings.headers, record)?;
@@ -293,12 +303,21 @@ pub(super) fn destination(
 }
 
 fn evaluate_body<'a>(
-    expression: &'a Expression,
+    expression: &BodyExpression,
     record: &'a Record,
 ) -> Result<Cow<'a, str>, Refusal> {
-    expression
-        .json(record)
-        .map_err(|failure| Refusal::by_sink(format!("sink.http.body: {failure}")))?
+    body_or_refusal(expression.json(record))
+}
+
+pub(super) fn body_or_refusal(
+    result: Result<Option<Cow<'_, str>>, Failure>,
+) -> Result<Cow<'_, str>, Refusal> {
+    let refusal = |failure: Failure| {
+        let advice = failure.advice_for_body();
+        Refusal::by_sink(format!("sink.http.body: {failure}{advice}"))
+    };
+    result
+        .map_err(refusal)?
         .ok_or_else(|| Refusal::by_sink("the message has no value for sink.http.body"))
 }
 
@@ -554,6 +573,96 @@ mod tests {
             "batch = 'json_array'\nbody = 'payload.n'\nwrapper = '{\"items\":{batch},\"v\":1}'";
         let wrapped = request(settings, &messages).await.unwrap();
         assert_eq!(wrapped.body, r#"{"items":[[1, 2],2],"v":1}"#);
+    }
+
+    const FORM: &str = "headers.Content-Type = 'application/x-www-form-urlencoded; charset=utf-8'";
+
+    fn with_payload(payload: &serde_json::Value) -> Envelope {
+        Envelope {
+            payload: payload.to_string().into(),
+            ..message(1)
+        }
+    }
+
+    #[tokio::test]
+    async fn a_map_becomes_a_form_and_a_string_is_one_already() {
+        let payload = serde_json::json!({ "a": "x&y", "b": [1], "c": null });
+        for (lines, expected) in [
+            ("", "a=x%26y&b=%5B1%5D"),
+            ("record = 'raw'", r#"{"a":"x&y","b":[1],"c":null}"#),
+            (
+                r#"body = '{"t": "is {payload.a}", "n": 1}'"#,
+                "n=1&t=is+x%26y",
+            ),
+            (r#"body = '"t=a%20b&" + payload.a'"#, "t=a%20b&x&y"),
+            ("body = 'payload.a'\nrecord = 'raw'", "x&y"),
+            (
+                r#"body = '"n=1" + (true ? "&t={payload.a}" : "")'"#,
+                "n=1&t=x%26y",
+            ),
+        ] {
+            let settings = format!("{FORM}\n{lines}");
+            let sent = request(&settings, &[with_payload(&payload)]).await.unwrap();
+            assert_eq!(sent.body, expected, "{lines}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_string_follows_the_content_type_and_no_value_begins_a_line() {
+        let message = [with_payload(&serde_json::json!({ "a": "<\"x\"\n" }))];
+        let body = r#"body = '"[{payload.a}]"'"#;
+        for (lines, expected) in [
+            ("", r#""[<\"x\"\n]""#),
+            ("record = 'raw'", "[<\"x\"\n]"),
+            ("headers.Content-Type = 'text/plain'", "[<\"x\"\n]"),
+            ("headers.Content-Type = 'text/xml'", "[&#60;&#34;x&#34;\n]"),
+            (
+                "record = 'raw'\nheaders.Content-Type = 'application/json'",
+                r#"[<\"x\"\n]"#,
+            ),
+        ] {
+            let sent = request(&format!("{body}\n{lines}"), &message).await;
+            assert_eq!(sent.unwrap().body, expected, "{lines}");
+        }
+        let lines = "record = 'raw'\nbatch = 'lines'";
+        assert!(
+            request(&format!("{body}\n{lines}"), &message)
+                .await
+                .is_err()
+        );
+        let own_break = format!("{}\n{lines}", r#"body = '"a\n{stream_sequence}"'"#);
+        assert_eq!(request(&own_break, &message).await.unwrap().body, "a\n1\n");
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn any_text_stays_one_value_in_json_a_form_and_a_url(
+            text in r#"(\{payload\.secret\}|[&=#?%+/{}"'\\ \n\x00]|\PC){0,12}"#,
+        ) {
+            let payload = serde_json::json!({ "text": text, "secret": "never" });
+            let record = Record::new(with_payload(&payload));
+            let url = UrlTemplate::parse("http://h/{('x' + payload.text)}?a=<{payload.text}>&b={payload.text}");
+            let url = url.unwrap();
+            let send = |lines: &str| {
+                let settings = toml::from_str(lines).unwrap();
+                let mut draft = Draft::new(&settings);
+                draft.add(&settings, &url, &record).unwrap();
+                let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+                runtime.block_on(draft.finish(&settings, &[&record], &Secrets::default())).unwrap()
+            };
+            let expected = vec![("a".to_owned(), format!("<{text}>")), ("b".to_owned(), text.clone())];
+            let pairs = |form: &[u8]| Vec::from_iter(::url::form_urlencoded::parse(form).into_owned());
+
+            let map = r#"body = '{"a": "<{payload.text}>", "b": {payload.text}}'"#;
+            let sent = send(map);
+            let json: BTreeMap<String, String> = serde_json::from_slice(&sent.body).unwrap();
+            assert_eq!(Vec::from_iter(json), expected);
+            assert_eq!(pairs(sent.url.query().unwrap().as_bytes()), expected);
+            assert_eq!(sent.url.path_segments().unwrap().count(), 1);
+            for body in [map, r#"body = '"a=<{payload.text}>&b={payload.text}"'"#] {
+                assert_eq!(pairs(&send(&format!("{FORM}\n{body}")).body), expected);
+            }
+        }
     }
 
     #[tokio::test]

@@ -9,18 +9,19 @@ use serde::{Deserialize, Serialize};
 
 use super::HttpSink;
 use super::body_rule::BodyRule;
+use super::delete_url::DeleteUrlSource;
 use super::error::Meaning;
 use super::request::{Draft, destination};
 use super::signature::SignatureSettings;
-use super::url::UrlTemplate;
+use super::url::{UrlPattern, UrlTemplate};
 use crate::base::json;
 use crate::base::value::secret::secret_setting;
 use crate::base::value::{Checks, JsonObject, Url};
 use crate::delivery::{BacklogStrategy, BoxFuture, Order, Sink};
 use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::message::envelope::{SourceNames, bucket_of};
-use crate::message::expression::Expression;
-use crate::message::record::{PayloadMode, Record, RecordContent, Template};
+use crate::message::expression::{BodyExpression, Expression};
+use crate::message::record::{PayloadMode, Record, RecordContent, Template, has_path_in_braces};
 use crate::sinks::abilities::Overwriting;
 use crate::sinks::deletes::{BucketDeletes, DeleteHandling};
 use crate::sinks::facts::names_in_use;
@@ -31,7 +32,7 @@ use crate::sinks::last_write::TemplateTargets;
 use crate::sinks::misreading::{Corrected, KeyValue, Misreading};
 use crate::sinks::{
     Abilities, BatchDefaults, DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext,
-    LastWriteWins, LateWrite, OpenError, Sharing, SinkAddress, SinkFacts, SinkSettings,
+    LastWriteWins, LateWrite, OpenError, Sharing, SinkAddress, SinkFacts, SinkInput, SinkSettings,
 };
 
 /// Sends messages to an HTTP endpoint. See docs/guides/http-sink.md.
@@ -52,10 +53,18 @@ pub struct HttpSettings {
     /// order. A key-value bucket needs none beside PUT or PATCH; `"false"` turns its DELETEs off.
     /// Example: `'payload.op == "remove"'`.
     pub(in crate::sinks) delete_when: Option<Expression>,
-    /// An expression whose result is sent instead of the payload, also within a batch: as JSON, or
-    /// with `record = "raw"` as plain text. The URL and the headers still read the whole payload.
-    /// Example: `"payload.document"`.
-    pub(in crate::sinks) body: Option<Expression>,
+    /// Where deletes go, if not to `url`: a template for a path on the same server, or for its whole
+    /// URL. One that begins with a placeholder is added to the path of `url`. Writes need its values
+    /// too, since they keep their order by this URL. Not set: deletes go to `url`. Example:
+    /// `"{payload.id}"`.
+    pub(super) delete_url: Option<Url>,
+    #[serde(flatten)]
+    pub(super) delete_url_source: DeleteUrlSource,
+    /// What is sent instead of the payload, also within a batch: an expression whose strings take
+    /// placeholders such as `{payload.room}`. The result is sent as JSON. A `Content-Type` in `headers`
+    /// makes it a form, XML or plain text, and `record = "raw"` makes it plain text. The URL and the
+    /// headers still read the whole payload. Example: `'{"text": "Hot in {payload.room}"}'`.
+    pub(in crate::sinks) body: Option<BodyExpression>,
     /// What one request contains: one message (`none`), or a batch as `lines` (also called
     /// `ndjson`) or as a `json_array`. The messages of a batch have the same URL and headers.
     pub batch: Batching,
@@ -161,6 +170,8 @@ impl Default for HttpSettings {
             url_source: UrlSource::default(),
             method: Method::default(),
             delete_when: None,
+            delete_url: None,
+            delete_url_source: DeleteUrlSource::default(),
             body: None,
             batch: Batching::default(),
             wrapper: None,
@@ -188,14 +199,17 @@ impl HttpSettings {
     pub(in crate::sinks) fn updates_fixed_url(&self) -> bool {
         self.method != Method::Post
             && self.batch == Batching::None
-            && matches!(self.url_template(), Ok(UrlTemplate::Fixed(_)))
+            && self
+                .url_template()
+                .is_ok_and(|url| url.key_template().is_none())
     }
 
     /// The expressions that are set, with their keys.
     fn expressions(&self) -> impl Iterator<Item = (&'static str, &Expression)> {
-        [("delete_when", &self.delete_when), ("body", &self.body)]
+        let (condition, body) = (self.delete_when.as_ref(), self.body.as_deref());
+        [("delete_when", condition), ("body", body)]
             .into_iter()
-            .filter_map(|(key, expression)| Some((key, expression.as_ref()?)))
+            .filter_map(|(key, expression)| Some((key, expression?)))
     }
 
     /// The texts before and after a JSON array.
@@ -217,6 +231,12 @@ impl HttpSettings {
             "encloses a JSON array, and batch gives none",
             "set sink.http.batch = \"json_array\", or shape a single message with body",
         );
+        checks.require(
+            !self.wrapper.as_deref().is_some_and(has_path_in_braces),
+            &["wrapper"],
+            "is the same for all messages, so a field in braces would be sent as it is",
+            "put the field into body, or write a literal brace as \\u007b",
+        );
         // The quotes of this array would break a string around the placeholder.
         let sample = self
             .wrapper_parts()
@@ -231,28 +251,33 @@ impl HttpSettings {
 
     /// Whether messages can have different destinations: URLs, and in batches also headers.
     pub(super) fn has_destinations(&self, url: &UrlTemplate) -> bool {
-        url.is_per_message()
+        url.key_template().is_some()
             || (self.batch != Batching::None && !self.headers.values().all(Template::is_fixed))
     }
 
-    /// The URL now, as a template.
+    /// The URLs now, as templates.
     pub(super) fn url_template(&self) -> Result<UrlTemplate, Fault> {
         let url = self.current_url().map_err(Fault::sink_down)?;
-        UrlTemplate::parse(url.expose())
-            .map_err(|error| Fault::sink_down(format!("sink.http.url {error}")))
+        let writes = UrlTemplate::parse(url.expose())
+            .map_err(|error| Fault::sink_down(format!("sink.http.url {error}")))?;
+        let deletes = self
+            .delete_template(&url)
+            .map_err(|error| Fault::sink_down(format!("sink.http.delete_url {error}")))?;
+        Ok(writes.with_deletes(deletes))
     }
 
-    /// The URL, if it is a template and can be read.
-    pub(in crate::sinks) fn url_of_messages(&self) -> Option<Template> {
-        match self.url_template().ok()? {
-            UrlTemplate::Fixed(_) => None,
-            UrlTemplate::PerMessage(template) => Some(template),
-        }
+    /// The values of the message in the URLs, if those can be read.
+    fn key_values(&self) -> Vec<KeyValue> {
+        let url = self.url_template();
+        let templates = url.iter().flat_map(UrlTemplate::templates);
+        templates
+            .flat_map(|(key, url)| KeyValue::all(&format!("sink.http.{key}"), url.paths()))
+            .collect()
     }
 
     /// Why braces around a field would stay in the URL, and the remedy.
     pub(in crate::sinks) fn literal_field_in_url(&self) -> Option<(String, String)> {
-        let error = UrlTemplate::mistaken_for_text(self.current_url().ok()?.expose())?;
+        let error = UrlPattern::mistaken_for_text(self.current_url().ok()?.expose())?;
         Some((error.to_string(), error.remedy()))
     }
 }
@@ -283,6 +308,7 @@ impl SinkSettings for HttpSettings {
             .pipeline()
             .is_some_and(|pipeline| bucket_of(&pipeline.stream).is_some());
         self.check_url_keys(checks);
+        self.check_delete_url(checks);
         self.tls.check(checks);
         self.oauth2.check("http", &self.tls, checks);
         self.response.check(checks);
@@ -300,7 +326,7 @@ impl SinkSettings for HttpSettings {
             self.batch == Batching::None || self.delete_condition().is_none(),
             &["delete_when", "batch"],
             "applies to one message, but a batch request contains several messages",
-            "remove it, or set sink.http.batch = \"none\"",
+            "set sink.http.batch = \"none\"; if the API wants an array, also set sink.http.body = \"[{payload}]\"",
         );
         checks.require(
             self.body.is_none() || self.record != RecordContent::Full,
@@ -350,17 +376,22 @@ impl SinkSettings for HttpSettings {
                 takes_markers: of_bucket == BucketDeletes::Applied,
                 addressed_by: Some(self.addressing_paths()),
                 may_only_append: false,
+                of_collection: self.collection_delete(),
             },
             decisive_settings: names_in_use([
                 ("delete_when", self.delete_when.is_some()),
+                ("delete_url", self.has_delete_url()),
                 ("method", self.overwrites_keys_of_bucket()),
                 ("body", self.body.is_some()),
+                (
+                    "record = \"raw\"",
+                    self.body.is_some() && self.record == RecordContent::Raw,
+                ),
+                ("response", self.response.is_set()),
+                ("headers.Content-Type", self.has_decisive_media_type()),
             ]),
             keys_reading_body: self.keys_reading_body(),
-            key_values: KeyValue::all(
-                "sink.http.url",
-                self.url_of_messages().iter().flat_map(|url| url.paths()),
-            ),
+            key_values: self.key_values(),
             misreadings: Vec::from_iter(self.misreading()),
             partial_outages: self.partial_outages(),
             delivery: DeliveryNeeds {
@@ -385,6 +416,10 @@ impl SinkSettings for HttpSettings {
         Draft::new(self)
             .add(self, &self.url_template().ok()?, record)
             .err()
+    }
+
+    fn input(&self, record: &Record) -> Result<SinkInput, Refusal> {
+        super::preview::input(self, record)
     }
 
     fn check_destination<'a>(
@@ -413,18 +448,19 @@ impl SinkSettings for HttpSettings {
 
 impl HttpSettings {
     pub(super) fn overwrites_destinations(&self) -> bool {
-        self.method != Method::Post || self.delete_condition().is_some()
+        self.method != Method::Post || self.delete_condition().is_some() || self.has_delete_url()
     }
 
     fn keys_reading_body(&self) -> Vec<String> {
-        let url =
-            matches!(self.url_template(), Ok(UrlTemplate::PerMessage(url)) if url.reads_body());
+        let url = self.url_template();
+        let urls = url.iter().flat_map(UrlTemplate::templates);
+        let urls = urls.filter(|(_, url)| url.reads_body());
         let headers = self.headers.iter().filter(|(_, value)| value.reads_body());
         let headers = headers.map(|(name, _)| format!("headers.{name}"));
         let expressions = self.expressions().filter(|(_, value)| value.reads_body());
         headers
             .chain(expressions.map(|(key, _)| key.to_owned()))
-            .chain(url.then(|| "url".to_owned()))
+            .chain(urls.map(|(key, _)| key.to_owned()))
             .collect()
     }
 
@@ -456,7 +492,7 @@ impl HttpSettings {
     /// daemons. Where requests keep an order, the next request waits for the acknowledgement.
     fn backlog_strategy(&self) -> BacklogStrategy {
         if self.batch == Batching::None && !self.overwrites_destinations() {
-            BacklogStrategy::EarlyPulls
+            BacklogStrategy::Window
         } else {
             BacklogStrategy::Ordinary
         }
@@ -480,8 +516,8 @@ impl Overwriting for HttpSettings {
             return None;
         }
         let url = self.url_template().ok();
-        let follows_from_subject = match &url {
-            Some(UrlTemplate::PerMessage(template)) if !template.is_unique() => {
+        let follows_from_subject = match url.as_ref().map(UrlTemplate::key_template) {
+            Some(Some((_, template))) if !template.is_unique() => {
                 // The headers of a batch are a part of its destination.
                 template.follows_from_subject()
                     && (self.batch == Batching::None

@@ -4,7 +4,7 @@ use url::{Position, Url};
 
 use super::settings::HttpSettings;
 use super::url::UrlError;
-use crate::base::value::InvalidValue;
+use crate::base::value::{InvalidValue, may_have_secret};
 use crate::sinks::{Address, Destination, Forms, Shorthand};
 
 /// A query parameter with one of these in its name is taken for a credential.
@@ -18,8 +18,6 @@ const CREDENTIALS: [&str; 8] = [
     "sig",
     "token",
 ];
-/// A path segment of this length can be the token of a webhook.
-const TOKEN_LENGTH: usize = 16;
 
 impl Shorthand for HttpSettings {
     fn forms(&self) -> Forms {
@@ -40,31 +38,12 @@ impl Shorthand for HttpSettings {
             InvalidValue::new(UrlError::Invalid.to_string(), UrlError::Invalid.remedy())
         })?;
         let destination = Destination::new(identity(&url)).with("url", address.text);
-        // An `@` anywhere, since a password with a slash in it is parsed as a path.
-        let may_have_secret = address.text.contains(['@', '?', '#'])
-            || url
-                .path()
-                .split('/')
-                .any(|part| literal_length(part) >= TOKEN_LENGTH);
-        Ok(if may_have_secret {
+        Ok(if may_have_secret(address.text) {
             destination.with_url_in("WEBHOOK_URL")
         } else {
             destination
         })
     }
-}
-
-/// The length of a percent-encoded path segment without its placeholders, such as `{payload.id}`.
-fn literal_length(segment: &str) -> usize {
-    let pieces = segment.split("%7B");
-    pieces
-        .map(|piece| {
-            piece
-                .split_once("%7D")
-                .map_or(piece, |(_, rest)| rest)
-                .len()
-        })
-        .sum()
 }
 
 /// Identifies the destination by host, path and the query parameters that are not credentials.

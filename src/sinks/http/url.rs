@@ -1,4 +1,4 @@
-//! The URL of a request, which can be a template.
+//! The URLs of the requests, which can be templates.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
@@ -13,9 +13,18 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'_')
     .remove(b'~');
 
-/// `sink.http.url`.
+/// The URLs of the requests.
 #[derive(Clone, Debug)]
-pub(super) enum UrlTemplate {
+pub(super) struct UrlTemplate {
+    /// `sink.http.url`.
+    writes: UrlPattern,
+    /// `sink.http.delete_url`, as a whole URL.
+    deletes: Option<Template>,
+}
+
+/// The text of one setting.
+#[derive(Clone, Debug)]
+pub(super) enum UrlPattern {
     Fixed(reqwest::Url),
     PerMessage(Template),
 }
@@ -50,7 +59,7 @@ impl UrlError {
     }
 }
 
-impl UrlTemplate {
+impl UrlPattern {
     pub(super) fn parse(text: &str) -> Result<Self, UrlError> {
         // Other braces are text, as in `?filter={"a":1}`.
         let names_a_value = text
@@ -89,42 +98,85 @@ impl UrlTemplate {
             error.map_or(UrlError::DoubleBraces, UrlError::Template)
         })
     }
+}
 
+impl UrlTemplate {
+    /// For writes and deletes alike.
+    pub(super) fn parse(text: &str) -> Result<Self, UrlError> {
+        Ok(Self {
+            writes: UrlPattern::parse(text)?,
+            deletes: None,
+        })
+    }
+
+    pub(super) fn with_deletes(self, deletes: Option<Template>) -> Self {
+        Self { deletes, ..self }
+    }
+
+    /// Whether the URL of a write depends on its message.
     pub(super) const fn is_per_message(&self) -> bool {
-        matches!(self, Self::PerMessage(_))
+        matches!(self.writes, UrlPattern::PerMessage(_))
+    }
+
+    /// Each URL that is a template, with the name of its setting. The one for deletes comes last.
+    pub(super) fn templates(&self) -> impl Iterator<Item = (&'static str, &Template)> {
+        let writes = match &self.writes {
+            UrlPattern::Fixed(_) => None,
+            UrlPattern::PerMessage(template) => Some(("url", template)),
+        };
+        let deletes = self.deletes.iter().map(|template| ("delete_url", template));
+        writes.into_iter().chain(deletes)
+    }
+
+    /// The template of [`key_of`](Self::key_of), with the name of its setting. `None` for a fixed URL.
+    pub(super) fn key_template(&self) -> Option<(&'static str, &Template)> {
+        self.templates().last()
     }
 
     /// The URL for a probe: the part that all messages share.
     pub(super) fn shared(&self) -> Result<reqwest::Url, UrlError> {
-        match self {
-            Self::Fixed(url) => Ok(url.clone()),
-            Self::PerMessage(template) => parse(template.prefix()),
+        match &self.writes {
+            UrlPattern::Fixed(url) => Ok(url.clone()),
+            UrlPattern::PerMessage(template) => parse(template.prefix()),
         }
     }
 
-    /// The URL for a message.
+    /// The URL to which a message is written.
     pub(super) fn of(&self, record: &Record) -> Result<reqwest::Url, Refusal> {
-        let template = match self {
-            Self::Fixed(url) => return Ok(url.clone()),
-            Self::PerMessage(template) => template,
-        };
-        let refuse = |detail| Refusal::by_sink(detail);
-        let mut text = String::new();
-        template
-            .write_escaped(record, &mut text, append_value)
-            .map_err(|missing| refuse(format!("{missing}, which sink.http.url needs")))?;
-        // The HTTP library rejects URLs of 65,535 bytes or more.
-        parse(&text)
-            .ok()
-            .filter(|url| url.as_str().len() < usize::from(u16::MAX))
-            .ok_or_else(|| Refusal {
-                reason: ReasonCode::NameTooLong,
-                detail: format!(
-                    "the URL would have {} bytes, which is too long for an HTTP request",
-                    text.len()
-                ),
-            })
+        match &self.writes {
+            UrlPattern::Fixed(url) => Ok(url.clone()),
+            UrlPattern::PerMessage(template) => fill(template, record, "sink.http.url needs"),
+        }
     }
+
+    /// The URL that names the document of a message. A delete goes there, and all messages with this
+    /// URL keep their order.
+    pub(super) fn key_of(&self, record: &Record) -> Result<reqwest::Url, Refusal> {
+        let need = "sink.http.delete_url needs, also to keep a write in order";
+        match &self.deletes {
+            Some(template) => fill(template, record, need),
+            None => self.of(record),
+        }
+    }
+}
+
+/// `need` ends the sentence about a missing value.
+fn fill(template: &Template, record: &Record, need: &str) -> Result<reqwest::Url, Refusal> {
+    let mut text = String::new();
+    template
+        .write_escaped(record, &mut text, append_value)
+        .map_err(|missing| Refusal::by_sink(format!("{missing}, which {need}")))?;
+    // The HTTP library rejects URLs of 65,535 bytes or more.
+    parse(&text)
+        .ok()
+        .filter(|url| url.as_str().len() < usize::from(u16::MAX))
+        .ok_or_else(|| Refusal {
+            reason: ReasonCode::NameTooLong,
+            detail: format!(
+                "the URL would have {} bytes, which is too long for an HTTP request",
+                text.len()
+            ),
+        })
 }
 
 /// Whether a word in braces, and outside of complete strings, is the name of a field.
@@ -247,7 +299,7 @@ mod tests {
             ("{1 + payload.id}", false),
             ("{}", false),
         ] {
-            let mistake = UrlTemplate::mistaken_for_text(&format!("https://h/{braces}"));
+            let mistake = UrlPattern::mistaken_for_text(&format!("https://h/{braces}"));
             assert_eq!(mistake.is_some(), is_mistaken, "{braces}");
         }
     }

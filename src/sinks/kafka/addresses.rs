@@ -38,7 +38,7 @@ pub(super) async fn reach_advertised(addresses: &[String]) -> Result<(), KafkaSi
 
 /// Adds the likely remedy if a broker accepts connections, but has not responded to a request.
 pub(super) async fn explain(error: KafkaSinkError, settings: &KafkaSettings) -> KafkaSinkError {
-    let remedy = match (settings.sasl().is_some(), settings.tls) {
+    let remedy = match (settings.sasl().is_some(), settings.has_tls()) {
         (false, false) => {
             "authentication, set sink.kafka.user or oauth2, and if it requires TLS, set \
              sink.kafka.tls = true"

@@ -248,7 +248,7 @@ impl Clients {
     /// Sets brokers, TLS and SASL. Returns the password.
     fn set_connection(&self, config: &mut ClientConfig) -> Result<Option<Secret>, KafkaSinkError> {
         let settings = &self.settings;
-        let protocol = match (settings.sasl().is_some(), settings.tls) {
+        let protocol = match (settings.sasl().is_some(), settings.has_tls()) {
             (false, false) => "plaintext",
             (false, true) => "ssl",
             (true, false) => "sasl_plaintext",
@@ -264,7 +264,7 @@ impl Clients {
             || variables
                 .iter()
                 .any(|name| std::env::var_os(name).is_some());
-        if settings.tls && !has_other_trust {
+        if settings.has_tls() && !has_other_trust {
             config.set("ssl.ca.location", "probe");
         }
         let files = &settings.tls_files;

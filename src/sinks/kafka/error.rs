@@ -60,6 +60,11 @@ pub(super) enum KafkaSinkError {
          version; deleting the topic resumes the flow, and may duplicate unacknowledged messages"
     )]
     JournalEntry { topic: String, offset: i64 },
+    #[error(
+        "the journal {journal} lists unacknowledged messages as stored, but topic {topic} has never had a \
+         record; to send them again, delete the journal topic, or use a durable with a new name"
+    )]
+    StaleJournal { journal: String, topic: String },
     #[error("jetsink is shutting down")]
     Stopped,
 }
@@ -81,6 +86,7 @@ impl KafkaSinkError {
             | Self::TimedOut(_)
             | Self::Fenced
             | Self::JournalEntry { .. }
+            | Self::StaleJournal { .. }
             | Self::Stopped => None,
         };
         Detail::new(self.to_string(), cause)

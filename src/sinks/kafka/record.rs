@@ -17,6 +17,7 @@ use crate::disposition::{Fault, Refusal};
 use crate::message::envelope::Envelope;
 use crate::message::record::time_text::TimeText;
 use crate::message::record::{BrokerRecord, FillError, Record, Template};
+use crate::sinks::SinkInput;
 use crate::sinks::deletes::BucketDeletes;
 use crate::sinks::kit::forwarding::{Forwarding, MESSAGE_ID, SEQUENCE, STREAM, TIMESTAMP};
 
@@ -160,8 +161,7 @@ impl Encoder {
         ticket: Box<Ticket>,
         scratch: &mut Scratch,
     ) -> Outgoing<'a> {
-        let is_tombstone = (self.tombstones && route.key.is_some() && envelope.payload.is_empty())
-            || (self.bucket_deletes.applies(envelope) && !limits.only_appends);
+        let is_tombstone = self.is_tombstone(envelope, route, limits);
         Outgoing {
             topic: &route.topic,
             partition: None,
@@ -174,6 +174,33 @@ impl Encoder {
             headers: Some(self.headers(envelope, scratch)),
             delivery_opaque: ticket,
         }
+    }
+
+    /// The parts of a message's record, for a topic whose limits are not known.
+    pub(super) fn input(&self, record: &Record) -> Result<SinkInput, Refusal> {
+        let route = self.route(record)?;
+        let message = self.content.message(record);
+        let mut input = SinkInput::default();
+        input.add("topic", &*route.topic);
+        if let Some(key) = &route.key {
+            input.add("key", key);
+        }
+        for header in self.headers(&message, &mut Scratch::default()).iter() {
+            input.add_header(header.key, header.value.unwrap_or_default());
+        }
+        if !self.is_tombstone(&message, &route, Limits::default()) {
+            input.add("value", &message.payload);
+        } else if self.tombstones {
+            input.add_note("the value is null");
+        } else {
+            input.add_note("the value is null, or empty if the topic has no compaction");
+        }
+        Ok(input)
+    }
+
+    fn is_tombstone(&self, envelope: &Envelope, route: &Route, limits: Limits) -> bool {
+        (self.tombstones && route.key.is_some() && envelope.payload.is_empty())
+            || (self.bucket_deletes.applies(envelope) && !limits.only_appends)
     }
 
     /// A reader that gets a message twice can recognize it by stream, sequence and time.

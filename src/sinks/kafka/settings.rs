@@ -12,7 +12,7 @@ use super::properties::Properties;
 use super::record::Encoder;
 use super::topic::{self, Topics};
 use super::{KafkaSink, check};
-use crate::base::value::address::is_host_name;
+use crate::base::value::address::{is_host_name, is_loopback};
 use crate::base::value::{ByteSize, Checks, Password, SecretText};
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{PartialOutages, Refusal};
@@ -26,7 +26,8 @@ use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::misreading::{Corrected, KeyValue, Misreading};
 use crate::sinks::{
     Abilities, DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext, LastWriteWins,
-    LateWrite, OpenError, Sharing, SinkAddress, SinkFacts, SinkSettings,
+    LateWrite, ListedData, MessageList, OpenError, Sharing, SinkAddress, SinkFacts, SinkInput,
+    SinkSettings,
 };
 
 const DEFAULT_PORT: u16 = 9092;
@@ -76,8 +77,10 @@ pub struct KafkaSettings {
     /// How much of the journal is kept in memory, at about 4 bytes for each message and 200 for
     /// each transaction. Its topic keeps twice as much.
     pub(super) journal_size: ByteSize,
-    /// Connect with TLS.
-    pub(super) tls: bool,
+    /// Connect with TLS. Not set: no TLS, but a PLAIN password or an access token for another host
+    /// then needs a choice. Example: `true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) tls: Option<bool>,
     #[serde(flatten)]
     pub(super) tls_files: TlsFiles,
     /// The user name for SASL. Example: `"jetsink"`.
@@ -149,7 +152,7 @@ impl Default for KafkaSettings {
             transactional: false,
             transactional_prefix: "jetsink".into(),
             journal_size: ByteSize(16 << 20),
-            tls: false,
+            tls: None,
             tls_files: TlsFiles::default(),
             user: None,
             password: Password::default(),
@@ -178,6 +181,10 @@ pub(super) fn parse_brokers(text: &str) -> Option<Vec<String>> {
 }
 
 impl KafkaSettings {
+    pub(super) fn has_tls(&self) -> bool {
+        self.tls == Some(true)
+    }
+
     /// `None` without SASL.
     pub(super) fn sasl(&self) -> Option<SaslMechanism> {
         if self.oauth2.is_set() {
@@ -238,8 +245,19 @@ impl KafkaSettings {
             "does not use sink.kafka.oauth2",
             "remove one of the two",
         );
-        if !self.tls {
-            checks.warn("sink.kafka sends its access token in the clear: set tls = true");
+        self.check_secret_in_the_clear("access token", checks);
+    }
+
+    fn check_secret_in_the_clear(&self, secret: &str, checks: &mut Checks<'_>) {
+        let is_local = |broker: &str| {
+            broker
+                .rsplit_once(':')
+                .is_none_or(|(host, _)| is_loopback(host))
+        };
+        if self.tls.is_none() && !self.brokers.split(',').all(is_local) {
+            let remedy =
+                format!("set sink.kafka.tls = true, or false to send the {secret} in the clear");
+            checks.missing("tls", &remedy);
         }
     }
 
@@ -252,7 +270,7 @@ impl KafkaSettings {
         }
         self.tls_files.check(checks);
         checks.require(
-            self.tls || !self.tls_files.is_set(),
+            self.has_tls() || !self.tls_files.is_set(),
             &["ca_file", "certificate_file", "key_file"],
             "has no effect without TLS",
             "set sink.kafka.tls = true",
@@ -285,11 +303,8 @@ impl KafkaSettings {
             "has no password",
             "set sink.kafka.password_file, password_env or password_credential",
         );
-        if has_password && !self.tls && self.sasl_mechanism == SaslMechanism::Plain {
-            checks.warn(
-                "sink.kafka sends its password in the clear: set tls = true, or a SCRAM \
-                 sasl_mechanism",
-            );
+        if has_password && self.sasl_mechanism == SaslMechanism::Plain {
+            self.check_secret_in_the_clear("password", checks);
         }
     }
 
@@ -391,6 +406,7 @@ impl SinkSettings for KafkaSettings {
                 takes_markers: self.takes_markers(pipeline.stream),
                 addressed_by: Some(templates.flat_map(Template::paths).cloned().collect()),
                 may_only_append: true,
+                of_collection: None,
             },
             decisive_settings,
             keys_reading_body: self.keys_reading_body(),
@@ -410,12 +426,13 @@ impl SinkSettings for KafkaSettings {
         Abilities {
             shorthand: Some(self),
             overwriting: Some(self),
+            message_list: Some(self),
             ..Abilities::default()
         }
     }
 
-    fn refuses(&self, record: &Record) -> Option<Refusal> {
-        Encoder::new(self).route(record).err()
+    fn input(&self, record: &Record) -> Result<SinkInput, Refusal> {
+        Encoder::new(self).input(record)
     }
 
     fn check_destination<'a>(
@@ -454,6 +471,22 @@ impl KafkaSettings {
 
     fn has_shared_keys(&self) -> bool {
         self.key.as_ref().is_some_and(|key| !key.is_unique())
+    }
+}
+
+impl MessageList for KafkaSettings {
+    fn listed_data<'a>(
+        &'a self,
+        _source: &'a SourceNames,
+    ) -> BoxFuture<'a, Result<ListedData, OpenError>> {
+        let data = if self.transactional {
+            let text = "the journal of a transactional sink would skip the messages; send them through a durable \
+                        of another name instead";
+            ListedData::Obstructs(text.to_owned())
+        } else {
+            ListedData::NotListed
+        };
+        Box::pin(std::future::ready(Ok(data)))
     }
 }
 

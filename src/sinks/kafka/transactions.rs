@@ -43,6 +43,8 @@ const MAX_IN_DOUBT: usize = 64;
 /// The transactional side of the sink.
 pub(super) struct Transactions {
     topic: Arc<JournalTopic>,
+    /// The topic of the records, if all messages have the same one.
+    fixed_topic: Option<String>,
     clients: Arc<Clients>,
     /// Blocking calls own the guard, so a write that is dropped cannot overlap the next one.
     state: Arc<Mutex<State>>,
@@ -60,6 +62,8 @@ struct State {
     journal: Journal,
     /// A producer between two transactions. The journal is complete unless it has been fenced.
     idle: Option<Arc<Producer>>,
+    /// Whether this process has stored a record, so that the topic is no longer new.
+    has_committed: bool,
 }
 
 type Locked = OwnedMutexGuard<State>;
@@ -92,9 +96,14 @@ impl Transactions {
         let state = State {
             journal: Journal::new(settings.journal_size),
             idle: None,
+            has_committed: false,
         };
         Self {
             topic: Arc::new(JournalTopic::new(settings, source)),
+            fixed_topic: settings
+                .topic
+                .is_fixed()
+                .then(|| settings.topic.prefix().to_owned()),
             clients,
             state: Arc::new(Mutex::new(state)),
             timeout: settings.transaction_timeout(),
@@ -242,6 +251,12 @@ impl Transactions {
         }
         state.journal.remove_listed(&mut unstored);
         let repeated = batch.len() - unstored.len();
+        // A first record would hide that the topic is new from the listed messages that it overtakes.
+        if repeated > 0
+            || (!state.has_committed && self.overtakes_listed(&state.journal, &unstored))
+        {
+            self.require_records(&producer).await?;
+        }
         if repeated > 0 {
             debug!(repeated, "the journal lists messages of this batch");
             self.note_skipped(request, batch, &unstored);
@@ -259,12 +274,38 @@ impl Transactions {
         off_runtime(move || {
             commit(&producer)?;
             state.journal.add_committed(entry, offset, ack_floor);
+            state.has_committed = true;
             state.idle = Some(producer);
             Ok(())
         })
         .await?;
         self.in_doubt.lock().retain(|other| *other != sequences);
         Ok(())
+    }
+
+    /// Whether the journal lists a message between the ack floor and this batch.
+    fn overtakes_listed(&self, journal: &Journal, batch: &BTreeMap<Identity, usize>) -> bool {
+        let ack_floor = self.ack_floor.load(Ordering::Relaxed);
+        batch.keys().next().is_some_and(|first| {
+            let earlier = ack_floor.saturating_add(1)..=first.sequence.saturating_sub(1);
+            journal.count(&earlier, &(Timestamp(i64::MIN)..=first.stored_at)) > 0
+        })
+    }
+
+    /// The journal outlives the topic. If that was deleted, the listed messages are not stored.
+    async fn require_records(&self, producer: &Arc<Producer>) -> Result<(), KafkaSinkError> {
+        let Some(topic) = self.fixed_topic.clone() else {
+            return Ok(());
+        };
+        let journal = self.topic.names.topic.clone();
+        let producer = Arc::clone(producer);
+        off_runtime(move || {
+            if producer.is_new(&topic) {
+                return Err(KafkaSinkError::StaleJournal { journal, topic });
+            }
+            Ok(())
+        })
+        .await
     }
 
     fn note_in_doubt(&self, sequences: RangeInclusive<u64>) {

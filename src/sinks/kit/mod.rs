@@ -9,6 +9,7 @@
 //! | `bucket` | sinks that write objects | the clients of S3, Google Cloud Storage and Azure |
 //! | `forwarding` | brokers | which headers are passed on |
 //! | `format` | sinks that write files or objects | reading records back |
+//! | `masking` | previews | which configured texts may be shown |
 //! | `oauth` | network sinks | access tokens by OAuth 2.0 client credentials |
 //! | `parquet` | sinks that write Parquet | typed columns, row groups, files |
 //! | `url` | network sinks | the `url` setting and its secret forms |
@@ -33,6 +34,7 @@ pub(super) mod driver;
 pub(super) mod format;
 #[cfg(any(feature = "kafka", feature = "mqtt"))]
 pub(super) mod forwarding;
+pub(super) mod masking;
 #[cfg(feature = "_web")]
 pub(super) mod oauth;
 #[cfg(feature = "object_store")]

@@ -29,7 +29,7 @@ use crate::sinks::last_write::TemplateTargets;
 use crate::sinks::misreading::{Corrected, KeyValue, Misreading};
 use crate::sinks::{
     Abilities, DeliveryNeeds, DestinationCheck, DestinationKind, ExclusiveUse, FactsContext,
-    LastWriteWins, LateWrite, OpenError, Sharing, SinkAddress, SinkFacts, SinkSettings,
+    LastWriteWins, LateWrite, OpenError, Sharing, SinkAddress, SinkFacts, SinkInput, SinkSettings,
 };
 
 /// The default client id, without the instance at its end.
@@ -350,6 +350,7 @@ impl SinkSettings for MqttSettings {
                 takes_markers: self.takes_markers(pipeline.stream),
                 addressed_by: Some(paths().cloned().collect()),
                 may_only_append: false,
+                of_collection: None,
             },
             decisive_settings: names_in_use([("retain", self.retain)]),
             keys_reading_body: self.keys_reading_body(),
@@ -370,8 +371,18 @@ impl SinkSettings for MqttSettings {
         }
     }
 
-    fn refuses(&self, record: &Record) -> Option<Refusal> {
-        Topics::new(self).target_of(record).err()
+    fn input(&self, record: &Record) -> Result<SinkInput, Refusal> {
+        let target = Topics::new(self).target_of(record)?;
+        let mut input = SinkInput::default();
+        if target.fields.is_empty() {
+            input.add("topic", target.topic);
+            input.add("payload", &self.record.message(record).payload);
+        }
+        for field in target.fields {
+            input.add("topic", field.topic);
+            input.add("payload", field.payload);
+        }
+        Ok(input)
     }
 
     fn check_destination<'a>(

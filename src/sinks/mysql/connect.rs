@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use mysql_async::prelude::Queryable as _;
-use mysql_async::{Conn, Error, OptsBuilder, Row, Value};
+use mysql_async::{Conn, Error, OptsBuilder, QueryResult, Row, TextProtocol, Value};
 use tokio::time::timeout;
 
 use super::dialect::Flavor;
@@ -24,6 +24,8 @@ use crate::sinks::table::sql_failure::{SqlFailure, SqlFailureCause};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A connection that has been silent for so long is tested.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
+/// The highest `max_allowed_packet` of any server.
+const LARGEST_PACKET: usize = 1 << 30;
 /// The first MySQL with row aliases in `INSERT`.
 const OLDEST_MYSQL: [u32; 3] = [8, 0, 19];
 
@@ -132,6 +134,11 @@ impl Connection {
     }
 }
 
+/// The packet has one more byte for the command, and must stay below the limit.
+pub(super) const fn fits_packet(sql: &[u8], max_packet: usize) -> bool {
+    sql.len() + 1 < max_packet
+}
+
 /// jetsink acknowledges a message whose row it finds, so it must see only committed rows. Other
 /// isolation levels stay, since the user's triggers run in them.
 async fn avoid_dirty_reads(client: &mut Conn, levels: &[TextRow]) -> Result<(), Error> {
@@ -177,6 +184,9 @@ fn options(settings: &MysqlSettings, server: Server) -> Result<OptsBuilder, Stri
         .socket(server.socket)
         // The library would otherwise move to a socket that the server names.
         .prefer_socket(false)
+        // These spare the library its own query. jetsink keeps to the server's limit itself.
+        .max_allowed_packet(Some(LARGEST_PACKET))
+        .wait_timeout(Some(usize::MAX))
         // An update that changes no value has still found its row.
         .client_found_rows(settings.table.needs_found_rows())
         .tcp_keepalive(Some(KEEPALIVE_INTERVAL))
@@ -206,7 +216,13 @@ async fn query(client: &mut Conn, sql: &str) -> Result<Vec<TextRow>, Error> {
 }
 
 async fn query_each(client: &mut Conn, sql: &str) -> Result<Vec<Vec<TextRow>>, Error> {
-    let mut results = client.query_iter(sql).await?;
+    result_sets(client.query_iter(sql).await?).await
+}
+
+/// Reads the rows of each statement of a request.
+pub(super) async fn result_sets(
+    mut results: QueryResult<'_, '_, TextProtocol>,
+) -> Result<Vec<Vec<TextRow>>, Error> {
     let mut result_sets = Vec::new();
     while !results.is_empty() {
         let mut rows = Vec::new();

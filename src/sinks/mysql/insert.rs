@@ -287,10 +287,21 @@ impl Insert {
             .collect()
     }
 
-    /// The statement for the messages with these numbers.
-    pub(super) fn statement(&self, tuples: &Tuples, numbers: Range<usize>) -> Vec<u8> {
+    /// The statement for the messages with these numbers, behind the SQL `before`.
+    pub(super) fn statement(
+        &self,
+        before: &str,
+        tuples: &Tuples,
+        numbers: Range<usize>,
+    ) -> Vec<u8> {
         let rows = tuples.of(numbers).unwrap_or_default();
-        [self.head.as_bytes(), rows, self.tail.as_bytes()].concat()
+        [
+            before.as_bytes(),
+            self.head.as_bytes(),
+            rows,
+            self.tail.as_bytes(),
+        ]
+        .concat()
     }
 }
 

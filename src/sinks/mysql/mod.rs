@@ -37,11 +37,14 @@ use tracing::warn;
 
 pub use settings::MysqlSettings;
 
+use self::connect::Connection;
 use self::error::{Failure, Verdict};
+use self::requirements::Inspection;
 use self::session::{Ending, Inserted, LeaveOut, Session};
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
 use crate::sinks::table::locks::LockContention;
+use crate::sinks::table::optimistic::{OptimisticInserts, WaitingBatches};
 use crate::sinks::table::sql_failure::SqlFailure;
 use crate::sinks::table::{
     BatchRows, Database, InsertLimit, IntegerRows, Literals, RowVersion, SessionSlot,
@@ -54,28 +57,33 @@ struct Mysql {
     slot: SessionSlot<Session>,
     locks: LockContention,
     insert_limit: InsertLimit,
+    optimistic: OptimisticInserts,
     /// jetsink has just created the table.
     is_new: bool,
 }
 
 impl Mysql {
-    /// Connects, and creates the table if jetsink knows its columns.
-    async fn open(settings: MysqlSettings) -> Result<Self, SqlFailure> {
+    /// Creates the table if jetsink knows its columns.
+    async fn open(
+        settings: MysqlSettings,
+        connection: Connection,
+    ) -> Result<Box<dyn Database>, SqlFailure> {
         let settings = Arc::new(settings);
-        let session = Session::connect(Arc::clone(&settings), true).await?;
+        let session = Session::open(Inspection::new(&settings, connection), true).await?;
         let is_new = session.has_created_table;
         let shared = Arc::clone(&settings);
         let slot = SessionSlot::new(
             session,
-            Box::new(move || Box::pin(Session::connect(Arc::clone(&shared), false).err_into())),
+            Box::new(move || Box::pin(Session::reconnect(Arc::clone(&shared)).err_into())),
         );
-        Ok(Self {
+        Ok(Box::new(Self {
             settings,
             is_new,
             slot,
             locks: LockContention::default(),
             insert_limit: InsertLimit::default(),
-        })
+            optimistic: OptimisticInserts::default(),
+        }))
     }
 
     /// Begins a transaction in the idle session, or else in a new one.
@@ -190,6 +198,10 @@ impl Database for Mysql {
         rows: &Arc<BatchRows>,
         call: &Call<'_>,
     ) -> Result<Vec<RowVersion>, Fault> {
+        let is_unhindered = !self.locks.are_contended() && !self.insert_limit.is_set();
+        if is_unhindered && self.optimistic.store(&self.slot, rows, call).await? {
+            return Ok(Vec::new());
+        }
         let began = Instant::now();
         let written = self.store_or_defer(rows, call).await;
         if let Err(Failure::Message(position, _)) = &written {
@@ -212,6 +224,10 @@ impl Database for Mysql {
         stored
             .map_err(Failure::into_fault)
             .inspect_err(|fault| self.locks.note_failure(call, fault, began))
+    }
+
+    fn waiting_batches(&self) -> Option<&WaitingBatches> {
+        Some(&self.optimistic.waiting)
     }
 
     fn table(&self) -> String {

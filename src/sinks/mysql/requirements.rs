@@ -22,7 +22,7 @@ use crate::sinks::table::{
 
 /// A table of the settings, as the server has it now.
 pub(super) struct Inspection<'a> {
-    settings: &'a MysqlSettings,
+    pub(super) settings: &'a MysqlSettings,
     pub(super) connection: Connection,
     /// The quoted name of the table.
     pub(super) name: String,
@@ -33,13 +33,18 @@ pub(super) struct Inspection<'a> {
 
 impl<'a> Inspection<'a> {
     pub(super) async fn connect(settings: &'a MysqlSettings) -> Result<Self, SqlFailure> {
-        Ok(Self {
+        let connection = in_time(settings.shown_url(), Connection::open(settings)).await?;
+        Ok(Self::new(settings, connection))
+    }
+
+    pub(super) fn new(settings: &'a MysqlSettings, connection: Connection) -> Self {
+        Self {
             settings,
-            connection: in_time(settings.shown_url(), Connection::open(settings)).await?,
+            connection,
             name: qualified(&settings.table.table),
             layout: TableLayout::new(&settings.table),
             schema: None,
-        })
+        }
     }
 
     /// The failure for an error of a statement about the table.

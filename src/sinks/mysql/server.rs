@@ -1,11 +1,10 @@
 //! The URL: where the server is, and whether the connection has TLS.
 
-use std::net::IpAddr;
-
 use percent_encoding::percent_decode_str;
 use zeroize::Zeroizing;
 
 use crate::base::value::InvalidValue;
+use crate::base::value::address::is_loopback;
 use crate::sinks::kit::tls::{TlsFiles, VerifyMode};
 
 pub(super) const SCHEMES: &[&str] = &["mysql", "mariadb"];
@@ -90,12 +89,7 @@ impl Server {
     }
 
     fn is_on_this_machine(&self) -> bool {
-        self.socket.is_some()
-            || self.host == "localhost"
-            || self
-                .host
-                .parse()
-                .is_ok_and(|address: IpAddr| address.is_loopback())
+        self.socket.is_some() || is_loopback(&self.host)
     }
 }
 

@@ -17,6 +17,7 @@ use crate::delivery::BacklogStrategy;
 use crate::sinks::hazard::Hazard;
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
+use crate::sinks::table::checked::TableCheck;
 use crate::sinks::table::connection_limits::ServerLimits;
 use crate::sinks::table::ledger::{ConnectionPurpose, LedgerConnection};
 use crate::sinks::table::outline::DecimalStorage;
@@ -146,8 +147,18 @@ impl SqlSettings for MysqlSettings {
         Ok(check)
     }
 
+    fn check_table_before_opening<'a>(&'a self, stream: &'a str) -> Option<TableCheck<'a>> {
+        Some(Box::pin(async move {
+            let mut inspection = Inspection::connect(self).await?;
+            let check = lifecycle::inspect(&mut inspection, stream).await?;
+            let opening = Mysql::open(self.clone(), inspection.connection);
+            Ok((check, Box::pin(opening) as _))
+        }))
+    }
+
     async fn open_table(&self) -> Result<Box<dyn Database>, SqlFailure> {
-        Ok(Box::new(Mysql::open(self.clone()).await?))
+        let connection = Inspection::connect(self).await?.connection;
+        Mysql::open(self.clone(), connection).await
     }
 
     async fn open_ledger(

@@ -29,7 +29,7 @@ use crate::sinks::deletes::{BucketDeletes, DeleteHandling};
 use crate::sinks::misreading::{Corrected, KeyValue, Misreading};
 use crate::sinks::{
     Abilities, CopyRoute, DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext,
-    LastWriteWins, LateWrite, OpenError, Sharing, SinkAddress, SinkFacts, SinkSettings,
+    LastWriteWins, LateWrite, OpenError, Sharing, SinkAddress, SinkFacts, SinkInput, SinkSettings,
 };
 
 /// Copies messages into another stream. See docs/guides/nats-sink.md.
@@ -126,11 +126,14 @@ impl NatsSettings {
 
     /// `[nats.tls]` can look as if it covered every NATS connection.
     fn warn_of_optional_tls(&self) {
-        let is_plain = |server: &String| !server_url::has_tls(server);
-        if self.own_servers.tls != TlsSettings::default() && self.servers.iter().any(is_plain) {
+        let has_tls = self
+            .servers
+            .iter()
+            .any(|server| server_url::has_tls(server));
+        if self.own_servers.tls != TlsSettings::default() && !has_tls {
             warn!(
-                "[nats.tls] does not apply to sink.nats.servers, and one of these servers does \
-                 not require TLS; write its URL with tls:// or wss://, or use sink.nats.context \
+                "[nats.tls] does not apply to sink.nats.servers, and these servers do not \
+                 require TLS; write their URLs with tls:// or wss://, or use sink.nats.context \
                  for TLS files"
             );
         }
@@ -271,10 +274,15 @@ impl SinkSettings for NatsSettings {
         }
     }
 
-    fn refuses(&self, record: &Record) -> Option<Refusal> {
-        Copies::new(&self.subject, &self.stream)
-            .copy(record, self.record)
-            .err()
+    fn input(&self, record: &Record) -> Result<SinkInput, Refusal> {
+        let copy = Copies::new(&self.subject, &self.stream).copy(record, self.record)?;
+        let mut input = SinkInput::default();
+        input.add("subject", copy.subject);
+        for (name, value) in copy.headers.iter() {
+            input.add_header(name, value);
+        }
+        input.add("payload", copy.body);
+        Ok(input)
     }
 
     fn check_destination<'a>(

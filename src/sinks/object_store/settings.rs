@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::columns::ColumnKeys;
-use super::format::{Encoding, Format};
+use super::format::{Encoding, Format, Object};
 use super::parquet::ObjectEncoder;
 use super::provider::Provider;
 use super::read_back::BucketReader;
@@ -41,7 +41,8 @@ use crate::sinks::kit::web;
 use crate::sinks::{
     Abilities, BatchDefaults, ColumnDifferences, DeliveryNeeds, DestinationCheck, DestinationKind,
     ExclusiveUse, FactsContext, LateWrite, OpenError, Partition, ReadBack, ReadBackError, Sharing,
-    SinkAddress, SinkFacts, SinkSettings, TableOutline, TableRows, UnrecognizedContents, archive,
+    SinkAddress, SinkFacts, SinkInput, SinkSettings, TableOutline, TableRows, UnrecognizedContents,
+    archive,
 };
 
 /// The results of [`ObjectStoreSettings::format_name`].
@@ -250,6 +251,7 @@ impl ObjectStoreSettings {
             cloud_variables::check_aws_allows_http("endpoint", &endpoint, checks);
         }
         if provider == Provider::S3
+            && !endpoint.starts_with("http://")
             && self.tls.ca_file.is_none()
             && variable::read("AWS_CA_BUNDLE").is_some()
         {
@@ -447,12 +449,19 @@ impl SinkSettings for ObjectStoreSettings {
         }
     }
 
-    fn refuses(&self, record: &Record) -> Option<Refusal> {
+    fn input(&self, record: &Record) -> Result<SinkInput, Refusal> {
         let settings = self.with_current_url();
-        let directory = settings.as_ref().unwrap_or(self).directory_of(record);
-        directory
-            .and_then(|_| Encoding::new(self).object([record].into_iter()).add(record))
-            .err()
+        let directory = settings.as_ref().unwrap_or(self).directory_of(record)?;
+        let mut object = Encoding::new(self).object([record].into_iter());
+        object.add(record)?;
+        let mut input = SinkInput::default();
+        if !directory.is_empty() {
+            input.add("directory", directory);
+        }
+        if let Object::Lines { lines, .. } = object {
+            input.add("record", lines);
+        }
+        Ok(input)
     }
 
     fn check_destination<'a>(

@@ -23,10 +23,11 @@ use crate::sinks::kit::tls::VerifyMode;
 use crate::sinks::kit::url::UrlSettings as _;
 use crate::sinks::table::sql_failure::{SqlFailure, SqlFailureCause};
 
+/// A client, and the task that serves its socket.
+pub(super) type Connection = (Client, AbortOnDropHandle<()>);
+
 /// Connects to the first host that takes writes, without looking at the table.
-pub(super) async fn connect(
-    settings: &PostgresSettings,
-) -> Result<(Client, AbortOnDropHandle<()>), SqlFailure> {
+pub(super) async fn connect(settings: &PostgresSettings) -> Result<Connection, SqlFailure> {
     let url = settings
         .current_url()
         .map_err(|detail| SqlFailure::new(SqlFailureCause::MissingSecret, detail))?;

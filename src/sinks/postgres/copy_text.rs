@@ -178,13 +178,18 @@ pub(super) fn sql_literal(value: &ColumnValue<'_>) -> String {
 /// The text that a type's input function takes for the value.
 pub(super) fn input_text(value: &ColumnValue<'_>) -> Vec<u8> {
     let mut text = Vec::new();
+    write_input_text(value, &mut text);
+    text
+}
+
+/// Appends the [`input_text`] of the value.
+pub(super) fn write_input_text(value: &ColumnValue<'_>, out: &mut Vec<u8>) {
     if let ColumnValue::Boolean(value) = value {
         // As in `COPY`: integer columns take these too.
-        text.push(b'0' + u8::from(*value));
+        out.push(b'0' + u8::from(*value));
     } else {
-        write_literal(value, &mut text);
+        write_literal(value, out);
     }
-    text
 }
 
 pub(super) fn text_literal(text: &str) -> String {

@@ -4,8 +4,9 @@
 //! `COPY` in text format stores a batch, and the server names the line of a row that it refuses. If
 //! a row may be there already, the batch goes through a temporary table instead (`stage.rs`). A
 //! batch with several bad rows is screened there (`screen.rs`), or else inserted in parts
-//! (`parts.rs`).
+//! (`parts.rs`). A distant server first gets the rows as arrays (`array_insert.rs`).
 
+mod array_insert;
 mod audit;
 mod connect;
 mod connection_limits;
@@ -43,16 +44,17 @@ use tracing::warn;
 
 pub use settings::PostgresSettings;
 
+use self::connect::Connection;
 use self::error::Failure;
 use self::session::{InsertMethod, Progress, Session};
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
-use crate::sinks::kit::url::UrlSettings as _;
 use crate::sinks::table::locks::LockContention;
+use crate::sinks::table::optimistic::{OptimisticInserts, WaitingBatches};
 use crate::sinks::table::sql_failure::SqlFailure;
 use crate::sinks::table::{
     BatchRows, Database, InsertLimit, IntegerRows, Literals, RowVersion, SessionSlot,
-    StoredMessage, TableLayout, TestRow, lifecycle, qualified,
+    StoredMessage, TableLayout, TestRow, qualified,
 };
 
 /// How often a write is repeated because another program behind the same pooler has used the name
@@ -69,32 +71,35 @@ struct Postgres {
     _expiry: AbortOnDropHandle<()>,
     locks: LockContention,
     insert_limit: InsertLimit,
+    optimistic: OptimisticInserts,
     /// jetsink has just created the table.
     is_new: bool,
 }
 
 impl Postgres {
-    /// Connects, and creates the table if jetsink knows its columns.
-    async fn open(settings: PostgresSettings) -> Result<Self, SqlFailure> {
+    /// Creates the table if jetsink knows its columns.
+    async fn open(
+        settings: PostgresSettings,
+        connection: Connection,
+    ) -> Result<Box<dyn Database>, SqlFailure> {
         let settings = Arc::new(settings);
-        let session = Session::connect(Arc::clone(&settings), true).await?;
+        let session = Session::open(&settings, connection, true).await?;
         let is_new = session.has_created_table;
         let shared = Arc::clone(&settings);
         let slot = SessionSlot::new(
             session,
-            Box::new(move || Box::pin(Session::connect(Arc::clone(&shared), false).err_into())),
+            Box::new(move || Box::pin(Session::reconnect(Arc::clone(&shared)).err_into())),
         );
         let slot = Arc::new(slot);
-        let database = Self {
+        Ok(Box::new(Self {
             settings,
             is_new,
             _expiry: AbortOnDropHandle::new(tokio::spawn(expire_stage(Arc::clone(&slot)))),
             slot,
             locks: LockContention::default(),
             insert_limit: InsertLimit::default(),
-        };
-        lifecycle::in_time(database.settings.shown_url(), database.probe()).await?;
-        Ok(database)
+            optimistic: OptimisticInserts::default(),
+        }))
     }
 
     /// Runs statements that can be repeated, in one transaction. Returns their rows.
@@ -245,6 +250,10 @@ impl Database for Postgres {
         rows: &Arc<BatchRows>,
         call: &Call<'_>,
     ) -> Result<Vec<RowVersion>, Fault> {
+        let is_unhindered = !self.locks.are_contended() && !self.insert_limit.is_set();
+        if is_unhindered && self.optimistic.store(&self.slot, rows, call).await? {
+            return Ok(Vec::new());
+        }
         let began = Instant::now();
         let written = self.store_or_defer(rows, call).await;
         if let Err(Failure::Row(row, _)) = &written {
@@ -266,6 +275,10 @@ impl Database for Postgres {
         stored
             .map_err(Failure::into_fault)
             .inspect_err(|fault| self.locks.note_failure(call, fault, began))
+    }
+
+    fn waiting_batches(&self) -> Option<&WaitingBatches> {
+        Some(&self.optimistic.waiting)
     }
 
     fn table(&self) -> String {

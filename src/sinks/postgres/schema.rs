@@ -1,7 +1,10 @@
 //! Reads the table from the server's catalog, and says what is missing.
 
+use std::collections::HashMap;
+
 use tokio_postgres::{Client, Error};
 
+use super::array_insert::casts_query;
 use super::dialect::DIALECT;
 use super::query::rows;
 use super::types::column_type;
@@ -21,6 +24,8 @@ pub(super) struct Schema {
     /// A column that jetsink writes has a type or a collation that is not built in.
     pub(super) has_custom_types: bool,
     pub(super) may_use_plpgsql: bool,
+    /// The result of [`casts_query`]: a type for each column.
+    pub(super) casts: HashMap<String, String>,
     /// The problem, if the table's PostgreSQL schema is missing or forbidden. The other fields are
     /// then empty.
     pub(super) namespace: Option<TableProblem>,
@@ -78,6 +83,7 @@ impl Schema {
                 "own type" => {
                     schema.has_custom_types |= layout.names().any(|written| written == name)
                 }
+                "cast" => drop(schema.casts.insert(name, detail)),
                 "plpgsql" => schema.may_use_plpgsql = true,
                 "volatile" => schema.is_fsync_off = name == "off",
                 "column" | "needed" => {
@@ -350,6 +356,7 @@ fn catalog_query(name: &str, namespace: Option<&str>, layout: &TableLayout) -> S
          SELECT 'nullable', attname, '' {columns} AND NOT attnotnull AND NOT EXISTS (SELECT FROM pg_index i
             WHERE indrelid = attrelid AND attnum = ANY (indkey) AND to_jsonb(i) ->> 'indnullsnotdistinct' = 'true');
          SELECT 'own type', attname, '' {columns} AND greatest(atttypid, attcollation) >= {FIRST_USER_OID};
+         {casts};
          SELECT 'plpgsql', '', '' FROM pg_language WHERE lanname = 'plpgsql' AND has_language_privilege(oid, 'USAGE');
          SELECT 'identity', attname, '' {columns} AND attidentity = 'a';
          SELECT 'counter', attname, '' {columns} AND (attidentity <> '' OR EXISTS (SELECT FROM pg_attrdef
@@ -380,6 +387,7 @@ fn catalog_query(name: &str, namespace: Option<&str>, layout: &TableLayout) -> S
          SELECT 'create', format('GRANT CREATE ON SCHEMA %I TO %I;', place, current_user), ''
             FROM coalesce({namespace}, current_schema()) place WHERE NOT has_schema_privilege(place, 'CREATE');",
         version = version_query(name),
+        casts = casts_query(name),
         base_type = BASE_TYPE,
         namespace = namespace.map_or_else(|| "NULL".into(), literal),
         name = qualified(name).replace('\'', "''").replace('%', "%%"),

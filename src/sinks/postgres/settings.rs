@@ -16,6 +16,7 @@ use crate::base::value::{Checks, Password, Url};
 use crate::delivery::BacklogStrategy;
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
+use crate::sinks::table::checked::TableCheck;
 use crate::sinks::table::connection_limits::ServerLimits;
 use crate::sinks::table::ledger::{ConnectionPurpose, LedgerConnection};
 use crate::sinks::table::outline::DecimalStorage;
@@ -140,8 +141,17 @@ impl SqlSettings for PostgresSettings {
         lifecycle::inspect(&mut Inspection::new(self, &client), stream).await
     }
 
+    fn check_table_before_opening<'a>(&'a self, stream: &'a str) -> Option<TableCheck<'a>> {
+        Some(Box::pin(async move {
+            let (client, connection) = connect(self).await?;
+            let check = lifecycle::inspect(&mut Inspection::new(self, &client), stream).await?;
+            let opening = Postgres::open(self.clone(), (client, connection));
+            Ok((check, Box::pin(opening) as _))
+        }))
+    }
+
     async fn open_table(&self) -> Result<Box<dyn Database>, SqlFailure> {
-        Ok(Box::new(Postgres::open(self.clone()).await?))
+        Postgres::open(self.clone(), connect(self).await?).await
     }
 
     async fn open_ledger(

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use tokio_postgres::Config;
 use tokio_postgres::config::{ChannelBinding, Host, SslNegotiation};
 
+use crate::base::value::address::is_loopback;
 use crate::base::variable;
 use crate::sinks::kit::tls::{TlsFiles, VerifyMode};
 
@@ -129,12 +130,7 @@ pub(super) fn has_tls_options(config: &Config) -> bool {
 
 fn is_this_machine(host: &Host) -> bool {
     match host {
-        Host::Tcp(name) => {
-            name == "localhost"
-                || name
-                    .parse::<IpAddr>()
-                    .is_ok_and(|address| address.is_loopback())
-        }
+        Host::Tcp(name) => is_loopback(name),
         Host::Unix(path) => path.is_absolute(),
     }
 }

@@ -14,7 +14,7 @@ use crate::message::record::{PayloadMode, Record, RecordContent, RecordEncoder};
 use crate::sinks::deletes::DeleteHandling;
 use crate::sinks::{
     Abilities, DeliveryNeeds, DestinationKind, FactsContext, LateWrite, OpenError, Sharing,
-    SinkAddress, SinkFacts, SinkSettings,
+    SinkAddress, SinkFacts, SinkInput, SinkSettings,
 };
 
 /// Writes each message to standard output.
@@ -65,10 +65,12 @@ impl SinkSettings for StdoutSettings {
         }
     }
 
-    fn refuses(&self, record: &Record) -> Option<Refusal> {
-        RecordEncoder::new(self.record, self.payload_mode)
-            .write_record(record, &mut Vec::new())
-            .err()
+    fn input(&self, record: &Record) -> Result<SinkInput, Refusal> {
+        let mut line = Vec::new();
+        RecordEncoder::new(self.record, self.payload_mode).write_record(record, &mut line)?;
+        let mut input = SinkInput::default();
+        input.add("record", line);
+        Ok(input)
     }
 
     fn open<'a>(

@@ -106,6 +106,8 @@ pub(crate) struct ColumnSql {
     pub(crate) quoted_name: String,
     /// The `type` with which a parameter is converted as the column's own values are.
     pub(crate) parameter_type: Option<DataType>,
+    /// Whether jetsink creates such a column for that `type`.
+    pub(crate) has_usual_type: bool,
     /// The expression of its default.
     pub(crate) default: Option<String>,
     /// Whether it is `GENERATED ALWAYS AS IDENTITY`, so that only an insert can override its value.

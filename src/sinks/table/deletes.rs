@@ -251,7 +251,12 @@ impl Dialect<'_> {
 
 /// Warns if the table's key cannot mirror the deletes of a key-value bucket.
 pub(super) fn bucket_key_finding(layout: &TableLayout) -> Option<Finding> {
-    if !layout.is_of_bucket || layout.key.is_empty() {
+    // A table with a row for each message is a history, which is meant to keep its rows.
+    let is_history = layout.key_columns().any(|column| {
+        column.source == ColumnSource::StreamSequence
+            || column.source.reads(FieldPath::identifies_message)
+    });
+    if !layout.is_of_bucket || layout.key.is_empty() || is_history {
         return None;
     }
     let remedy = "take the key from the field path kv_key";

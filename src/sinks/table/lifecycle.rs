@@ -147,6 +147,7 @@ async fn compare(
         return Ok(check);
     }
     if let Some(missing) = database.missing() {
+        check.unfit_table = Some(missing.clone());
         check.findings.push(missing);
         return Ok(check);
     }

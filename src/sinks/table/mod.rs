@@ -5,14 +5,17 @@
 //! | `sql_settings`, `dialect` | describe a database: how to connect, and how it spells SQL |
 //! | `settings`, `layout` | derive the columns to write from the configuration |
 //! | `lifecycle`, `existing`, `requirements` | compare those columns with the table, or create it |
+//! | `checked` | opens the tables on the connections that have checked them |
 //! | `sink` | writes each batch through the `Database` trait, which each SQL sink implements |
 //! | `encoder`, `rows` | extract the values of the columns from the messages |
 //! | `convert` | converts those values to the types of the database |
 //! | `new_fields` | refuses a new field that matches a column which is not written |
 //! | `version`, `epochs`, `history` | with the setting `key`, decide which message is newer |
 //! | `session_slot` | keeps a connection between writes, and connects again |
+//! | `optimistic` | saves the round trips of a batch at a distant database |
 //! | `lookup` | finds the messages that a table has already |
 //! | `ledger` | writes into an application's tables, which have no columns of jetsink |
+//! | `load_again` | what `--load-again` must know about a ledger or a table of parents |
 //! | `audit`, `read_back`, `fill`, `sql_fill` | serve `jetsink audit` |
 //! | `additions`, `payload_update`, `widening` | add a column, or give the SQL that fills or widens one |
 //! | `dependents` | finds what would break if a column got another type |
@@ -23,6 +26,7 @@
 mod additions;
 mod audit;
 pub(crate) mod catalog;
+pub(crate) mod checked;
 mod column_type;
 pub(crate) mod connection_limits;
 mod convert;
@@ -41,11 +45,13 @@ mod insert_limit;
 mod layout;
 pub(in crate::sinks) mod ledger;
 pub(in crate::sinks) mod lifecycle;
+mod load_again;
 pub(in crate::sinks) mod locks;
 mod lookup;
 mod mapping;
 mod new_fields;
 mod normal_form;
+pub(in crate::sinks) mod optimistic;
 mod options;
 pub(super) mod outline;
 mod parents;

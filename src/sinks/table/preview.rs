@@ -13,7 +13,7 @@ use super::settings::TableSettings;
 use crate::base::json;
 use crate::disposition::Refusal;
 use crate::message::record::Record;
-use crate::sinks::{RowValue, TableRows};
+use crate::sinks::{RowValue, SinkInput, TableRows};
 
 impl Dialect<'_> {
     /// Returns the schema that the configuration implies. A column without a known type has an
@@ -93,6 +93,26 @@ impl Dialect<'_> {
                 .map(preview)
                 .collect::<Result<_, Refusal>>()?,
         })
+    }
+}
+
+impl TableSettings {
+    /// Names the column of the rows whose value only a write knows.
+    pub(super) fn input(&self, record: &Record) -> Result<SinkInput, Refusal> {
+        if let Some(refusal) = self.refuses(record) {
+            return Err(refusal);
+        }
+        let mut input = SinkInput::default();
+        let layout = TableLayout::new(&self.for_stream(&record.source.stream));
+        for column in &layout.into_parameters().columns {
+            if column.source == ColumnSource::StreamCreated {
+                let name = &column.name;
+                input.add_note(&format!(
+                    "a run fills {name} with the time at which the stream was created"
+                ));
+            }
+        }
+        Ok(input)
     }
 }
 

@@ -270,7 +270,7 @@ pub(super) fn unwritten_required_column(
     let description = match former_key_setting(table, layout, &column.name) {
         Some(setting) => format!(
             "table {name} was made {setting}, and its rows do not fit the present settings: use a new \
-             table, and a new durable to fill it from the start"
+             table, and fill it with jetsink run --load-again"
         ),
         None => format!(
             "column {} of table {name} is NOT NULL and has no default, and jetsink writes no value: name the column in the setting \

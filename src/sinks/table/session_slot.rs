@@ -5,14 +5,31 @@
 
 use tokio::sync::{Mutex, MutexGuard};
 
+use super::optimistic::{EarlyInsert, Insertion};
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 
 type Connect<S> = dyn Fn() -> BoxFuture<'static, Result<S, Fault>> + Send + Sync;
 
 pub(in crate::sinks) struct SessionSlot<S> {
-    idle: Mutex<Option<S>>,
+    idle: Mutex<Option<Idle<S>>>,
     connect: Box<Connect<S>>,
+}
+
+/// A session between two uses.
+enum Idle<S> {
+    Ready(S),
+    Busy(EarlyInsert<S>),
+}
+
+impl<S> Idle<S> {
+    /// Returns the session, and whether its open transaction has the `wanted` rows.
+    async fn into_session(self, wanted: Option<&Insertion>) -> Option<(S, bool)> {
+        match self {
+            Self::Ready(session) => Some((session, false)),
+            Self::Busy(insert) => insert.finish(wanted).await,
+        }
+    }
 }
 
 /// A session in use. Other uses wait until it is put back or dropped.
@@ -21,13 +38,13 @@ pub(in crate::sinks) struct TakenSession<'a, S> {
     /// The session was opened for this use. An older session can be dead, lead to a former primary,
     /// or know an earlier definition of the table.
     pub(in crate::sinks) is_new: bool,
-    idle: MutexGuard<'a, Option<S>>,
+    idle: MutexGuard<'a, Option<Idle<S>>>,
 }
 
 impl<S: Send> SessionSlot<S> {
     pub(in crate::sinks) fn new(first: S, connect: Box<Connect<S>>) -> Self {
         Self {
-            idle: Mutex::new(Some(first)),
+            idle: Mutex::new(Some(Idle::Ready(first))),
             connect,
         }
     }
@@ -39,12 +56,23 @@ impl<S: Send> SessionSlot<S> {
 
     /// Takes the idle session, and never connects.
     pub(in crate::sinks) async fn take_idle(&self) -> Option<TakenSession<'_, S>> {
+        let (taken, _) = self.take_for(None).await?;
+        Some(taken)
+    }
+
+    /// Takes the idle session, and returns whether it has inserted the `wanted` rows early.
+    pub(super) async fn take_for(
+        &self,
+        wanted: Option<&Insertion>,
+    ) -> Option<(TakenSession<'_, S>, bool)> {
         let mut idle = self.idle.lock().await;
-        Some(TakenSession {
-            session: idle.take()?,
+        let (session, has_rows) = idle.take()?.into_session(wanted).await?;
+        let taken = TakenSession {
+            session,
             is_new: false,
             idle,
-        })
+        };
+        Some((taken, has_rows))
     }
 
     /// Takes the same session again if it `is_usable`, or else a new session. No other use comes
@@ -54,7 +82,7 @@ impl<S: Send> SessionSlot<S> {
         mut taken: TakenSession<'a, S>,
         is_usable: bool,
     ) -> Result<TakenSession<'a, S>, Fault> {
-        *taken.idle = is_usable.then_some(taken.session);
+        *taken.idle = is_usable.then_some(Idle::Ready(taken.session));
         self.take_from(taken.idle).await
     }
 
@@ -77,11 +105,15 @@ impl<S: Send> SessionSlot<S> {
 
     async fn take_from<'a>(
         &self,
-        mut idle: MutexGuard<'a, Option<S>>,
+        mut idle: MutexGuard<'a, Option<Idle<S>>>,
     ) -> Result<TakenSession<'a, S>, Fault> {
-        let is_new = idle.is_none();
-        let session = match idle.take() {
-            Some(session) => session,
+        let earlier = match idle.take() {
+            Some(idle) => idle.into_session(None).await,
+            None => None,
+        };
+        let is_new = earlier.is_none();
+        let session = match earlier {
+            Some((session, _)) => session,
             None => (self.connect)().await?,
         };
         Ok(TakenSession {
@@ -98,7 +130,16 @@ impl<S> TakenSession<'_, S> {
     }
 
     pub(in crate::sinks) fn put_back_if(mut self, is_usable: bool) {
-        *self.idle = is_usable.then_some(self.session);
+        *self.idle = is_usable.then_some(Idle::Ready(self.session));
+    }
+
+    /// Gives the session to an early insert, which the next use waits for.
+    pub(super) async fn put_back_busy<F, E>(mut self, begin: impl FnOnce(S) -> F) -> Result<(), E>
+    where
+        F: Future<Output = Result<EarlyInsert<S>, E>>,
+    {
+        *self.idle = Some(Idle::Busy(begin(self.session).await?));
+        Ok(())
     }
 }
 

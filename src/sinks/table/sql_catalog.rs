@@ -4,6 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use super::column_type::IntegerRange;
 use super::ledger::LedgerSetup;
 use super::lifecycle::in_time;
 use super::{
@@ -147,6 +148,7 @@ fn summarize(name: &str, table: TableSchema) -> ExistingTable {
         sql: ColumnSql {
             quoted_name: quoted(&column.name),
             parameter_type: parameter_type(&column.column_type, &column.type_name),
+            has_usual_type: is_usual(&column.column_type),
             default: table.default_in_sql(column).map(str::to_owned),
             is_identity: table.identity_columns.contains(&column.name),
             is_auto_increment: table.auto_increment_columns.contains(&column.name)
@@ -239,6 +241,28 @@ fn parameter_type(column_type: &ColumnType, type_name: &str) -> Option<DataType>
         ColumnType::Text | ColumnType::Duration(_) | ColumnType::Other => DataType::Text,
         ColumnType::Map(_) => return None,
     })
+}
+
+fn is_usual(column_type: &ColumnType) -> bool {
+    match column_type {
+        ColumnType::Integer(range) => *range == IntegerRange::I64,
+        ColumnType::Array(elements) => is_usual(&elements.column_type),
+        ColumnType::Flexible(preferred) => is_usual(preferred),
+        ColumnType::Decimal(_)
+        | ColumnType::Float64
+        | ColumnType::Boolean
+        | ColumnType::Timestamp(_)
+        | ColumnType::Date(_)
+        | ColumnType::Uuid
+        | ColumnType::Json
+        | ColumnType::Text
+        | ColumnType::Bytes => true,
+        ColumnType::Float32
+        | ColumnType::Duration(_)
+        | ColumnType::Map(_)
+        | ColumnType::Tuple(_)
+        | ColumnType::Other => false,
+    }
 }
 
 /// Returns what the database does if an insert gives the column no value.

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use futures_util::future::join_all;
 
+use super::checked::{CheckedSink, TableCheck, check_before_opening, summarize};
 use super::ledger::{ConnectionPurpose, LedgerConnection, LedgerSetup};
-use super::routing::join_checks;
 use super::sql_catalog::SqlCatalog;
 use super::sql_fill::TableFill;
 use super::{
@@ -35,7 +35,7 @@ use crate::sinks::table::sql_sink::{PayloadUpdate, SqlSink};
 use crate::sinks::{
     Abilities, BatchDefaults, ColumnFill, ColumnLimits, DeliveryNeeds, DestinationCheck,
     DestinationKind, FactsContext, LateWrite, OpenError, ReadBack, ReadBackError, ReadScope,
-    Sharing, Shorthand, SinkAddress, SinkFacts, SinkSettings, TableOutline, TableRows,
+    Sharing, Shorthand, SinkAddress, SinkFacts, SinkInput, SinkSettings, TableOutline, TableRows,
 };
 
 /// The facts about an SQL sink that depend neither on its settings nor on its SQL.
@@ -112,6 +112,12 @@ pub(in crate::sinks) trait SqlSettings:
     /// Inspects the single table of these settings, and changes nothing.
     async fn check_table(&self, stream: &str) -> Result<DestinationCheck, SqlFailure>;
 
+    /// As [`check_table`](Self::check_table), but keeps the connection to open the table on it.
+    /// `None` for a database that has no connection worth keeping.
+    fn check_table_before_opening<'a>(&'a self, _stream: &'a str) -> Option<TableCheck<'a>> {
+        None
+    }
+
     /// Connects to the database, and prepares the single table of these settings.
     async fn open_table(&self) -> Result<Box<dyn Database>, SqlFailure>;
 
@@ -140,13 +146,13 @@ pub(in crate::sinks) trait SqlSettings:
 }
 
 /// Returns the ledger's setup if the setting `ledger` is set.
-fn ledger<S: SqlSettings + Clone>(settings: &S) -> Option<LedgerSetup> {
+pub(super) fn ledger<S: SqlSettings + Clone>(settings: &S) -> Option<LedgerSetup> {
     settings.table().ledger()?;
     LedgerSetup::new(Arc::new(settings.clone()))
 }
 
 /// Splits the settings into one copy for each table.
-fn each_table<S: SqlSettings + Clone>(settings: &S, source: &SourceNames) -> Vec<S> {
+pub(super) fn each_table<S: SqlSettings + Clone>(settings: &S, source: &SourceNames) -> Vec<S> {
     let single_table = |table| {
         let mut single_table = settings.clone();
         *single_table.table_mut() = table;
@@ -156,14 +162,16 @@ fn each_table<S: SqlSettings + Clone>(settings: &S, source: &SourceNames) -> Vec
     tables.into_iter().map(single_table).collect()
 }
 
-/// Returns the settings for each table of parents. Only the setting `parent_key` adds such tables.
-fn each_parent_table<S: SqlSettings + Clone>(settings: &S, source: &SourceNames) -> Vec<S> {
+/// Returns the settings for each table, and then for each table of parents. Only the setting
+/// `parent_key` adds those.
+pub(super) fn all_tables<S: SqlSettings + Clone>(settings: &S, source: &SourceNames) -> Vec<S> {
     let of_parents = |mut single_table: S| {
         *single_table.table_mut() = single_table.table().of_parents()?;
         Some(single_table)
     };
-    let tables = each_table(settings, source).into_iter();
-    tables.filter_map(of_parents).collect()
+    let mut tables = each_table(settings, source);
+    tables.extend(tables.clone().into_iter().filter_map(of_parents));
+    tables
 }
 
 /// Returns whether the user's statements can undo the changes of newer messages.
@@ -237,6 +245,7 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
                 addressed_by: (key.is_none() && outline.late_message_risk().is_none())
                     .then(Vec::new),
                 may_only_append: false,
+                of_collection: None,
             },
             decisive_settings: names_in_use([
                 ("delete_when", outline.has_delete_condition),
@@ -273,8 +282,13 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
             audit: Some(self),
             table: Some(self),
             sql: Some(self),
+            message_list: Some(self),
             ..Abilities::default()
         }
+    }
+
+    fn input(&self, record: &Record) -> Result<SinkInput, Refusal> {
+        self.table().input(record)
     }
 
     fn refuses(&self, record: &Record) -> Option<Refusal> {
@@ -290,17 +304,7 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
                 Some(ledger) => vec![ledger.check(source).await],
                 None => check_each_table(self, source).await,
             };
-            let mut failures = results.iter().filter_map(|result| result.as_ref().err());
-            let first = failures.clone().next();
-            let failure = failures.find(|failure| failure.is_connection_limit());
-            let cause = failure.or(first).map(|failure| failure.cause.clone());
-            let mut check = join_checks(results.into_iter().map(|result| {
-                result.unwrap_or_else(|failure| DestinationCheck::down(&failure.fault))
-            }));
-            if let Some(outage) = &mut check.outage {
-                outage.cause = cause;
-            }
-            check
+            summarize(results)
         })
     }
 
@@ -313,8 +317,7 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
         }
         Box::pin(async move {
             let mut databases = Vec::new();
-            let tables = each_table(self, source).into_iter();
-            for settings in tables.chain(each_parent_table(self, source)) {
+            for settings in all_tables(self, source) {
                 databases.push(settings.open_table().await?);
             }
             Ok(Arc::new(TableSink::new(databases, self, source)) as _)
@@ -386,6 +389,13 @@ impl<S: SqlSettings + Clone> SqlSink for S {
         SinkConnections { server, count }
     }
 
+    fn check_before_opening<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, Option<CheckedSink>> {
+        Box::pin(check_before_opening(self, source))
+    }
+
     fn add_columns<'a>(&'a self, source: &'a SourceNames) -> BoxFuture<'a, Result<(), SqlFailure>> {
         Box::pin(async move {
             for mut settings in each_table(self, source) {
@@ -437,8 +447,7 @@ async fn check_each_table<S: SqlSettings + Clone>(
     settings: &S,
     source: &SourceNames,
 ) -> Vec<Result<DestinationCheck, SqlFailure>> {
-    let mut tables = each_table(settings, source);
-    tables.extend(each_parent_table(settings, source));
+    let tables = all_tables(settings, source);
     let mut checks = Vec::new();
     for table in &tables {
         checks.push(table.check_table(&source.stream));

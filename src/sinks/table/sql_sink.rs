@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::catalog::{ExistingTable, TableCatalog, read_configured_table};
+use super::checked::CheckedSink;
 use super::connection_limits::SinkConnections;
 use super::sql_failure::SqlFailure;
 use crate::delivery::BoxFuture;
@@ -16,6 +17,13 @@ pub(crate) trait SqlSink: Send + Sync + fmt::Debug {
     fn catalog(&self) -> Option<Arc<dyn TableCatalog>>;
 
     fn connections(&self) -> SinkConnections;
+
+    /// Checks the destination, and keeps the connections to open the sink on them. `None` if the
+    /// sink cannot do that; it has then checked nothing.
+    fn check_before_opening<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, Option<CheckedSink>>;
 
     /// Gives the table each configured column that it lacks, as a start with `add_columns` does.
     fn add_columns<'a>(&'a self, source: &'a SourceNames) -> BoxFuture<'a, Result<(), SqlFailure>>;

@@ -143,7 +143,7 @@ closed_set! {
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AuthenticityTable {
-    /// Verify signatures. Must be `true` if there are rules, and `false` if there are none.
+    /// Verify signatures; `true` by default if there are rules.
     pub enabled: bool,
     /// What happens to a message that no rule covers.
     pub unmatched_subject_action: UnmatchedSubjectAction,

@@ -244,8 +244,8 @@ pub enum MetadataError {
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct SecurityLabelTable {
-    /// Read security labels. Must be `true` if there are rules. With `false`, the labels header is
-    /// an ordinary header.
+    /// Read security labels; `true` by default if there are rules. With `false`, the labels header
+    /// is an ordinary header.
     pub enabled: bool,
     /// What is read.
     #[serde(flatten)]
@@ -322,11 +322,12 @@ impl SecurityLabelTable {
     pub fn read(&self, checks: &mut Checks<'_>) -> Option<SecurityLabelSettings> {
         let settings = &self.settings;
         let allowed = settings.allowed.lists();
+        if !self.enabled && !settings.rules.is_empty() {
+            checks.switch(false, true);
+            return None;
+        }
         if !self.enabled {
-            let others = [
-                ("default", settings.default.is_some()),
-                ("rules", !settings.rules.is_empty()),
-            ];
+            let others = [("default", settings.default.is_some())];
             let lists = allowed.map(|(key, texts)| (key, !texts.is_empty()));
             for (key, _) in lists
                 .into_iter()

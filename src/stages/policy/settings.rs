@@ -34,15 +34,14 @@ pub struct PolicySettings {
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct PolicyTable {
-    /// Check messages against the rules. Must be `true` if there are rules, and `false` if there
-    /// are none.
+    /// Check messages against the rules; `true` by default if there are any.
     pub enabled: bool,
     /// `enforce` rejects a message that breaks a rule. `warn` counts and logs the violation, and
     /// still passes the message to the sink.
     pub mode: PolicyMode,
     /// What happens to a message that no rule covers.
     pub unmatched_subject_action: UnmatchedSubjectAction,
-    /// All rules that match the subject apply.
+    /// What messages must meet, such as a `json_schema`. All rules that match the subject apply.
     #[schemars(extend("default" = []))]
     pub rules: Vec<PolicyRule>,
 }

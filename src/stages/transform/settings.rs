@@ -18,10 +18,11 @@ use super::headers::HeaderAssignment;
 use super::selection::KeptFields;
 use super::target::{EditTarget, field_names};
 use crate::base::secret::SecretSource;
+use crate::base::secret::written_credentials;
 use crate::base::subject::SubjectPattern;
 use crate::base::value::secret::secret_setting;
 use crate::base::value::{ByteSize, Checks, InvalidValue};
-use crate::message::expression::{Expression, Outline};
+use crate::message::expression::{BodyExpression, Expression, Outline};
 use crate::message::record::FieldPath;
 use crate::stages::authenticity::AuthenticityHeaders;
 use crate::stages::settings::refuse_unreachable;
@@ -88,8 +89,9 @@ struct RuleTable {
     /// set it. See docs/guides/table-recipes.md#a-filter-that-ends-rows. Example: `"delete"`.
     otherwise: Option<Otherwise>,
     /// An expression whose result replaces the payload. The later steps work on the new payload.
+    /// Its strings take placeholders, as in `{"text": "Hot in {payload.room}"}`.
     /// Example: `"payload.order"`.
-    payload: Option<Expression>,
+    payload: Option<BodyExpression>,
     /// Fields to add to the payload or to replace, each with the expression for its value. Name a
     /// field by its top-level name, or by a quoted path that begins with `payload`. A path that
     /// ends with `?` leaves a missing or null field as it is.
@@ -165,6 +167,15 @@ pub(super) struct RuleSettings {
     pub(super) set_headers: Vec<HeaderAssignment>,
     /// No two of them overlap, so their order does not matter.
     pub(super) redactions: Vec<Redaction>,
+}
+
+/// The paths that a later rule hides, and that the rule in front of it does not. Each rule is given
+/// by its index and its subject.
+#[derive(Debug)]
+pub(crate) struct SkippedMasks<'a> {
+    pub(crate) first: (usize, &'a SubjectPattern),
+    pub(crate) later: (usize, &'a SubjectPattern),
+    pub(crate) paths: Vec<&'a str>,
 }
 
 /// One entry of `set`.
@@ -247,7 +258,6 @@ impl TransformTable {
             replica_events: ReplicaEvents::default(),
             key_of_deletes: None,
         };
-        settings.warn_of_dropped_masks(checks);
         if settings.hashes() && settings.hash_key.is_none() {
             checks.refuse_together(
                 &["hash_key_file", "hash_key_env", "hash_key_credential"],
@@ -280,7 +290,7 @@ impl RuleTable {
             ),
             keep: self.keep.clone(),
             otherwise: self.otherwise,
-            payload: self.payload.clone(),
+            payload: self.payload.as_deref().cloned(),
             only: KeptFields::read(rule, &self.only, &set, checks),
             set,
             set_headers: HeaderAssignment::read_all(rule, &self.set_headers, checks),
@@ -460,6 +470,16 @@ impl RuleSettings {
         exposed.map(|redaction| redaction.path.as_str()).collect()
     }
 
+    fn has_steps(&self) -> bool {
+        self.decode.is_some()
+            || self.keep.is_some()
+            || self.payload.is_some()
+            || !self.set.is_empty()
+            || self.only.is_some()
+            || !self.set_headers.is_empty()
+            || !self.redactions.is_empty()
+    }
+
     fn uses_body(&self) -> bool {
         self.decode.is_some()
             || self.payload.is_some()
@@ -471,6 +491,13 @@ impl RuleSettings {
 }
 
 impl TransformSettings {
+    /// The credentials that `payload` writes into a message, as for the body of a webhook.
+    pub(crate) fn written_credentials(&self) -> Vec<String> {
+        let payloads = self.rules.iter().filter_map(|rule| rule.payload.as_ref());
+        let credentials = payloads.flat_map(|payload| written_credentials(&payload.to_string()));
+        credentials.collect()
+    }
+
     pub(crate) const fn is_off(&self) -> bool {
         self.rules.is_empty() && self.filter.is_none()
     }
@@ -486,22 +513,27 @@ impl TransformSettings {
             .is_some_and(|rule| rule.when.is_some())
     }
 
-    /// Warns if a rule stores values that a later rule for overlapping subjects hides. It is easy
-    /// to forget that only the first matching rule applies.
-    fn warn_of_dropped_masks(&self, checks: &mut Checks<'_>) {
+    /// The rules that store values which a later rule for overlapping subjects hides. It is easy to
+    /// forget that only the first matching rule applies. A rule without steps is a written exemption.
+    pub(crate) fn skipped_masks(&self) -> Vec<SkippedMasks<'_>> {
         let rules = self.rules.iter().enumerate();
-        for (index, rule) in rules.clone().filter(|(_, rule)| !rule.skips_all()) {
-            for (later, wider) in rules.clone().skip(index + 1) {
-                let exposed = rule.exposed_paths(wider);
-                if wider.subject.overlaps(&rule.subject) && !exposed.is_empty() {
-                    checks.warn(format!(
-                        "transform.rules[{index}] (subject {}) applies instead of transform.rules[{later}] (subject {}), and does \
-                         not hide {}; repeat these paths in the first rule",
-                        rule.subject, wider.subject, exposed.join(", ")
-                    ));
+        let mut skipped = Vec::new();
+        for (index, rule) in rules.clone() {
+            if rule.skips_all() || !rule.has_steps() {
+                continue;
+            }
+            for (later_index, later) in rules.clone().skip(index + 1) {
+                let paths = rule.exposed_paths(later);
+                if later.subject.overlaps(&rule.subject) && !paths.is_empty() {
+                    skipped.push(SkippedMasks {
+                        first: (index, &rule.subject),
+                        later: (later_index, &later.subject),
+                        paths,
+                    });
                 }
             }
         }
+        skipped
     }
 
     /// Reads the key of `hash`, and returns a warning if it has white space around it. jetsink

@@ -1,24 +1,47 @@
 //! Finds where a path of `hash`, `mask` or `remove` must not match in another letter case, because
 //! the rule itself tells the spellings apart.
 
-use super::edit::{CaseExceptions, EditStep, has_same_letters};
+use std::collections::BTreeMap;
+
+use super::edit::{CaseExceptions, EditStep, folded, has_same_letters};
 use super::settings::{FieldAssignment, Redaction, RedactionMethod, RuleSettings};
 use super::target::EditTarget;
 
 impl RuleSettings {
     /// The exceptions of each redaction, in their order.
     pub(super) fn case_exceptions(&self) -> Vec<CaseExceptions> {
+        // Comparing all pairs is slow for a generated list, and needless for most rules.
+        let rivals = if self.has_two_spellings() {
+            self.redactions.as_slice()
+        } else {
+            &[]
+        };
         let redactions = self.redactions.iter().enumerate();
         redactions
-            .map(|(index, redaction)| self.exceptions_of(index, redaction))
+            .map(|(index, redaction)| self.exceptions_of(index, redaction, rivals))
             .collect()
     }
 
-    fn exceptions_of(&self, index: usize, redaction: &Redaction) -> CaseExceptions {
+    /// Whether the paths of the redactions have one name in two letter cases.
+    fn has_two_spellings(&self) -> bool {
+        let mut spellings = BTreeMap::<String, &str>::new();
+        let redactions = self.redactions.iter();
+        redactions
+            .flat_map(|redaction| redaction.target.plain_names())
+            .any(|name| *spellings.entry(folded(name).collect()).or_insert(name) != name)
+    }
+
+    /// `rivals` are all redactions, or none if they spell each name alike.
+    fn exceptions_of(
+        &self,
+        index: usize,
+        redaction: &Redaction,
+        rivals: &[Redaction],
+    ) -> CaseExceptions {
         let target = &redaction.target;
         let mut exceptions = CaseExceptions::default();
         // No value may be hashed twice. So the first of two spellings gets all keys but the second.
-        for (position, other) in self.redactions.iter().enumerate() {
+        for (position, other) in rivals.iter().enumerate() {
             if position < index {
                 let names = respelt_names(&other.target, target);
                 exceptions.exact_names.extend(names);

@@ -291,23 +291,25 @@ fn a_rename_keeps_the_new_name_once_the_producer_sends_it() {
 }
 
 #[test]
-fn a_narrow_rule_that_drops_the_masks_of_a_wider_one_gets_a_warning() {
-    let warnings = |narrow: &str| {
+fn a_narrow_rule_with_steps_skips_the_masks_of_a_wider_one() {
+    let skipped = |narrow: &str| {
         let wide = "{ mask = ['payload.user.email', 'headers.Token'] }";
         let rules = format!("transform.rules = [{{ subject = 'a.b', {narrow} }}, {wide}]");
-        let warnings = load(&rules).unwrap().settings.warnings.into_iter();
-        warnings
-            .filter(|text| text.contains("does not hide"))
+        let transform = load(&rules).unwrap().settings.gate.transform;
+        let skipped = transform.skipped_masks().into_iter();
+        skipped
+            .map(|masks| masks.paths.join(" "))
             .collect::<String>()
     };
-    assert!(warnings("keep = 'true'").contains("hide payload.user.email, headers.Token;"));
-    assert!(warnings("payload = 'payload.a'").contains("hide headers.Token;"));
+    assert_eq!(skipped("keep = 'true'"), "payload.user.email headers.Token");
+    assert_eq!(skipped("payload = 'payload.a'"), "headers.Token");
     for narrow in [
+        "when = 'payload.public'",
         "keep = 'false'",
         "remove = ['payload.user', 'headers.token']",
         "mask = ['payload..~EMAIL', 'headers.Token']",
     ] {
-        assert_eq!(warnings(narrow), "", "{narrow}");
+        assert_eq!(skipped(narrow), "", "{narrow}");
     }
 }
 

@@ -54,8 +54,8 @@ impl MismatchStake {
         let selects_messages = matches!(reading.role, MatchKind::Subject | MatchKind::Condition);
         let hides =
             |other: &MatchReport| other.role == MatchKind::Hide && other.key.starts_with(rule);
-        let is_protective = rule.starts_with("encryption.") || readings.iter().any(hides);
-        if reading.role == MatchKind::Hide || (selects_messages && is_protective) {
+        let is_protective = || rule.starts_with("encryption.") || readings.iter().any(hides);
+        if reading.role == MatchKind::Hide || (selects_messages && is_protective()) {
             Self::Exposure
         } else if key_within_sink(&reading.key).is_some_and(|key| key.starts_with("columns.")) {
             Self::EmptyColumn

@@ -2,7 +2,7 @@
 //! that never match. They are collected while the configuration is loaded.
 
 use crate::base::value::Form;
-use crate::message::expression::{Outline, RowExpression};
+use crate::message::expression::{BodyExpression, Outline, RowExpression};
 use crate::message::record::Template;
 
 /// The field paths that the sink reads, and the sections that come from a shared file.
@@ -39,6 +39,8 @@ impl RuleContext {
             Template::parse(text)
                 .map(|template| template.outline())
                 .ok()
+        } else if form == Form::BodyExpression {
+            BodyExpression::parse(text).map(|body| body.outline()).ok()
         } else if matches!(
             form,
             Form::FieldPath | Form::Expression | Form::RowExpression
@@ -51,7 +53,7 @@ impl RuleContext {
         } else {
             None
         };
-        if let Some(outline) = outline.filter(|outline| !outline.reads.is_empty()) {
+        if let Some(outline) = outline.filter(|outline| *outline != Outline::default()) {
             self.sink_values.push((key.to_owned(), outline));
         }
     }

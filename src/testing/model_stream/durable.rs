@@ -29,6 +29,8 @@ pub struct DurableConfig {
     /// For a replicated durable, how long each delivery waits for a quorum. The status that ends a
     /// pull before its expiry does not wait, and overtakes them.
     pub quorum_latency: Option<Duration>,
+    /// The most messages of one pull from a replicated durable.
+    pub max_batch: usize,
 }
 
 impl Default for DurableConfig {
@@ -40,6 +42,7 @@ impl Default for DurableConfig {
             max_ack_pending: 1000,
             forgetful: false,
             quorum_latency: None,
+            max_batch: 1000,
         }
     }
 }

@@ -16,12 +16,14 @@ use crate::delivery::{Acker, ConsumerWatch, DeadLetterPublisher, Source};
 use crate::message::envelope::Incarnation;
 use crate::nats::{OpenPulls, PullLimits};
 
-const PULL_LIMITS: PullLimits = PullLimits {
-    messages: 1000,
-    bytes: 8 << 20,
-    largest_message: 1024,
-    waiting: 512,
-};
+const fn pull_limits(messages: usize) -> PullLimits {
+    PullLimits {
+        messages,
+        bytes: 8 << 20,
+        largest_message: 1024,
+        waiting: 512,
+    }
+}
 
 /// One daemon's connection to the server.
 #[derive(Clone, Debug)]
@@ -143,7 +145,7 @@ impl State {
             client_pulls: self
                 .durable_config
                 .quorum_latency
-                .map(|_| OpenPulls::new(PULL_LIMITS)),
+                .map(|_| OpenPulls::new(pull_limits(self.durable_config.max_batch))),
         };
         self.links.insert(id, link);
         id

@@ -187,25 +187,24 @@ async fn a_context_brings_tls_files() {
 }
 
 #[tokio::test]
-async fn a_ca_that_a_server_without_tls_leaves_unused_is_named() {
+async fn a_ca_requires_tls() {
     let rig = RigPlan::unlimited_deliveries().start().await;
     let ca = Authority::new("CA").write(&rig.folder().join("ca.pem"));
     let context = json!({ "url": rig.server.url(), "ca": ca.to_str().unwrap() });
+    rig.client.publish("src.a", "{}").await;
     way(rig.folder(), &context)
         .start(&rig)
-        .logs("connects without TLS")
+        .logs("does not offer TLS")
         .await;
+    let durable = rig.client.consumer_info("SRC", "w").await;
+    assert_eq!(durable["delivered"]["stream_seq"], 0);
     let listed = dlq(
         &rig.server,
         &["ls", "--stream", "DLQ", "--tls-ca", ca.to_str().unwrap()],
     )
-    .await
-    .assert_success();
-    assert!(
-        listed.err.contains("connects without TLS"),
-        "{}",
-        listed.err
-    );
+    .await;
+    assert_ne!(listed.code, Some(0));
+    assert!(listed.err.contains("does not offer TLS"), "{}", listed.err);
 }
 
 #[tokio::test]

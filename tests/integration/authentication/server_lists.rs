@@ -76,7 +76,7 @@ impl Two {
 }
 
 #[tokio::test]
-async fn a_list_may_mix_servers_with_and_without_tls() {
+async fn a_list_may_mix_servers_with_and_without_tls_if_tls_is_not_required() {
     let Two {
         site,
         mut rig,
@@ -85,7 +85,8 @@ async fn a_list_may_mix_servers_with_and_without_tls() {
     let with_tls = secured.url().replace("nats://", "tls://");
     let way = site
         .way()
-        .set("nats.servers", vec![with_tls, rig.server.url()]);
+        .set("nats.servers", vec![with_tls, rig.server.url()])
+        .set("nats.tls.required", false);
     secured.kill();
     let mut daemon = way.start(&rig);
     daemon.ready().await;
@@ -111,18 +112,16 @@ async fn a_list_may_mix_servers_with_and_without_tls() {
 }
 
 #[tokio::test]
-async fn required_tls_counts_for_every_server_of_the_list() {
+async fn one_tls_address_counts_for_every_server_of_the_list() {
     let Two {
         site,
         rig,
         mut secured,
     } = Two::start().await;
-    let servers = vec![secured.url(), rig.server.url()];
+    let with_tls = secured.url().replace("nats://", "tls://");
+    let servers = vec![with_tls, rig.server.url()];
     secured.kill();
-    let way = site
-        .way()
-        .set("nats.servers", servers)
-        .set("nats.tls.required", true);
+    let way = site.way().set("nats.servers", servers);
     let mut daemon = way.start(&rig);
     way.says(&mut daemon, &[&rig.server.url(), "nats.servers"])
         .await;

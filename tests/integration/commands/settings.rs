@@ -1,7 +1,7 @@
 //! `jetsink settings`, and the errors that point to it.
 
-use crate::support::ServerKind;
 use crate::support::shell::{Shell, assert_ended};
+use crate::support::{Endpoint, ServerKind};
 
 #[tokio::test]
 async fn a_name_gets_its_section_or_its_setting_and_a_word_is_searched() {
@@ -12,6 +12,9 @@ async fn a_name_gets_its_section_or_its_setting_and_a_word_is_searched() {
         ("sink.http.method", "\"PATCH\"", "ca_file"),
         ("oauth", "sink.http.oauth2", "topic_per_field"),
         ("postgres.columns", "insert_only", "ledger = "),
+        ("csv", "csv.decode(", "coalesce("),
+        ("functions", "coalesce(", "batch_size"),
+        ("schema", "rules=[{ json_schema = VALUE }]", "batch_size"),
     ] {
         let text = shell
             .run(&format!("jetsink settings {name}"))
@@ -53,5 +56,37 @@ async fn an_error_of_a_flag_ends_with_a_command_that_explains_the_setting() {
         let refused = shell.run(&format!("jetsink check {flags}")).await;
         assert_ended(&refused, 78, &format!("run: {}\n", command.trim_end()));
         shell.run(&command).await.assert_success();
+    }
+}
+
+#[tokio::test]
+async fn each_recipe_for_a_webhook_sends_what_it_promises() {
+    let shell = Shell::new(ServerKind::New).await;
+    let reading = r#"{"id":7,"op":"delete","room":"A & B","temp":31.5,"phone":"+49"}"#;
+    shell.client.publish("orders.new", reading).await;
+    let shown = shell.run("jetsink settings http").await.text();
+    let recipes = shown.split("\n\n").filter_map(|part| {
+        let (_, flags) = part.split_once(":\n  -")?;
+        Some(format!("-{flags}"))
+    });
+    let expected = [
+        r#"POST /hook {"t":31.5,"text":"Hot in A & B"}"#,
+        r#"POST /hook {"text":"Hot in A & B"}"#,
+        r"POST /hook air,room=A\ &\ B t=31.5 1",
+        "POST /hook Body=Hot+in+A+%26+B&To=%2B49",
+        "DELETE /hook/7 ",
+    ];
+    assert_eq!(recipes.clone().count(), expected.len(), "{shown}");
+    for (index, (flags, expected)) in recipes.zip(expected).enumerate() {
+        let endpoint = Endpoint::start();
+        let url = endpoint.url();
+        let run = format!(
+            "jetsink run --stream ORDERS --durable d{index} --to {url} --until-end {flags}"
+        );
+        shell.run(&run).await.assert_success();
+        let request = endpoint.accepted().remove(0);
+        let body = String::from_utf8_lossy(&request.body);
+        let sent = format!("{} {} {body}", request.method, request.target);
+        assert!(sent.starts_with(expected), "{flags}: {sent}");
     }
 }

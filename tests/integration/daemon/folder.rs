@@ -503,11 +503,12 @@ mod timing {
             let mut durable = plan.durable.clone();
             durable["durable_name"] = name.into();
             rig.client.create_consumer("SRC", &durable).await;
-            // Unsettled deliveries, as a crash leaves them. The rig's crash limit makes one enough.
+            // Unsettled deliveries, as a crash leaves them. A crash limit of 3 makes one enough.
             pull_and_drop(&rig, name, 3).await;
             let text = format!(
                 "extends = '../common.toml'\n\
                  consumer = {{ stream = 'SRC', durable = '{name}', expires = '1s' }}\n\
+                 delivery = {{ batch_size = 10, crash_limit = 3 }}\n\
                  sink = {{ type = 'http', http.url = '{}' }}\n",
                 endpoint.url()
             );

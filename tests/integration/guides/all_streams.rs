@@ -197,8 +197,8 @@ async fn a_filter_leaves_interest_streams_out_and_no_stream_takes_the_shared_fil
     let flags = "--stream '*' --to archive --where 'stream_sequence == 1'";
     assert_ended(
         &shell.run(&format!("jetsink run {flags}")).await,
-        78,
-        "jetsink init",
+        2,
+        "jetsink init --stream '*'",
     );
     let init = format!("jetsink init {flags}");
     assert_ended(&shell.run(&init).await, 0, "Left out LIVE");

@@ -140,8 +140,9 @@ async fn replicate(database: Database) {
         "no table users",
         "pg_dump",
         "heartbeats",
+        "No table stores 2 subjects: shop.public.notes, shop.public.users.",
     ] {
-        assert_ended(&ran, 0, words);
+        assert_ended(&ran, 1, words);
     }
     assert_eq!(replica.sql(r#"SELECT * FROM "Order""#).await, ["1|3|6"]);
     assert_eq!(replica.sql("SELECT * FROM items").await, ["1|2|b"]);
@@ -151,8 +152,8 @@ async fn replicate(database: Database) {
         .change("other.Order", "c", json!({ "id": 1, "total": 99 }))
         .await;
     let ran = replica.run_without_replica().await;
-    assert_ended(&ran, 0, "Wrote 1 pipeline into pipelines; 2 subjects had");
-    assert_ended(&ran, 0, "Left out shop.other.Order: another subject");
+    assert_ended(&ran, 1, "Wrote 1 pipeline into pipelines; 2 subjects had");
+    assert_ended(&ran, 1, "Left out shop.other.Order: another subject");
     assert_eq!(replica.sql("SELECT * FROM users").await, ["7"]);
     assert!(
         replica
@@ -190,7 +191,7 @@ async fn the_recipe_replicates_into_sqlite() {
 async fn plain_events_fill_an_empty_database_with_a_table_for_each_subject() {
     let replica = Replica::new(Database::sqlite()).await;
     let tables = [
-        ("shop.Group", "group"),
+        ("shop.Group", "shop_group"),
         ("shop.orders.created", "shop_orders_created"),
         ("shop.users.created", "shop_users_created"),
         ("shop.page-view", "shop_page_view"),

@@ -118,7 +118,7 @@ async fn thirty_pipelines_run_through_a_leaf_node_and_a_pooler_with_limits_of_te
     // Both servers still admit a new client.
     Client::connect(&shell.server, ConnectOptions::new()).await;
     let counts: Vec<_> = (0..30)
-        .map(|number| format!("SELECT count(*) FROM t{number}"))
+        .map(|number| format!("SELECT count(*) FROM orders_t{number}"))
         .collect();
     assert_eq!(postgres.sql(&counts.join(";")).await, ["1"; 30]);
 }
@@ -184,7 +184,7 @@ async fn a_pipeline_beyond_the_limit_of_its_postgres_role_waits_for_a_connection
     are_running(&shell, 2).await;
     postgres.sql(&limit).await;
     are_running(&shell, 3).await;
-    let counts = "SELECT count(*) FROM t0, t1, t2";
+    let counts = "SELECT count(*) FROM orders_t0, orders_t1, orders_t2";
     assert_eq!(postgres.sql(counts).await, ["1"]);
 }
 

@@ -161,28 +161,17 @@ fn bodies(endpoint: &Endpoint) -> Vec<bytes::Bytes> {
 
 #[tokio::test]
 async fn a_request_is_seen_before_the_endpoint_gets_it() {
-    let (endpoint, port) = (Endpoint::start(), free_port());
+    let endpoint = Endpoint::start();
     let example = Example::new("http-sink")
         .await
-        .replace(WEBHOOK, &endpoint.url())
-        .replace("8099", &port.to_string());
+        .replace(WEBHOOK, &endpoint.url());
     example.save(1);
     let (_, recipe) = example.text.split_once("## Seeing a request").unwrap();
-    fs::write(
-        example.shell.path("listener.py"),
-        blocks(recipe, "python")[0],
-    )
-    .unwrap();
-    let listener = example.shell.start("exec python3 listener.py >&2");
-    eventually("the listener accepts connections", async || {
-        let connected = tokio::net::TcpStream::connect(("127.0.0.1", port)).await;
-        connected.map(drop).map_err(|error| error.to_string())
-    })
-    .await;
-
-    example.run(blocks(recipe, "sh")[0]).await;
-    for part in ["POST /hook HTTP/1.1", "jetsink-ORDERS-1-", ORDER] {
-        listener.logs(part).await;
+    for command in blocks(recipe, "sh")[0].lines() {
+        let shown = example.run(command).await.to_lowercase();
+        for part in ["post", "content-type", ORDER] {
+            assert!(shown.contains(part), "{command}: {shown}");
+        }
     }
     assert!(endpoint.accepted().is_empty());
     example.run("jetsink run --until-end --dlq-init").await;

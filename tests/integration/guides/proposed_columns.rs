@@ -172,11 +172,16 @@ async fn init_warns_only_if_a_mirror_would_erase_values_and_its_advice_keeps_the
     let warned = shell.run(&init).await;
     assert_ended(&warned, 0, "become NULL or get their defaults: total\n");
     let mirror = std::fs::read_to_string(shell.path("jetsink.toml")).unwrap();
+    let is_from_proposal = |line: &&str| !line.starts_with("# flags:");
     let (undecided, others): (Vec<_>, Vec<_>) = mirror
         .lines()
+        .filter(is_from_proposal)
         .partition(|line| line.starts_with("existing_row = \"undecided\""));
     assert_eq!(undecided.len(), 1);
-    assert_eq!(others, Vec::from_iter(chosen.text().lines()));
+    assert_eq!(
+        others,
+        Vec::from_iter(chosen.text().lines().filter(is_from_proposal))
+    );
 
     follow_advice(&shell, advised(&warned)[0]).await;
     let rows = database.sql("SELECT * FROM orders ORDER BY id").await;

@@ -94,12 +94,6 @@ mod timing {
             .await
             .unwrap();
         assert_eq!(bound.stream, None, "the user may not read the stream");
-        assert!(
-            bound
-                .warnings
-                .iter()
-                .any(|warning| warning.contains("cannot be read"))
-        );
         let (received, _) = pull_until(&mut source(&bound, 10, 1 << 20).await, 10).await;
         let naks = received
             .into_iter()

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use jetsink::config::{Environment, load};
-use jetsink::delivery::BacklogStrategy::{EarlyPulls, LargeBatches, Ordinary};
+use jetsink::delivery::BacklogStrategy::{LargeBatches, Ordinary, Window};
 
 use crate::guides::table_recipes::database::Database;
 use crate::servers::{Mysql, Postgres};
@@ -13,24 +13,45 @@ use crate::support::{Daemon, Endpoint, Proxy, RigPlan, Settings, ensure, eventua
 const ORDERS: &str = "[sink.postgres]\ntable = 'orders'";
 
 #[test]
-fn only_default_batches_without_row_locks_or_an_order_change_in_a_backlog() {
+fn the_values_of_the_settings_decide_what_grows_and_how_far() {
     let table = "sink.type = 'postgres'\nsink.postgres.url = 'postgres://me@127.0.0.1/shop'\nsink.postgres.table = 'orders'";
     let hook = "sink.type = 'http'\nsink.http.url = 'http://127.0.0.1:1/{subject}'";
     let ledger = "sink.postgres.ledger = 'applied'\nsink.postgres.columns.id = 'payload.id'";
     for (sink, more, expected) in [
-        (table, "", LargeBatches),
-        (table, "delivery.batch_bytes = '4 MiB'", LargeBatches),
-        (table, "sink.postgres.key = ['subject']", Ordinary),
-        (table, ledger, Ordinary),
-        (table, "delivery.batch_size = 2000", Ordinary),
-        (table, "delivery.write_timeout = '5s'", Ordinary),
-        (table, "size_policy.max_batch_messages = 3000", Ordinary),
-        (table, "consumer.priority_group = 'pair'", Ordinary),
-        (hook, "", EarlyPulls),
-        (hook, "sink.http.method = 'PUT'", Ordinary),
-        (hook, "delivery.strict = true", Ordinary),
-        (hook, "delivery.max_in_flight_batches = 1", Ordinary),
-        (hook, "delivery.ack_confirmation.enabled = true", Ordinary),
+        (table, "", (LargeBatches, 10_000)),
+        (
+            table,
+            "delivery.batch_bytes = '4 MiB'",
+            (LargeBatches, 10_000),
+        ),
+        (
+            table,
+            "delivery.write_timeout = '5s'",
+            (LargeBatches, 10_000),
+        ),
+        (table, "delivery.order = 'stream'", (LargeBatches, 10_000)),
+        (table, "delivery.batch_size = 5000", (LargeBatches, 5000)),
+        (
+            table,
+            "size_policy.max_batch_messages = 3000",
+            (LargeBatches, 3000),
+        ),
+        (table, "delivery.batch_size = 2000", (Ordinary, 2000)),
+        (table, "sink.postgres.key = ['subject']", (Ordinary, 2000)),
+        (table, ledger, (Ordinary, 2000)),
+        (table, "consumer.priority_group = 'pair'", (Ordinary, 2000)),
+        (table, "consumer.ack_policy = 'all'", (Ordinary, 2000)),
+        (table, "delivery.order = 'subject'", (Ordinary, 2000)),
+        (table, "delivery.strict = true", (Ordinary, 2000)),
+        (table, "delivery.rate_limit = 5", (Ordinary, 2000)),
+        (table, "delivery.in_progress = false", (Ordinary, 2000)),
+        (hook, "", (Window, 2500)),
+        (hook, "delivery.order = 'any'", (Window, 2500)),
+        (hook, "delivery.max_in_flight_batches = 1", (Window, 2500)),
+        (hook, "delivery.batch_size = 100", (Ordinary, 100)),
+        (hook, "sink.http.method = 'PUT'", (Ordinary, 100)),
+        (hook, "delivery.order = 'stream'", (Ordinary, 100)),
+        (hook, "delivery.strict = true", (Ordinary, 100)),
     ] {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("jetsink.toml");
@@ -38,8 +59,9 @@ fn only_default_batches_without_row_locks_or_an_order_change_in_a_backlog() {
             "nats.servers = ['127.0.0.1:1']\nconsumer.stream = 'SRC'\nconsumer.durable = 'w'";
         std::fs::write(&path, format!("{source}\n{sink}\n{more}")).unwrap();
         let loaded = load(&path, &Environment::default()).unwrap();
+        let delivery = loaded.settings.delivery();
         assert_eq!(
-            loaded.settings.delivery().backlog_strategy,
+            (delivery.backlog_strategy, delivery.batch_size),
             expected,
             "{more}"
         );
@@ -100,6 +122,32 @@ async fn a_slow_http_endpoint_leaves_the_backlog_at_the_server() {
 
 mod timing {
     use super::*;
+
+    #[tokio::test]
+    async fn a_fast_http_endpoint_gets_a_wider_window_from_a_distant_server() {
+        let rig = RigPlan::unlimited_deliveries()
+            .durable("max_ack_pending", 5534)
+            .start()
+            .await;
+        rig.client.publish_many("src.a", small(8000)).await;
+        let proxy = Proxy::start(rig.server.port()).await;
+        proxy.slow_down(Duration::from_millis(250));
+        let endpoint = Endpoint::start();
+        let mut settings = rig.settings();
+        settings
+            .unset("delivery")
+            .unset("sink")
+            .set("nats.servers", vec![proxy.url()])
+            .set("sink.type", "http")
+            .set("sink.http.url", endpoint.url());
+        let _daemon = Daemon::start(&settings, &[]);
+        eventually("more than the ordinary window is delivered", async || {
+            let info = rig.client.consumer_info("SRC", "w").await;
+            let unsettled = info["num_ack_pending"].as_u64().unwrap();
+            ensure(unsettled > 800, unsettled.to_string())
+        })
+        .await;
+    }
 
     /// Stores a backlog at a distance, and returns the rows of the largest insert. The column
     /// `inserted_at` tells the inserts apart.

@@ -1,14 +1,19 @@
-//! When a 404 to a DELETE is believed.
+//! When a 404 to a DELETE is believed, and deletes with a URL of their own.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use axum::http::{Method, StatusCode};
 use axum::response::IntoResponse as _;
+use rustix::process::Signal;
 use serde_json::json;
 
-use super::http_apis::settings;
-use crate::support::{Daemon, Endpoint, Rig, RigPlan, Settings, ensure, eventually, jetsink};
+use super::http_apis::{recipe, settings};
+use crate::support::audit::store;
+use crate::support::shell::Shell;
+use crate::support::{
+    Daemon, Endpoint, Rig, RigPlan, ServerKind, Settings, ensure, eventually, jetsink,
+};
 
 #[derive(Default)]
 struct Documents {
@@ -157,4 +162,76 @@ async fn the_end_of_a_backfill_ends_the_doubt() {
     let ran = jetsink(&api.settings(""), &["run", "--until-end"]).await;
     ran.assert_success();
     assert_eq!(api.outcome().await, (0, 60));
+}
+
+#[tokio::test]
+async fn writes_and_deletes_at_different_urls_keep_the_order_of_each_document() {
+    let rig = RigPlan::unlimited_deliveries().start().await;
+    let endpoint = Endpoint::start();
+    // The first write of each document fails, so a delete that does not wait overtakes it.
+    let failed = Mutex::new(BTreeSet::new());
+    endpoint.answer(move |request| {
+        let is_write = request.method == Method::POST;
+        if is_write && failed.lock().unwrap().insert(request.body.clone()) {
+            return StatusCode::INTERNAL_SERVER_ERROR.into_response();
+        }
+        StatusCode::ACCEPTED.into_response()
+    });
+    for op in ["save", "delete", "save"] {
+        for id in 1..=5 {
+            let body = json!({ "id": id, "op": op }).to_string();
+            rig.client.publish("src.a", body).await;
+        }
+    }
+    rig.client.publish("src.a", r#"{"op":"save"}"#).await;
+    store(&rig, &settings(&rig, &endpoint, recipe("delete_url"))).await;
+
+    let mut histories = BTreeMap::<String, Vec<Method>>::new();
+    for request in endpoint.accepted() {
+        let (_, rest) = request.target.split_once("/documents").unwrap();
+        let id = match rest.strip_prefix('/') {
+            Some(id) => id.to_owned(),
+            None => serde_json::from_slice::<serde_json::Value>(&request.body).unwrap()[0]["id"]
+                .to_string(),
+        };
+        histories.entry(id).or_default().push(request.method);
+    }
+    let in_order = vec![Method::POST, Method::DELETE, Method::POST];
+    assert_eq!(Vec::from_iter(histories.into_values()), vec![in_order; 5]);
+    assert_eq!(rig.dead_letters().await, [16]);
+}
+
+#[tokio::test]
+async fn a_saved_file_never_sends_its_deletes_to_the_url_of_the_writes() {
+    for (path, is_secret) in [
+        ("/d/{payload.id}", false),
+        ("/d/{payload.id}?key=hunter2", true),
+    ] {
+        let (shell, endpoint) = (Shell::new(ServerKind::New).await, Endpoint::start());
+        shell.client.publish("orders.gone", r#"{"id":7}"#).await;
+        let init = format!(
+            "jetsink init --stream ORDERS --to {} --set sink.http.delete_when=true --set 'sink.http.delete_url={path}'",
+            endpoint.url()
+        );
+        shell.run(&init).await.assert_success();
+        let file = std::fs::read_to_string(shell.path("jetsink.toml")).unwrap();
+        assert!(!file.contains("hunter2"), "{file}");
+        let run = "jetsink run --until-end --dlq-init";
+        let mut line = run.to_owned();
+        if is_secret {
+            let waiting = shell.start(&format!("exec {run}"));
+            waiting.logs("WEBHOOK_DELETE_URL is not set").await;
+            waiting.signal(Signal::TERM);
+            waiting.ends().await;
+            line = format!("WEBHOOK_DELETE_URL='{path}' {run}");
+        }
+        shell.run(&line).await.assert_success();
+        let targets = Vec::from_iter(
+            endpoint
+                .accepted()
+                .into_iter()
+                .map(|request| request.target),
+        );
+        assert_eq!(targets, [path.replace("{payload.id}", "7")]);
+    }
 }

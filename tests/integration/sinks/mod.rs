@@ -4,6 +4,7 @@ pub(crate) mod clickhouse;
 mod column_types;
 mod databases;
 mod distance;
+mod distant_databases;
 pub(crate) mod elasticsearch;
 mod exact_values;
 pub(crate) mod exec;

@@ -23,7 +23,8 @@ const CLEAN_STOP: Option<Ended> = Some(Ended {
 fn backlog(messages: usize, time_per_row: Duration) -> World {
     let mut setup = Setup::default();
     setup.durable.max_ack_pending = 37_000;
-    setup.delivery.batch_size = 2000;
+    setup.delivery.batch_size = 10_000;
+    setup.delivery.grows_from = Some(2000);
     setup.delivery.backlog_strategy = BacklogStrategy::LargeBatches;
     let world = world_with(setup, messages);
     world.warehouses[0].set_time_per_record(time_per_row);

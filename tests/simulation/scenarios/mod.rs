@@ -35,6 +35,7 @@ mod transform;
 mod url_order;
 #[cfg(feature = "_full-tests")]
 mod waiting_room;
+mod window;
 
 use std::collections::HashSet;
 use std::time::Duration;

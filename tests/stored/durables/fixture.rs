@@ -31,13 +31,15 @@ pub(crate) async fn record(release: &Release, program: &Program) {
     for pipeline in Pipeline::ALL {
         record_pipeline(program, &rig, pipeline).await;
     }
-    run_flags(program, &rig, &[]).await;
+    run_flags(program, &rig, &[]).await.assert_success();
     copy_folder(&program.path(DATA), &release.path(DESTINATIONS));
     save_server(rig, &release.path(SERVER)).await;
 }
 
 async fn record_pipeline(program: &Program, rig: &Rig, pipeline: Pipeline) {
-    let settings = pipeline.settings(rig);
+    let mut settings = pipeline.settings(rig);
+    // The rules of the command leave out some subjects of the stream.
+    settings.set("consumer.accept", vec!["subjects_unmasked:d205bc"]);
     let durable = pipeline.durable();
     program.write("jetsink.toml", settings.text());
     let init = "dlq init -c jetsink.toml";

@@ -15,7 +15,16 @@ use crate::stored::ALL;
 use crate::support::{Rig, Settings};
 
 /// These fields of a record depend on the directory in which the pipeline runs.
-const LOCATION_FIELDS: [&str; 3] = ["address", "destination", "file"];
+const LOCATION_FIELDS: [&str; 8] = [
+    "address",
+    "destination",
+    "directory",
+    "file",
+    "keyed",
+    "mount",
+    "place",
+    "relative",
+];
 
 #[tokio::test]
 async fn each_pipeline_continues_on_its_durable() {
@@ -84,18 +93,31 @@ async fn the_mark_on_the_reader_of_advisories_reveals_a_lost_durable() {
 }
 
 #[tokio::test]
-async fn flags_continue_on_their_derived_durable_and_compare_its_filter() {
-    // This warning has no code.
-    const WARNING: &str = "another filter";
+async fn a_record_without_its_condition_refuses_a_second_durable_with_any_condition() {
     for release in Release::since_0_10() {
         let (rig, program) = restore(&release).await;
-        let log = run_flags(&program, &rig, &[]).await.combined();
-        assert!(!log.contains(WARNING), "{}: {log}", release.name);
+        let mut settings = Pipeline::Command.settings(&rig);
+        settings
+            .set("consumer.durable", "second")
+            .set("consumer.filter_subjects", vec!["orders.new"])
+            .set("transform.where", "payload.order > 0");
+        let is_refused = check_finds(&program, &settings, "effects_repeated").await;
+        assert_eq!(is_refused, release.name == "0.10.0", "{}", release.name);
+    }
+}
+
+#[tokio::test]
+async fn flags_continue_on_their_derived_durable_and_compare_its_filter() {
+    for release in Release::since_0_10() {
+        let (rig, program) = restore(&release).await;
+        run_flags(&program, &rig, &[]).await.assert_success();
         assert_eq!(orders_of_flags(&program), [1, 3, 4], "{}", release.name);
 
         let other_filter = ["--set", "transform.rules=[{ keep = 'payload.order > 9' }]"];
-        let log = run_flags(&program, &rig, &other_filter).await.combined();
-        assert!(log.contains(WARNING), "{}: {log}", release.name);
+        let refused = run_flags(&program, &rig, &other_filter).await;
+        let log = refused.combined();
+        assert_eq!(refused.code, Some(78), "{}: {log}", release.name);
+        assert!(log.contains("another filter"), "{}: {log}", release.name);
     }
 }
 

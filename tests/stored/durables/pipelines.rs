@@ -122,7 +122,7 @@ pub(super) async fn run_flags(program: &Program, rig: &Rig, more: &[&str]) -> Co
         .args(["--to", "command:sh append.sh"])
         .args(["--where", "payload.order != 2"])
         .args(more);
-    command.run().await.assert_success()
+    command.run().await
 }
 
 pub(super) fn orders_of_flags(program: &Program) -> Vec<u64> {

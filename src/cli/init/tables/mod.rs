@@ -1,22 +1,35 @@
-//! `jetsink init --table '*'`: writes a directory with a pipeline for each subject of a stream.
+//! `--table '*'`: writes a directory with a pipeline for each subject of a stream.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
 use super::directory::{CLOSE_TIMEOUT, report, report_all};
 use super::pipelines::PipelineDirectory;
-use crate::cli::flags::{EXIT_USAGE, PipelineFlags};
-use crate::cli::{Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail, output, refuse};
+use crate::base::subject::SubjectPattern;
+use crate::base::text::on_one_line;
+use crate::cli::flags::{EXIT_USAGE, NEEDS_DATABASE, PipelineFlags};
+use crate::cli::{
+    CommandConnection, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail, output, refuse,
+};
+use crate::jetstream::api::StreamConfig;
 use crate::nats::NatsError;
 use crate::operations::setup::flags::SurveyError;
+use crate::operations::setup::flags::given::GivenFlags;
+use crate::operations::setup::init::existing_files;
+use crate::operations::setup::tables::coverage::{Selection, covering_filters};
 use crate::operations::setup::tables::subject::{SubjectError, SubjectPipeline};
 use crate::operations::setup::tables::{advice, source_settings};
 use crate::operations::subject_tables::{
-    SubjectExclusion, SubjectTable, TableSearch, TableSearchError,
+    SubjectExclusion, SubjectTable, TableSearch, TableSearchError, has_id,
 };
+use crate::pipeline::memory::Peak;
 use crate::stages::transform::DebeziumKind;
 
+/// A run creates its tables at once, so it takes only this many new subjects that seem to have ids.
+const MAX_SUBJECTS_WITH_IDS: usize = 10;
+const UNIT: &str = "subject";
 const LOAD_SCHEMA: &str = "\
 jetsink never guesses a key. Load the source's schema into the destination, and repeat this command. For example:
   pg_dump --schema-only --no-owner --no-privileges --no-publications SOURCE | psql DESTINATION
@@ -25,99 +38,218 @@ jetsink never guesses a key. Load the source's schema into the destination, and 
 const WITHOUT_SCHEMAS: &str = "Warning: Debezium sends events without their schemas, so decimals, times and JSON can \
     become dead letters; set schemas.enable=true in Debezium";
 
-pub(super) fn run(
-    flags: &PipelineFlags,
-    pattern: &str,
-    path: &Path,
-    replica: Option<bool>,
-) -> Done {
-    let mut pipelines = PipelineDirectory::open(flags, path)?;
-    let sink = &pipelines.settings.sink;
-    let outline = sink.table_outline().unwrap_or_default();
-    let Some(catalog) = sink.catalog().filter(|_| outline.supports_ledger) else {
-        return Err(fail(
-            EXIT_USAGE,
-            "--table '*' needs PostgreSQL, MySQL or SQLite; name one table",
-        ));
-    };
-    pipelines.refuse_settings("consumer", &["durable"])?;
-    if flags.names_durable() {
-        return Err(fail(
-            EXIT_USAGE,
-            "each subject needs its own durable; remove --durable",
-        ));
-    }
-    let stream = flags.stream().unwrap_or_default();
-    match flags.with_stream(stream)?.survey()? {
-        Ok(_) => {}
-        Err(SurveyError::WorkQueue(_)) => {
-            let text = format!(
-                "stream {stream} is a work queue, where new durables would take the workers' messages; if that is \
-                 what you want, write each file with --subject, --table NAME and --durable"
-            );
-            return Err(fail(EXIT_CONFIG, &text));
-        }
-        Err(error) => return Err(error.report()),
-    }
-    let dead_letter_stream = block_on(Box::pin(async {
-        let mut settings = pipelines.settings.clone();
-        let connection = connect(&mut settings, "setup", Arc::new(()))
-            .await
-            .map_err(server_failure)?;
-        let dead_letter_stream = pipelines
-            .directory
-            .dead_letter_stream(&connection, &settings)
-            .await
-            .map_err(server_failure)?;
-        let taken = pipelines.taken_parts();
-        let search = TableSearch {
-            connection: &connection,
-            stream,
-            catalog: &*catalog,
-            pattern,
-            taken: &taken,
-            replica,
-        };
-        let tables = find_tables(&search, &mut pipelines)
-            .await
-            .map_err(search_failure)?;
-        plan(&search, tables, flags, &mut pipelines).await?;
-        connection.close(CLOSE_TIMEOUT).await;
-        Ok::<_, ExitCode>(dead_letter_stream)
-    }))??;
-    pipelines.write(&dead_letter_stream, "subject")
+/// What the user has asked for.
+pub(in crate::cli) struct TableRequest<'a> {
+    pub(in crate::cli) flags: &'a PipelineFlags,
+    pub(in crate::cli) pattern: &'a str,
+    pub(in crate::cli) path: &'a Path,
+    pub(in crate::cli) replica: Option<bool>,
+    pub(in crate::cli) given: &'a GivenFlags,
+    /// Whether the directory runs before anybody has read its files.
+    pub(in crate::cli) is_run: bool,
 }
 
-/// The tables of the subjects that no file covers. Names the subjects that have none.
+/// The files of the new subjects, before they are written.
+pub(in crate::cli) struct PlannedTables<'a> {
+    request: &'a TableRequest<'a>,
+    pipelines: PipelineDirectory<'a>,
+    dead_letter_stream: String,
+}
+
+impl TableRequest<'_> {
+    /// `jetsink init`.
+    pub(super) fn write(&self) -> Done {
+        let mut planned = self.plan()?;
+        let peak = planned.write_files()?;
+        planned.pipelines.conclude(UNIT, peak)
+    }
+
+    pub(in crate::cli) fn plan(&self) -> Result<PlannedTables<'_>, ExitCode> {
+        let flags = self.flags;
+        let mut pipelines = PipelineDirectory::open(flags, self.path)?;
+        let sink = &pipelines.settings.sink;
+        let outline = sink.table_outline().unwrap_or_default();
+        let Some(catalog) = sink.catalog().filter(|_| outline.supports_ledger) else {
+            return Err(fail(EXIT_USAGE, NEEDS_DATABASE));
+        };
+        pipelines.refuse_settings("consumer", &["durable"])?;
+        if flags.names_durable() {
+            return Err(fail(
+                EXIT_USAGE,
+                "each subject needs its own durable; remove --durable",
+            ));
+        }
+        let stream = self.survey()?;
+        let covering = covering_filters(&pipelines.existing, &stream.name, pipelines.sink());
+        let filters = &pipelines.settings.consumer.filter_subjects;
+        let mut at_risk = subjects_at_risk(&stream, filters, &covering);
+        if at_risk.iter().any(|subject| !subject.is_literal()) {
+            return Err(refuse_interest(&stream.name, "a new subject"));
+        }
+        let (dead_letter_stream, planned) = block_on(Box::pin(async {
+            let mut settings = pipelines.settings.clone();
+            let connection = connect(&mut settings, "setup", Arc::new(()))
+                .await
+                .map_err(server_failure)?;
+            let dead_letter_stream = pipelines
+                .directory
+                .dead_letter_stream(&connection, &settings)
+                .await
+                .map_err(server_failure)?;
+            let taken = pipelines.taken_parts();
+            let search = TableSearch {
+                connection: &connection,
+                stream: &stream.name,
+                captured: &stream.subjects,
+                catalog: &*catalog,
+                pattern: self.pattern,
+                taken: &taken,
+                replica: self.replica,
+            };
+            let subjects = self
+                .new_subjects(&search, &covering, &mut pipelines)
+                .await?;
+            let tables = find_tables(&search, subjects, &pipelines)
+                .await
+                .map_err(search_failure)?;
+            let planned = plan(&search, tables, flags, &mut pipelines).await?;
+            connection.close(CLOSE_TIMEOUT).await;
+            Ok::<_, ExitCode>((dead_letter_stream, planned))
+        }))??;
+        at_risk.retain(|subject| !planned.iter().any(|planned| subject.matches(planned)));
+        if let Some(subject) = at_risk.first() {
+            let subject = format!("{}, which gets no table now,", subject.as_str());
+            return Err(refuse_interest(&stream.name, &subject));
+        }
+        Ok(PlannedTables {
+            request: self,
+            pipelines,
+            dead_letter_stream,
+        })
+    }
+
+    fn stream(&self) -> &str {
+        self.flags.stream().unwrap_or_default()
+    }
+
+    fn survey(&self) -> Result<StreamConfig, ExitCode> {
+        let stream = self.stream();
+        let mut draft = self.flags.with_stream(stream)?;
+        match draft.survey(&CommandConnection::new("setup")?)? {
+            Ok(survey) => Ok(survey.stream),
+            Err(SurveyError::WorkQueue(_)) => {
+                let text = format!(
+                    "stream {stream} is a work queue, where new durables would take the workers' messages; if that \
+                     is what you want, write each file with --subject, --table NAME and --durable"
+                );
+                Err(fail(EXIT_CONFIG, &text))
+            }
+            Err(error) => Err(error.report()),
+        }
+    }
+
+    /// The selected subjects that no file covers.
+    async fn new_subjects(
+        &self,
+        search: &TableSearch<'_>,
+        covering: &[SubjectPattern],
+        pipelines: &mut PipelineDirectory<'_>,
+    ) -> Result<BTreeSet<String>, ExitCode> {
+        let filters = &pipelines.settings.consumer.filter_subjects;
+        let subjects = search.subjects(filters, covering).await;
+        let subjects = subjects.map_err(search_failure)?;
+        pipelines.covered = subjects.covered;
+        if subjects.uncovered.is_empty() && covering.is_empty() {
+            report(&format!(
+                "Stream {} has no message with a selected subject; publish some first.",
+                search.stream
+            ));
+        }
+        let with_ids = Vec::from_iter(subjects.uncovered.iter().filter(|subject| has_id(subject)));
+        if let Some(example) = with_ids.get(MAX_SUBJECTS_WITH_IDS).filter(|_| self.is_run) {
+            let text = format!(
+                "{} subjects seem to have ids in them, such as {example}, and each would get a table. Name one table \
+                 for all, or choose some with --subject. If you mean it, use jetsink init in place of run",
+                with_ids.len()
+            );
+            return Err(fail(EXIT_CONFIG, &on_one_line(&text)));
+        }
+        Ok(subjects.uncovered)
+    }
+}
+
+impl PlannedTables<'_> {
+    pub(in crate::cli) const fn count(&self) -> usize {
+        self.pipelines.new_count()
+    }
+
+    /// For a run, which needs no advice about the next steps.
+    pub(in crate::cli) fn save(&mut self) -> Result<(), ExitCode> {
+        self.write_files()?;
+        if self.count() > 0 {
+            self.pipelines.report_limits()?;
+        }
+        Ok(())
+    }
+
+    fn write_files(&mut self) -> Result<Peak, ExitCode> {
+        let (request, pipelines) = (self.request, &mut self.pipelines);
+        // The stream may have lost all messages of the subjects that have files.
+        if pipelines.files_of(request.stream()).is_empty() {
+            pipelines.require_pipeline(UNIT)?;
+        }
+        let peak = pipelines.write_files(&self.dead_letter_stream, Some(request.given))?;
+        let selection = Selection::read(request.path);
+        let filters = &pipelines.settings.consumer.filter_subjects;
+        selection.add(request.stream(), filters).map_err(|error| {
+            fail(
+                1,
+                &format!("cannot write {}: {error}", selection.path().display()),
+            )
+        })?;
+        Ok(peak)
+    }
+}
+
+/// The selected subjects that no file covers, if the stream drops a message that no durable wants.
+fn subjects_at_risk(
+    stream: &StreamConfig,
+    filters: &[String],
+    covering: &[SubjectPattern],
+) -> Vec<SubjectPattern> {
+    if stream.retention != "interest" {
+        return Vec::new();
+    }
+    let has_only_own_subjects = stream.sources.is_empty() && stream.subject_transform.is_none();
+    let selected = match filters {
+        [] if has_only_own_subjects => &stream.subjects,
+        filters => filters,
+    };
+    let mut selected = Vec::from_iter(selected.iter().flat_map(|text| SubjectPattern::parse(text)));
+    if selected.is_empty() {
+        selected.push(SubjectPattern::everything());
+    }
+    selected.retain(|subject| !covering.iter().any(|filter| filter.covers(subject)));
+    selected
+}
+
+fn refuse_interest(stream: &str, subject: &str) -> ExitCode {
+    let text = format!(
+        "stream {stream} has interest retention, so it would drop the messages of {subject} before a table could \
+         store them. Name one table for all subjects, or list the subjects without wildcards in --subject"
+    );
+    fail(EXIT_CONFIG, &on_one_line(&text))
+}
+
+/// The tables of these subjects. Names the subjects that have none.
 async fn find_tables(
     search: &TableSearch<'_>,
-    pipelines: &mut PipelineDirectory<'_>,
+    subjects: BTreeSet<String>,
+    pipelines: &PipelineDirectory<'_>,
 ) -> Result<Vec<SubjectTable>, TableSearchError> {
-    let mut subjects = search
-        .subjects(&pipelines.settings.consumer.filter_subjects)
-        .await?;
-    if subjects.is_empty() {
-        report(&format!(
-            "Stream {} has no message with a selected subject; publish some first.",
-            search.stream
-        ));
-    }
-    let filters: Vec<_> = pipelines
-        .files_of(search.stream)
-        .iter()
-        .flat_map(|file| file.filters())
-        .collect();
-    let all = subjects.len();
-    subjects.retain(|subject| !filters.iter().any(|filter| filter.matches(subject)));
-    pipelines.covered = all - subjects.len();
-
     let mut tables = search.tables(subjects).await?;
-    let running: Vec<_> = pipelines
-        .files_of(search.stream)
-        .into_iter()
-        .filter(|file| !file.is_off)
-        .filter_map(|file| file.own_part(pipelines.sink()))
-        .collect();
+    let running =
+        existing_files::running_parts(&pipelines.existing, search.stream, pipelines.sink());
     search.leave_out_overlaps(&mut tables, &running).await?;
     for (subject, exclusion) in &tables.left_out {
         report(&format!("Left out {subject}: {exclusion}"));
@@ -140,12 +272,13 @@ async fn find_tables(
     Ok(tables.found)
 }
 
+/// Returns the subjects that get a pipeline.
 async fn plan(
     search: &TableSearch<'_>,
     tables: Vec<SubjectTable>,
     flags: &PipelineFlags,
     pipelines: &mut PipelineDirectory<'_>,
-) -> Result<(), ExitCode> {
+) -> Result<Vec<String>, ExitCode> {
     let sink = pipelines.sink();
     // The tables whose deletes run with foreign keys, and can therefore cascade.
     let mut ordinary_mirrors = Vec::new();
@@ -160,8 +293,10 @@ async fn plan(
             }
         }
     }
+    let mut subjects = Vec::new();
     let mut new = Vec::new();
     let mut copies = Vec::new();
+    let mut reported = BTreeSet::new();
     for table in tables {
         let mut document = flags.for_subject(&table.subject, &table.name)?.for_file();
         let pipeline =
@@ -175,8 +310,13 @@ async fn plan(
                 Err(SubjectError::Unsuitable(error)) => return Err(refuse(error)),
                 Err(SubjectError::Server(error)) => return Err(server_failure(error)),
             };
-        report_all(&pipeline.description);
+        // The tables share most of their notes.
+        let lines = pipeline.description.iter();
+        lines
+            .filter(|line| reported.insert((*line).clone()))
+            .for_each(|line| report(line));
         pipelines.plan(&table.subject, document)?;
+        subjects.push(table.subject.clone());
         new.push(table.name.clone());
         if pipeline.is_mirror && !table.is_replica {
             ordinary_mirrors.push(table.name.clone());
@@ -193,7 +333,8 @@ async fn plan(
     search
         .refuse_cascades(&ordinary_mirrors, &new)
         .await
-        .map_err(search_failure)
+        .map_err(search_failure)?;
+    Ok(subjects)
 }
 
 fn server_failure(error: NatsError) -> ExitCode {

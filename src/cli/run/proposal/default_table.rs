@@ -10,11 +10,12 @@ use super::{ProposalFlags, new_file};
 use crate::base::input::Input;
 use crate::base::text::shell_word;
 use crate::cli::columns::{self, extend_table};
-use crate::cli::{EXIT_CONFIG, fail, output};
+use crate::cli::{CommandConnection, EXIT_CONFIG, fail, output};
 use crate::config::{Location, Settings};
 use crate::operations::setup::columns::{
     AdditionPlan, ConfigEdit, DEFAULT_SAMPLE_SIZE, has_builtin_columns,
 };
+use crate::operations::setup::flags::given::GivenFlags;
 use crate::operations::setup::flags::{Draft, SavedFile, Survey};
 
 const NO_FIELDS: &str = "the table exists and keeps each payload as JSON, and no message in the stream shows a field for a \
@@ -23,6 +24,7 @@ const NO_FIELDS: &str = "the table exists and keeps each payload as JSON, and no
 /// Without a file: asks, saves the file of the default table, and adds the columns.
 pub(super) fn begin(
     request: &ProposalFlags,
+    given: &GivenFlags,
     draft: &Draft,
     settings: &Settings,
     survey: &Survey,
@@ -41,13 +43,15 @@ pub(super) fn begin(
             that pipeline, or give its file to jetsink columns --add. For a new table, choose another --table";
         return Err(fail(EXIT_CONFIG, text));
     }
-    let plan = show_plan(request, settings)?;
+    let server = CommandConnection::new("columns")?;
+    let plan = show_plan(&server, request, settings)?;
     if request.will_ask() {
         confirm(request, settings)?;
     }
-    let document = draft.for_file();
+    let mut document = draft.for_file();
+    given.record_in(&mut document);
     new_file::write(request, &FileDraft::new(&document)?, &document)?;
-    add_columns(request, draft, settings, &plan)
+    add_columns(&server, request, draft, settings, &plan)
 }
 
 /// For a saved file without columns. The steps use the settings of the flags, so they are taken only
@@ -57,7 +61,8 @@ pub(super) fn continue_with(
     draft: &mut Draft,
     saved: &SavedFile,
 ) -> Result<(), ExitCode> {
-    let survey = draft.survey()?.map_err(|error| error.report())?;
+    let server = CommandConnection::new("columns")?;
+    let survey = draft.survey(&server)?.map_err(|error| error.report())?;
     let settings = draft.for_run().load()?.settings;
     let is_unedited = *saved == SavedFile::of_document(&draft.for_file());
     let table = new_file::read_table(&settings)?;
@@ -71,11 +76,11 @@ pub(super) fn continue_with(
         ));
         return Ok(());
     }
-    let plan = show_plan(request, &settings)?;
+    let plan = show_plan(&server, request, &settings)?;
     if request.will_ask() {
         confirm(request, &settings)?;
     }
-    add_columns(request, draft, &settings, &plan)
+    add_columns(&server, request, draft, &settings, &plan)
 }
 
 fn confirm(request: &ProposalFlags, settings: &Settings) -> Result<(), ExitCode> {
@@ -87,13 +92,17 @@ fn confirm(request: &ProposalFlags, settings: &Settings) -> Result<(), ExitCode>
     output::confirm(&question, false).map_err(|text| fail(1, &text))
 }
 
-fn show_plan(request: &ProposalFlags, settings: &Settings) -> Result<AdditionPlan, ExitCode> {
-    let plan = extend_table::plan(settings, &[], DEFAULT_SAMPLE_SIZE)?;
+fn show_plan(
+    server: &CommandConnection,
+    request: &ProposalFlags,
+    settings: &Settings,
+) -> Result<AdditionPlan, ExitCode> {
+    let plan = extend_table::plan(server, settings, &[], DEFAULT_SAMPLE_SIZE)?;
     if plan.columns.is_empty() {
         return Err(fail(EXIT_CONFIG, NO_FIELDS));
     }
-    extend_table::require_no_daemon(settings)?;
-    extend_table::refuse_changes(settings)?;
+    extend_table::require_no_daemon(server, settings)?;
+    extend_table::refuse_changes(server, settings)?;
     output::to_stderr(
         "The table has each payload as JSON, so jetsink extends it with the steps of jetsink columns --add.\n",
     );
@@ -102,6 +111,7 @@ fn show_plan(request: &ProposalFlags, settings: &Settings) -> Result<AdditionPla
 }
 
 fn add_columns(
+    server: &CommandConnection,
     request: &ProposalFlags,
     draft: &Draft,
     settings: &Settings,
@@ -122,8 +132,8 @@ fn add_columns(
     let mut extended = document.load()?.settings;
     extend_table::alter_table(plan, &extended)?;
     // A value that its column refuses has been reported, and stays in the payload.
-    extend_table::fill_rows(plan, &extended)?;
+    extend_table::fill_rows(server, plan, &extended)?;
     edit.save().map_err(cannot_edit)?;
     extended.location = Location::of_saved_file(path);
-    extend_table::record_columns(&extended)
+    extend_table::record_columns(server, &extended)
 }

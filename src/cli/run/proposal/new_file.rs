@@ -8,39 +8,52 @@ use super::{ProposalFlags, default_table};
 use crate::base::text::{on_one_line, shell_word};
 use crate::cli::flags::PipelineFlags;
 use crate::cli::init::{self, ProposalRequest};
-use crate::cli::{EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, fail, output, refuse, unavailable};
+use crate::cli::run::{Arguments, load_again};
+use crate::cli::{
+    CommandConnection, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, fail, output, refuse, unavailable,
+};
 use crate::config::Settings;
+use crate::jetstream::api::ConsumerInfo;
 use crate::message::proposal::column::ProposedColumn;
 use crate::message::proposal::names::parameter_name;
 use crate::operations::setup::columns::{
     ColumnProposer, Proposal, SampleError, has_builtin_columns,
 };
+use crate::operations::setup::flags::given::GivenFlags;
 use crate::operations::setup::flags::{Document, Draft, Survey};
-use crate::pipeline::changes::PipelineRecord;
+use crate::pipeline::changes::{LoadError, PipelineRecord};
 use crate::sinks::ReadBackError;
 use crate::sinks::table::catalog::ExistingTable;
 
 /// Returns whether the file is as it was proposed.
 pub(super) fn save(
-    request: &ProposalFlags,
+    arguments: &Arguments,
     flags: &PipelineFlags,
+    given: &GivenFlags,
     draft: &mut Draft,
 ) -> Result<bool, ExitCode> {
+    let (request, is_load) = (&arguments.proposal, arguments.load.load_again);
     init::refuse_unfit_flags(draft)?;
-    let survey = draft.survey()?.map_err(|error| error.report())?;
+    let survey = draft.survey(&CommandConnection::new("setup")?)?;
+    let survey = survey.map_err(|error| error.report())?;
     let settings = draft.for_run().load()?.settings;
+    if is_load && survey.durable.is_none() {
+        let durable = settings.consumer.durable;
+        return Err(load_again::report(&LoadError::NoDurable(durable)));
+    }
     ColumnProposer::open(&settings).map_err(refuse)?;
     match read_table(&settings)? {
         Some(table) if has_builtin_columns(&table) => {
-            return default_table::begin(request, draft, &settings, &survey).map(|()| true);
+            return default_table::begin(request, given, draft, &settings, &survey).map(|()| true);
         }
-        Some(_) => {}
-        None => refuse_used_durable(&survey, &settings)?,
+        None if !is_load => refuse_used_durable(&survey, &settings)?,
+        Some(_) | None => {}
     }
     let command = flags.require_column_types(draft)?;
     draft.warn_of_destination();
     let proposal_request = ProposalRequest {
         existing_row: request.existing_row,
+        given,
         command,
         out: request.path(),
         will_ask: request.will_ask(),
@@ -60,7 +73,9 @@ pub(super) fn save(
 }
 
 /// `None` if the table does not exist, or the sink has no catalog.
-pub(super) fn read_table(settings: &Settings) -> Result<Option<ExistingTable>, ExitCode> {
+pub(in crate::cli::run) fn read_table(
+    settings: &Settings,
+) -> Result<Option<ExistingTable>, ExitCode> {
     let catalog = settings.sink.catalog();
     if let Some(directory) = catalog
         .as_ref()
@@ -81,17 +96,13 @@ pub(super) fn read_table(settings: &Settings) -> Result<Option<ExistingTable>, E
 /// The earlier messages of such a durable went to columns that a new proposal can contradict, or to
 /// a table that is gone.
 fn refuse_used_durable(survey: &Survey, settings: &Settings) -> Result<(), ExitCode> {
-    if survey
-        .durable
-        .as_ref()
-        .is_none_or(|info| info.delivered.consumer_seq == 0)
-    {
+    if survey.durable.as_ref().is_none_or(ConsumerInfo::is_unused) {
         return Ok(());
     }
     let text = format!(
         "durable {} has delivered messages already, but the file is missing, and jetsink finds no table that shows \
-         their columns. If you have the file, name it with --output. To store the stream again, use a new \
-         destination or table, or for a deleted one a new --durable. To continue with new columns, run jetsink init \
+         their columns. If you have the file, name it with --output. To fill the table again with newly \
+         proposed columns, add --load-again. To continue with new columns, run jetsink init \
          with these flags, check its file, and run that",
         settings.consumer.durable
     );

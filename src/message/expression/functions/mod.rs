@@ -146,7 +146,10 @@ const SYNONYMS: [(&[&str], &str); 11] = [
     (&["encodejson", "json.stringify"], "json.encode"),
     (&["parsecsv"], "csv.decode"),
     (&["parseregex"], "regex.captures"),
-    (&["parsetimestamp", "strptime"], "timestamp"),
+    (
+        &["parsetimestamp", "strptime", "timezone", "zone"],
+        "timestamp",
+    ),
     (&["max", "math.max"], "math.greatest"),
     (&["min", "math.min"], "math.least"),
 ];
@@ -155,6 +158,26 @@ const SYNONYMS: [(&[&str], &str); 11] = [
 pub(super) fn examples() -> impl Iterator<Item = (&'static str, &'static str)> {
     let functions = all().map(|function| (function.name, function.example));
     functions.chain(MACROS)
+}
+
+/// Whether this function is called without a receiver.
+pub(super) fn is_global(name: &str) -> bool {
+    ["has", "coalesce"].contains(&name)
+        || all().any(|function| function.name == name && !function.has_receiver)
+}
+
+/// An example of each function that has this word in its name, or that other languages call so. The
+/// word is in lower case, and an empty one gives all functions.
+pub(crate) fn examples_for(word: &str) -> Vec<&'static str> {
+    let word = word.replace('_', "");
+    let synonym = SYNONYMS
+        .iter()
+        .find(|(others, _)| others.contains(&word.as_str()));
+    let matching = examples().filter(|(name, _)| {
+        name.to_lowercase().replace('_', "").contains(&word)
+            || synonym.is_some_and(|(_, meant)| meant == name)
+    });
+    matching.map(|(_, example)| example).collect()
 }
 
 /// Refuses an unknown function, and a wrong number of arguments.

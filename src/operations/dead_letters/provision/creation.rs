@@ -6,6 +6,8 @@
 
 use std::time::Duration;
 
+use serde_json::Value;
+
 use super::streams::StreamPlan;
 use crate::base::error::chain;
 use crate::jetstream::api::{AccountInfo, StreamConfig};
@@ -31,17 +33,18 @@ const MAX_BYTES_REQUIRED: u64 = 10113;
 const NO_SUCH_TIER: u64 = 10120;
 pub(super) const MAX_BYTES_TOO_LARGE: u64 = 10122;
 
-/// Creates the stream. Returns the plan that the server has accepted.
+/// Creates the stream. Returns the plan that the server has accepted, and the stream's configuration.
 pub(super) async fn create(
     connection: &Connection,
     wanted: &StreamPlan,
     account: &AccountInfo,
-) -> Result<StreamPlan, DlqError> {
+) -> Result<(StreamPlan, Option<Value>), DlqError> {
     let largest = largest_default(account, wanted.replicas);
     let mut plan = wanted.clone();
     loop {
-        let Err(error) = create_stream(connection, &plan.name, &plan.config()).await else {
-            return Ok(plan);
+        let error = match create_stream(connection, &plan.name, &plan.config()).await {
+            Ok(config) => return Ok((plan, config)),
+            Err(error) => error,
         };
         let NatsError::Api(ApiError::Refused(refusal) | ApiError::Server(refusal)) = &error else {
             return Err(error.into());

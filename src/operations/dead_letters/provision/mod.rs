@@ -10,6 +10,7 @@ mod request;
 mod size;
 mod streams;
 
+use futures_util::future::join4;
 use serde_json::Value;
 
 use self::creation::create;
@@ -71,22 +72,31 @@ impl ProvisionRequest {
         reader: &FactsReader,
         settings: Option<&Settings>,
     ) -> Result<ProvisionReport, DlqError> {
+        let replicas = async {
+            match (self.replicas, settings) {
+                (Some(replicas), _) => Ok(replicas),
+                (None, Some(settings)) => replicas_of(connection, &settings.consumer.stream).await,
+                (None, None) => Ok(1),
+            }
+        };
+        let existing = async {
+            match settings {
+                Some(settings) if self.accepts_existing || self.name(Some(settings)).is_none() => {
+                    existing(connection, settings).await
+                }
+                Some(_) | None => Ok(None),
+            }
+        };
+        let advisory_stream = existing_for_advisories(connection, self.advisories(settings, 1));
+        let (account, replicas, existing, advisory_stream) =
+            join4(reader.account(), replicas, existing, advisory_stream).await;
+        let existing = existing?;
         let mut provision = StreamProvisioner {
             connection,
-            account: reader.account().await.found().cloned().unwrap_or_default(),
+            account: account.found().cloned().unwrap_or_default(),
             events: Vec::new(),
         };
-        let replicas = match (self.replicas, settings) {
-            (Some(replicas), _) => replicas,
-            (None, Some(settings)) => provision.replicas_of(&settings.consumer.stream).await,
-            (None, None) => 1,
-        };
-        let existing = match settings {
-            Some(settings) if self.accepts_existing || self.name(Some(settings)).is_none() => {
-                existing(connection, settings).await?
-            }
-            Some(_) | None => None,
-        };
+        let replicas = provision.known_or_one(replicas);
         let is_accepted = self.accepts_existing && existing.is_some();
         let mut plan = self.dead_letters(settings, existing, replicas)?;
         // A new stream for several source streams gets their highest number of replicas.
@@ -96,7 +106,8 @@ impl ProvisionRequest {
                 .is_none()
         {
             for source in &sharing.sources {
-                plan.replicas = plan.replicas.max(provision.replicas_of(source).await);
+                let replicas = replicas_of(connection, source).await;
+                plan.replicas = plan.replicas.max(provision.known_or_one(replicas));
             }
         }
         let mut errors = Vec::new();
@@ -107,7 +118,11 @@ impl ProvisionRequest {
         // The advisory stream is useful even if the dead-letter stream was created by hand with
         // other settings.
         if let Some(advisories) = self.advisories(settings, plan.replicas) {
-            errors.extend(provision.ensure_advisories(advisories).await.err());
+            let ensured = match advisory_stream {
+                Ok(existing) => provision.ensure_advisories(advisories, existing).await,
+                Err(error) => Err(error.into()),
+            };
+            errors.extend(ensured.err());
         }
         Ok(ProvisionReport {
             events: provision.events,
@@ -166,23 +181,63 @@ async fn existing(
     Ok(found.filter(|stream| *stream != settings.consumer.stream))
 }
 
+/// The stream that already captures the advisories. Where the configuration names no stream, any
+/// such stream will do.
+async fn existing_for_advisories(
+    connection: &Connection,
+    advisories: Option<AdvisoryPlan<'_>>,
+) -> Result<Option<String>, NatsError> {
+    let unnamed = advisories
+        .as_ref()
+        .filter(|advisories| !advisories.is_named);
+    match unnamed.and_then(|advisories| advisories.plan.subjects.first()) {
+        Some(subject) => find_capturing_stream(connection, subject).await,
+        None => Ok(None),
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the replicas of stream {stream} are not known, so the new stream gets one; --replicas sets another number: {cause}"
+)]
+struct UnknownReplicas {
+    stream: String,
+    cause: String,
+}
+
+/// The replicas of the source stream. The dead-letter stream needs as many, since jetsink settles an
+/// original once that stream has confirmed its dead letter.
+async fn replicas_of(connection: &Connection, stream: &str) -> Result<u32, UnknownReplicas> {
+    let unknown = |cause| UnknownReplicas {
+        stream: stream.to_owned(),
+        cause,
+    };
+    let config = stream_configuration(connection, stream)
+        .await
+        .map_err(|error| unknown(chain(&error)))?
+        .ok_or_else(|| unknown("it does not exist".to_owned()))?;
+    let replicas = config.get("num_replicas").and_then(Value::as_u64);
+    let replicas = replicas.and_then(|replicas| u32::try_from(replicas).ok());
+    Ok(replicas.unwrap_or(1).max(1))
+}
+
 impl StreamProvisioner<'_> {
-    /// Creates the stream for advisories, and the durables that read them. Where the configuration
-    /// names no stream, any stream that captures the advisories will do.
-    async fn ensure_advisories(&mut self, advisories: AdvisoryPlan<'_>) -> Result<(), DlqError> {
+    /// Creates the stream for advisories unless there is an `existing` one, and the durables that
+    /// read them.
+    async fn ensure_advisories(
+        &mut self,
+        advisories: AdvisoryPlan<'_>,
+        existing: Option<String>,
+    ) -> Result<(), DlqError> {
         let AdvisoryPlan {
             source,
             durables,
             mut plan,
-            is_named,
             watches,
             may_use_wildcard,
             ..
         } = advisories;
-        if !is_named
-            && let Some(subject) = plan.subjects.first()
-            && let Some(stream) = find_capturing_stream(self.connection, subject).await?
-        {
+        if let Some(stream) = existing {
             plan.name = stream;
         }
         let uses_wildcard = may_use_wildcard && self.is_wildcard_free(source).await?;
@@ -232,24 +287,12 @@ impl StreamProvisioner<'_> {
         Ok(true)
     }
 
-    /// The replicas of the source stream. The dead-letter stream needs as many, since jetsink
-    /// settles an original once that stream has confirmed its dead letter.
-    async fn replicas_of(&mut self, stream: &str) -> u32 {
-        let why = match stream_configuration(self.connection, stream).await {
-            Ok(Some(config)) => {
-                let replicas = config.get("num_replicas").and_then(Value::as_u64);
-                return replicas
-                    .and_then(|replicas| u32::try_from(replicas).ok())
-                    .unwrap_or(1)
-                    .max(1);
-            }
-            Ok(None) => "it does not exist".to_owned(),
-            Err(error) => chain(&error),
-        };
-        self.events.push(ProvisionEvent::Warning(format!(
-        "the replicas of stream {stream} are not known, so the new stream gets one; --replicas sets another number: {why}"
-    )));
-        1
+    fn known_or_one(&mut self, replicas: Result<u32, UnknownReplicas>) -> u32 {
+        replicas.unwrap_or_else(|unknown| {
+            self.events
+                .push(ProvisionEvent::Warning(unknown.to_string()));
+            1
+        })
     }
 
     /// Creates the stream if it is missing, and fails if an existing stream is unsuitable. `fits`
@@ -264,7 +307,8 @@ impl StreamProvisioner<'_> {
         let name = &plan.name;
         let Some(mut config) = stream_configuration(self.connection, name).await? else {
             let created = if plan.has_chosen_size {
-                create(self.connection, plan, &self.account).await?
+                let (created, _) = create(self.connection, plan, &self.account).await?;
+                created
             } else {
                 Box::pin(self.create_with_default_size(plan)).await?
             };

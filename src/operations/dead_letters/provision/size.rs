@@ -5,13 +5,15 @@
 //! If the account states no storage limit, the stream is created small, enlarged to find out how
 //! much the server allows, and then resized to its share.
 
+use serde_json::Value;
+
 use super::creation::{DEFAULT_BYTES, MAX_BYTES_TOO_LARGE, STORAGE_DIVISOR, create, lacks_storage};
 use super::streams::StreamPlan;
 use super::{ProvisionEvent, StreamProvisioner};
 use crate::base::error::chain;
 use crate::jetstream::api::{AccountInfo, StreamConfig};
 use crate::jetstream::preflight::resize_command;
-use crate::nats::{ApiError, NatsError, stream_configuration, update_stream};
+use crate::nats::{ApiError, Connection, NatsError, stream_configuration, update_stream};
 use crate::operations::dead_letters::DlqError;
 
 /// The room that a dead letter needs in addition to its payload in Base64.
@@ -60,10 +62,12 @@ impl StreamProvisioner<'_> {
             ..wanted.clone()
         };
         let name = &wanted.name;
-        let mut created = match create(self.connection, &plan, &AccountInfo::default()).await {
+        let (mut created, config) = match create(self.connection, &plan, &AccountInfo::default())
+            .await
+        {
             Err(DlqError::NotCreated { .. }) if wanted.max_bytes.is_none() => {
                 // Not even the minimum can be reserved, so try without a size.
-                let created = create(self.connection, wanted, &self.account).await?;
+                let (created, _) = create(self.connection, wanted, &self.account).await?;
                 self.events.push(ProvisionEvent::Warning(format!(
                     "warning: no storage is left to reserve for stream {name}; free some, then run: {}",
                     resize_command(name, "max_bytes", bounds.min)
@@ -74,15 +78,26 @@ impl StreamProvisioner<'_> {
         };
         if quota.is_none() {
             let reserved = created.max_bytes.unwrap_or(first_size);
-            created.max_bytes = Some(self.resize_to_share(name, reserved, bounds).await);
+            let stream = ResizedStream {
+                connection: self.connection,
+                name,
+                config,
+            };
+            created.max_bytes = Some(self.resize_to_share(stream, reserved, bounds).await);
         }
         Ok(created)
     }
 
     /// Probes the server's free storage, and resizes the stream to its share. Returns the resulting
     /// size. A failure only causes a warning.
-    async fn resize_to_share(&mut self, name: &str, initial: u64, bounds: SizeBounds) -> u64 {
-        let (reserved, last_refusal) = match self.reserve_most(name, initial, bounds).await {
+    async fn resize_to_share(
+        &mut self,
+        mut stream: ResizedStream<'_>,
+        initial: u64,
+        bounds: SizeBounds,
+    ) -> u64 {
+        let name = stream.name;
+        let (reserved, last_refusal) = match stream.reserve_most(initial, bounds).await {
             Ok(found) => found,
             Err(error) => {
                 let advised = if initial < INITIAL_BYTES {
@@ -100,7 +115,7 @@ impl StreamProvisioner<'_> {
             share = share.max(initial);
         }
         if share != reserved
-            && let Err(error) = self.resize(name, share).await
+            && let Err(error) = stream.resize(share).await
         {
             self.warn_of_size(name, &error, share);
             return reserved;
@@ -108,19 +123,37 @@ impl StreamProvisioner<'_> {
         share
     }
 
+    fn warn_of_size(&mut self, name: &str, error: &NatsError, advised_bytes: u64) {
+        self.events.push(ProvisionEvent::Warning(format!(
+            "warning: stream {name} cannot be resized ({}); if the server can spare the storage, \
+             run this before the stream fills: {}",
+            chain(error),
+            resize_command(name, "max_bytes", advised_bytes)
+        )));
+    }
+}
+
+/// A new stream whose size is being chosen.
+struct ResizedStream<'a> {
+    connection: &'a Connection,
+    name: &'a str,
+    /// Only from the latest response, since another job can add its subjects at any time.
+    config: Option<Value>,
+}
+
+impl ResizedStream<'_> {
     /// A server does not state its own limit, but refuses a reservation beyond it. So this function
     /// enlarges the stream as far as the server allows. It returns that size, and the error code
     /// for the next larger size.
     async fn reserve_most(
-        &self,
-        name: &str,
+        &mut self,
         initial: u64,
         bounds: SizeBounds,
     ) -> Result<(u64, Option<u64>), NatsError> {
         let mut size = bounds.max * STORAGE_DIVISOR;
         let mut last_refusal = None;
         while size > initial {
-            match self.resize(name, size).await {
+            match self.resize(size).await {
                 Ok(()) => return Ok((size, last_refusal)),
                 Err(NatsError::Api(ApiError::Refused(refusal) | ApiError::Server(refusal)))
                     if lacks_storage(refusal.err_code) =>
@@ -134,23 +167,17 @@ impl StreamProvisioner<'_> {
         Ok((initial, last_refusal))
     }
 
-    fn warn_of_size(&mut self, name: &str, error: &NatsError, advised_bytes: u64) {
-        self.events.push(ProvisionEvent::Warning(format!(
-            "warning: stream {name} cannot be resized ({}); if the server can spare the storage, \
-             run this before the stream fills: {}",
-            chain(error),
-            resize_command(name, "max_bytes", advised_bytes)
-        )));
-    }
-
-    async fn resize(&self, name: &str, bytes: u64) -> Result<(), NatsError> {
-        let mut config = stream_configuration(self.connection, name)
-            .await?
-            .unwrap_or_default();
+    async fn resize(&mut self, bytes: u64) -> Result<(), NatsError> {
+        let config = match self.config.take() {
+            Some(config) => Some(config),
+            None => stream_configuration(self.connection, self.name).await?,
+        };
+        let mut config = config.unwrap_or_default();
         if let Some(max_bytes) = config.get_mut("max_bytes") {
             *max_bytes = bytes.into();
         }
-        update_stream(self.connection, name, &config).await
+        self.config = update_stream(self.connection, self.name, &config).await?;
+        Ok(())
     }
 }
 

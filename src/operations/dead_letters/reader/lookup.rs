@@ -71,7 +71,7 @@ pub(super) async fn complete(
         let first = sequence.saturating_sub(radius).max(1);
         let last = sequence.saturating_add(radius);
         let mut letters = LetterReader::between(&everything, (first, last), session);
-        letters.ahead = SEARCH_PAGE_MESSAGES;
+        letters.ahead = Some(SEARCH_PAGE_MESSAGES);
         while let Some((letter, _)) = letters.next(session).await? {
             if letter.sequence == sequence || letter.others.contains(&sequence) {
                 return Ok((letter, None));

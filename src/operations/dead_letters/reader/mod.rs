@@ -1,6 +1,6 @@
 //! Reads the chosen dead letters of a stream, oldest first, in constant memory.
 //!
-//! A [`LetterReader`] either fetches a list of *named* sequences, or scans a range page by page and
+//! A [`LetterReader`] either fetches a list of *named* sequences, or scans a range and
 //! applies a selection. A large dead letter is stored as several messages, its *parts*. A scan
 //! joins them, and reads past the end of its range to complete a letter.
 
@@ -30,8 +30,10 @@ use crate::nats::{NatsError, StreamMessage};
 /// How many messages before and after a part jetsink searches first for the other parts. Each
 /// further search is this many times as wide.
 const SEARCH_RADIUS: u64 = 8;
-/// How many named dead letters are read together.
-const MAX_NAMED_AHEAD: usize = 500;
+/// How many messages are read together without a consumer.
+const PAGE_MESSAGES: usize = 500;
+/// Previewed letters that are further apart on average are read in pages, with jumps between them.
+const MAX_SCANNED_SPREAD: u64 = 64;
 
 /// The unit in which a reader reports its progress.
 #[derive(Clone, Copy, Debug)]
@@ -58,8 +60,8 @@ pub(crate) struct LetterReader {
     next: Option<u64>,
     /// The end of the current scan: first `last`, and then `parts_up_to`.
     up_to: u64,
-    /// How many messages jetsink may read ahead.
-    ahead: usize,
+    /// How many messages jetsink may read ahead. Without a limit, it reads in bulk.
+    ahead: Option<usize>,
     prefetch: Prefetch,
     /// How many messages there are to read, for the progress.
     total: u64,
@@ -117,8 +119,10 @@ impl LetterReader {
             first.saturating_sub(SEARCH_RADIUS).max(1),
             last.min(session.state.last),
         );
+        let is_sparse = last.saturating_sub(first) / previewed.len().max(1) > MAX_SCANNED_SPREAD;
         Self {
             only: Some(Arc::clone(previewed)),
+            ahead: is_sparse.then_some(PAGE_MESSAGES),
             total: previewed.len(),
             ..Self::between(&LetterSelection::default(), range, session)
         }
@@ -174,7 +178,7 @@ impl LetterReader {
             parts_up_to: after,
             next: None,
             up_to: after,
-            ahead: usize::MAX,
+            ahead: None,
             prefetch: Prefetch::default(),
             total: 0,
             measure: None,
@@ -198,9 +202,8 @@ impl LetterReader {
     /// Reads ahead only as many messages as the command handles in about a second. A slow command
     /// would otherwise work on dead letters that were deleted long ago.
     pub(crate) fn at_rate(mut self, rate: Option<u32>) -> Self {
-        self.ahead = rate.map_or(self.ahead, |rate| {
-            usize::try_from(rate).unwrap_or(usize::MAX)
-        });
+        let ahead = rate.map(|rate| usize::try_from(rate).unwrap_or(usize::MAX));
+        self.ahead = ahead.or(self.ahead);
         self
     }
 
@@ -243,10 +246,11 @@ impl LetterReader {
                 let Some(found) = found else { continue };
                 found
             } else if let Some(from) = self.next_page() {
-                let page = self
-                    .prefetch
-                    .read(&session.pages, from..=self.up_to, self.ahead)
-                    .await?;
+                // Beyond the range, only a few parts are wanted.
+                let for_parts = (from > self.last).then_some(PAGE_MESSAGES);
+                let limit = self.ahead.or(for_parts);
+                let reading = self.prefetch.read(&session.pages, from..=self.up_to, limit);
+                let page = Box::pin(reading).await?;
                 self.next = page.next;
                 self.read.extend(page.messages);
                 continue;
@@ -301,7 +305,8 @@ impl LetterReader {
         }
         let following = self.named.iter().copied();
         let sequences = std::iter::once(sequence).chain(following);
-        let sequences: Vec<_> = sequences.take(self.ahead.min(MAX_NAMED_AHEAD)).collect();
+        let count = self.ahead.unwrap_or(usize::MAX).min(PAGE_MESSAGES);
+        let sequences: Vec<_> = sequences.take(count).collect();
         self.read = session.pages.get_many(sequences).await?.into();
         let is_there = self
             .read
@@ -343,9 +348,12 @@ impl LetterReader {
         if let Some(only) = &self.only
             && !self.assembler.has_unfinished()
         {
-            // Skip to the next previewed letter. Begin a little earlier, to notice another dead
-            // letter that claims the same parts.
-            next = next.max(only.first_from(next)?.saturating_sub(SEARCH_RADIUS));
+            let previewed = only.first_from(next)?;
+            // A bulk read passes a gap sooner than another one could start.
+            if self.ahead.is_some() {
+                // Begin a little earlier, to notice another dead letter that claims the same parts.
+                next = next.max(previewed.saturating_sub(SEARCH_RADIUS));
+            }
         }
         (next <= self.last || self.assembler.expects_part_at(next, self.last)).then_some(next)
     }

@@ -10,12 +10,13 @@ use crate::operations::dead_letters::letter::Letter;
 use crate::operations::dead_letters::selection::LetterSelection;
 use crate::operations::dead_letters::session::DlqSession;
 
-/// Sequences in the first window. Later windows are larger where many sequences are missing.
-const FIRST_WINDOW_SEQUENCES: u64 = 500;
-/// Bytes of the selected dead letters in a window. A single letter may be larger.
-const MAX_WINDOW_BYTES: usize = 4 << 20;
-/// After a window with few messages and fewer bytes than this, the next window is wider.
-const MAX_SPARSE_BYTES: usize = MAX_WINDOW_BYTES / 8;
+/// The most sequences in the first window. Many commands need no other.
+const FIRST_WINDOW_SEQUENCES: usize = 250;
+/// The memory for the selected dead letters of a window, which are kept without their payloads. A
+/// single letter may be larger.
+const MAX_WINDOW_BYTES: usize = 8 << 20;
+/// Bounds the wait for the next letters.
+const MAX_WINDOW_MESSAGES: u64 = 4000;
 const WIDENING_FACTOR: u64 = 4;
 
 /// Calls `on_letter` for at most `limit` selected dead letters, the newest first. Returns the
@@ -34,7 +35,8 @@ pub(crate) async fn newest_first(
     session.reporter.begin("reading", Some(total));
     let mut tally = ReadTally::default();
     let mut remaining = limit;
-    let mut width = FIRST_WINDOW_SEQUENCES;
+    let fitting = session.pages.messages_in(MAX_WINDOW_BYTES);
+    let mut width = fitting.min(FIRST_WINDOW_SEQUENCES) as u64;
     while high >= first && high > 0 && remaining > 0 && !session.stop.is_cancelled() {
         let low = first.max((high + 1).saturating_sub(width));
         let mut letters = LetterReader::between(selection, (low, high), session);
@@ -43,9 +45,9 @@ pub(crate) async fn newest_first(
         letters.assembler.tally = tally;
         let mut window = Vec::new();
         let mut bytes = 0;
-        while let Some((letter, message)) = letters.next(session).await? {
+        while let Some((letter, _)) = letters.next(session).await? {
+            bytes += letter.weight();
             window.push(letter);
-            bytes += message.map_or(0, |message| message.weight());
             if bytes > MAX_WINDOW_BYTES && high > low {
                 break;
             }
@@ -55,14 +57,7 @@ pub(crate) async fn newest_first(
             width = (width / 2).max(1);
             continue;
         }
-        let is_sparse = letters.tally().messages - tally.messages
-            < FIRST_WINDOW_SEQUENCES / WIDENING_FACTOR
-            && bytes < MAX_SPARSE_BYTES;
-        width = if is_sparse {
-            width.saturating_mul(WIDENING_FACTOR)
-        } else {
-            width
-        };
+        width = next_width(width, letters.tally().messages - tally.messages, bytes);
         tally = letters.tally();
         high = low - 1;
         window.sort_by_key(|letter| Reverse(letter.sequence));
@@ -80,4 +75,25 @@ pub(crate) async fn newest_first(
         tally.orphans = 0;
     }
     Ok(tally)
+}
+
+/// Widens a window that had so many messages, and letters of so many bytes. Each window costs round
+/// trips, but one that exceeds its memory has to be read again.
+fn next_width(width: u64, messages: u64, bytes: usize) -> u64 {
+    let by_messages = MAX_WINDOW_MESSAGES / messages.max(1);
+    let by_bytes = (MAX_WINDOW_BYTES * 3 / 4 / bytes.max(1)) as u64;
+    width.saturating_mul(by_messages.min(by_bytes).clamp(1, WIDENING_FACTOR))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_window_widens_until_it_has_many_messages_or_bytes() {
+        assert_eq!(next_width(1000, 0, 0), 4000);
+        assert_eq!(next_width(2000, 2000, 1 << 20), 4000);
+        assert_eq!(next_width(4000, 4000, 1 << 20), 4000);
+        assert_eq!(next_width(100, 100, 5 << 20), 100);
+    }
 }

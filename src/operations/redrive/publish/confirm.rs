@@ -4,10 +4,14 @@
 //! the expected stream has stored the copy. If the stream reports a duplicate instead, the earlier
 //! message must prove to be the same copy.
 
-use super::{CopyPublisher, UnconfirmedCopy};
+use std::collections::BTreeMap;
+
+use tokio::time::Instant;
+
+use super::{CopyPublisher, UnconfirmedCopy, must_go_alone};
 use crate::base::text::on_one_line;
 use crate::dead_letter::Summary;
-use crate::nats::{Answer, Confirmed, Refused, Stored, WrongStream};
+use crate::nats::{Answer, Confirmed, Refused, Stored, Ticket, WrongStream};
 use crate::operations::dead_letters::DlqError;
 use crate::operations::message::OperationMessage;
 use crate::operations::redrive::copies::KnownCopy;
@@ -31,6 +35,14 @@ enum PublishFailure {
     Other(String),
 }
 
+impl UnconfirmedCopy {
+    /// A repeat needs an id that the server recognizes. It would also come too late for the check
+    /// that it replaces no newer value.
+    fn may_be_repeated(&self) -> bool {
+        !must_go_alone(&self.addressed.message) && !self.pending.verdict.can_overwrite()
+    }
+}
+
 impl CopyPublisher {
     /// Awaits all confirmations, and deletes the dead letters whose messages are confirmed.
     pub(in crate::operations::redrive) async fn confirm(
@@ -38,7 +50,12 @@ impl CopyPublisher {
         pass: &mut RedrivePass<'_>,
     ) -> Result<(), DlqError> {
         let (mut responses, ended) = pass.session.responses(&mut pass.requests).await;
-        let mut ended = ended.map_err(DlqError::from);
+        let may_repeat = self.sent.iter().all(UnconfirmedCopy::may_be_repeated);
+        let mut ended = if may_repeat && Box::pin(pass.session.has_reconnected(&ended)).await {
+            Box::pin(self.repeat_unconfirmed(pass, &mut responses)).await
+        } else {
+            ended.map_err(DlqError::from)
+        };
         // Begin with the letters whose copy was already confirmed for another letter.
         let mut confirmed = std::mem::take(&mut self.sharing);
         self.bytes = 0;
@@ -102,11 +119,35 @@ impl CopyPublisher {
         }
         pass.report_races(&confirmed).await;
         ended.and(pass.delete(&confirmed).await)?;
+        pass.confirmed_at = Instant::now();
         if self.verdicts.as_ref().is_some_and(Verdicts::is_full) {
             self.await_verdicts(pass).await
         } else {
             Ok(())
         }
+    }
+
+    /// Publishes the copies again whose responses a lost connection has taken. The stream still
+    /// recognizes those that it has stored, which a later redrive cannot count on.
+    async fn repeat_unconfirmed(
+        &mut self,
+        pass: &mut RedrivePass<'_>,
+        responses: &mut BTreeMap<Ticket, Answer>,
+    ) -> Result<(), DlqError> {
+        for sent in &mut self.sent {
+            if !responses.contains_key(&sent.ticket) {
+                pass.lock.permit_write().await?;
+                let message = &sent.addressed.message;
+                let payload = message.payload.clone();
+                let requests = &mut pass.requests;
+                sent.ticket = requests
+                    .publish(&message.subject, &message.headers, payload)
+                    .await?;
+            }
+        }
+        let (mut repeated, ended) = pass.session.responses(&mut pass.requests).await;
+        responses.append(&mut repeated);
+        Ok(ended?)
     }
 
     /// With `--wait`: waits until the pipeline has accepted or rejected what was sent.

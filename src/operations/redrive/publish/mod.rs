@@ -40,7 +40,7 @@ use crate::operations::dead_letters::session::DlqSession;
 use crate::operations::message::OperationMessage;
 
 /// How many dead letters may be published and not yet deleted.
-const MAX_IN_FLIGHT: usize = 256;
+const MAX_IN_FLIGHT: usize = 500;
 /// The same limit for a stream whose consumers remove messages. Such a stream does not show after a
 /// crash whether it had a message, so a person has to check each of these.
 const MAX_IN_FLIGHT_TO_CONSUMERS: usize = 16;
@@ -389,6 +389,7 @@ impl CopyPublisher {
             MAX_IN_FLIGHT
         };
         if must_go_alone(message)
+            || pass.requests.is_interrupted()
             || self.sent.len() >= max_in_flight
             || self.bytes + message.payload.len() > MAX_BYTES_IN_FLIGHT
         {

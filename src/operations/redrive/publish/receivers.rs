@@ -15,13 +15,15 @@ use crate::operations::redrive::recipients::{MissReason, is_from_watcher};
 use crate::stages::authenticity::Authenticity;
 
 const ALLOW_REPEATS: &str = "--allow-repeats sends it anyway";
+const LOADED_AGAIN: &str = "--load-again has delivered the original since this rejection, so the destination may have it; \
+     if it does, discard the letter";
 const FOR_APPLICATIONS: [&str; 2] = [
     "--to SUBJECT sends it to a subject that only its own durable reads",
     "--keep-message-id lets the others recognize the repeat, once the duplicate window has passed",
 ];
 
 impl CopyPublisher {
-    /// Keeps a letter whose durable would miss its copy, or reject the copy's signature.
+    /// Keeps a letter whose durable would miss its copy, get it as a repeat, or reject its signature.
     pub(super) async fn check_own_durable(
         &mut self,
         pass: &mut RedrivePass<'_>,
@@ -45,6 +47,15 @@ impl CopyPublisher {
                 "durable {durable} of stream {stream} {miss}, so it can miss the copy; {}",
                 advice.join("; ")
             ))));
+        }
+        if !self.options.accepts_repeats()
+            && letter.stream.as_ref() == Some(stream)
+            && self.audience.was_loaded_again(pass.session, letter).await
+        {
+            let mut parts = vec![LOADED_AGAIN.to_owned()];
+            parts.extend(self.advise_direct(pass, letter));
+            parts.push(ALLOW_REPEATS.to_owned());
+            return Err(DlqError::kept(parts.join("; ")));
         }
         if let Some(cause) = self.signature_failure(pass.session, letter, copy) {
             let mut parts = vec![format!("its copy would be rejected: {cause}")];

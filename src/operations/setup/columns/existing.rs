@@ -89,6 +89,10 @@ impl<'a> TableFit<'a> {
                 .collect(),
             ..Proposal::default()
         };
+        // Without the types, a dropped table would come back with columns of text.
+        let mut columns = supplied_columns.iter();
+        let names_types =
+            self.has_columns_of_jetsink() && columns.all(|(column, _)| column.sql.has_usual_type);
         for (column, value) in &supplied_columns {
             let is_key =
                 proposal.key.contains(&column.name) || self.outline.key.contains(&column.name);
@@ -96,6 +100,9 @@ impl<'a> TableFit<'a> {
                 continue;
             }
             let mut options = self.options(column, value);
+            if names_types && options.data_type.is_none() {
+                options.data_type.clone_from(&column.sql.parameter_type);
+            }
             // A field that all sampled messages have can be absent later.
             options.use_default |= !is_key && self.has_plain_default(column, value);
             let column = ProposedColumn::new(&column.name, &value.path, options);

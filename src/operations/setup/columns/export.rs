@@ -26,7 +26,7 @@ impl<'a> ExportProposal<'a> {
         let proposer = match pipeline {
             Some(settings) => ColumnProposer::for_table(table, settings)?,
             None => ColumnProposer {
-                transform: None,
+                stages: None,
                 catalog: None,
                 table,
                 secret_headers: Redaction::default(),

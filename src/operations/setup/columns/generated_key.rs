@@ -86,10 +86,10 @@ impl ColumnProposer {
         };
         let on_message = |message: StreamMessage| {
             let envelope = message.into_envelope(&source, 1);
-            let Some(transform) = &self.transform else {
+            let Some(stages) = &self.stages else {
                 return add(&Record::new(envelope));
             };
-            let preview = transform.preview(envelope, SinkCheck::Nothing);
+            let preview = stages.preview(envelope, SinkCheck::Nothing);
             if let PreviewOutcome::Stored(stored) = preview.outcome {
                 add(&stored.record);
             }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use super::column_lines::ColumnLines;
 use super::proposal::SampledField;
+use crate::base::text::on_one_line;
 use crate::base::value::{ColumnOptions, DataType};
 use crate::message::proposal::column::ProposedColumn;
 use crate::message::proposal::names::{RESERVED, is_system_column, numbered, snake_case, toml_key};
@@ -137,16 +138,20 @@ impl<'a> NewTableColumns<'a> {
             .declared
             .clone()
             .map(|declared| limits.lossless(declared, &field.shape));
-        let data_type = declared
-            .clone()
-            .unwrap_or_else(|| limits.type_for(&field.shape));
+        let is_key = self.table.key.iter().any(|key| snake_case(key) == name);
+        let is_measurement = !is_key && field.shape.is_whole_measurement(name);
+        let data_type = match &declared {
+            Some(declared) => declared.clone(),
+            None if is_measurement => DataType::Float,
+            None => limits.type_for(&field.shape),
+        };
         let options = match &declared {
             Some(declared) => declared_options(declared),
             None => field.shape.options_with(name, &data_type),
         };
         self.lines.push(NewColumn {
             column: ProposedColumn {
-                remark: remark(field, root.count),
+                remark: remark(field, path, root.count, &data_type),
                 ..ProposedColumn::new(&self.unused_name(name, root.path), path, options)
             },
             is_in_body: true,
@@ -260,12 +265,30 @@ impl<'a> NewTableColumns<'a> {
 
 /// Returns the remark for a field's column, such as `in 3 of 10`. `count` is the number of payloads
 /// or items in the sample.
-fn remark(field: &SampledField, count: usize) -> Option<String> {
-    let doubt = field.shape.remark().filter(|_| field.declared.is_none());
+fn remark(field: &SampledField, path: &str, count: usize, data_type: &DataType) -> Option<String> {
+    let of_type = field
+        .shape
+        .remark()
+        .filter(|_| *data_type != DataType::Float);
+    let doubt = missing_zone(field, path, count).or_else(|| of_type.map(str::to_owned));
+    let doubt = doubt.filter(|_| field.declared.is_none());
     match (field.values, doubt) {
         (0, _) => Some("always null".to_owned()),
         (values, Some(doubt)) if values < count => Some(format!("in {values} of {count}; {doubt}")),
         (values, None) if values < count => Some(format!("in {values} of {count}")),
-        (_, doubt) => doubt.map(str::to_owned),
+        (_, doubt) => doubt,
     }
+}
+
+/// Returns the remark for times without a zone, with the expression that gives them one.
+fn missing_zone(field: &SampledField, path: &str, count: usize) -> Option<String> {
+    let format = field.shape.local_time_format()?;
+    let mut value = format!("timestamp({path}, \"{format}\", \"Europe/Berlin\")");
+    // Unlike a bare path, a call fails for a missing value.
+    if field.values < count || field.shape.has_empty_strings() {
+        value = format!("coalesce({path}, \"\") == \"\" ? null : {value}");
+    }
+    Some(on_one_line(&format!(
+        "has no time zone: for a local time, use {value} with your zone"
+    )))
 }

@@ -87,6 +87,7 @@ use crate::sinks::table::catalog::{ExistingTable, TableCatalog, read_configured_
 use crate::sinks::table::repair::{BUILTIN_COLUMNS, IDENTITY_COLUMNS};
 use crate::sinks::{ReadBackError, TableOutline};
 use crate::stages::GateError;
+use crate::stages::policy::Policy;
 
 const KEPT_COLUMNS: &str =
     "The table has these columns already. Without their lines, new rows would have NULL in them.";
@@ -127,15 +128,15 @@ pub(crate) enum SampleError {
     )]
     Empty(String),
     #[error(
-        "stream {0} has no message with a payload for this durable that passes the transform; jetsink explain shows what it does with a message"
+        "stream {0} has no message with a payload for this durable that passes the policy and the transform; jetsink explain shows what it does with a message"
     )]
     NonePasses(String),
 }
 
 /// Proposes the columns for one configuration.
 pub(crate) struct ColumnProposer {
-    /// Columns see a message after the transform. `None` if the configuration has none.
-    transform: Option<Previewer>,
+    /// Columns see only the messages that pass the policy, and after the transform. `None` without both.
+    stages: Option<Previewer>,
     /// The table settings of the configuration, such as `key` and `rows`.
     table: TableOutline,
     /// `None` unless the proposal is for a table of an SQL database.
@@ -191,18 +192,19 @@ impl ColumnProposer {
         let open = || {
             Previewer::open(
                 settings,
-                PreviewStages::TransformOnly,
+                PreviewStages::WithoutAuthenticity,
                 PreviewKeys::SignaturesOnly,
             )
         };
-        let has_transform = !settings.gate.transform.is_off();
+        let gate = &settings.gate;
+        let has_stages = !gate.transform.is_off() || matches!(gate.policy, Policy::Required(_));
         Ok(Self {
             secret_headers: secret_headers(settings),
             mirrors_buckets: false,
             follows_source: false,
             has_row_choice: table.has_row_choice,
             needs_table: false,
-            transform: has_transform.then(open).transpose()?,
+            stages: has_stages.then(open).transpose()?,
             catalog: settings.sink.catalog().filter(|_| table.names_sql_table),
             table,
         })
@@ -275,7 +277,7 @@ impl ColumnProposer {
             .await?;
         if sample.messages() == 0 {
             let stream = settings.consumer.stream.clone();
-            return Err(match self.transform {
+            return Err(match self.stages {
                 Some(_) => SampleError::NonePasses(stream),
                 None => SampleError::Empty(stream),
             });
@@ -405,11 +407,11 @@ impl ColumnProposer {
         };
         sample::read(connection, selection, |message| {
             let envelope = message.into_envelope(&source, 1);
-            let Some(transform) = &self.transform else {
+            let Some(stages) = &self.stages else {
                 return add(&Record::new(envelope));
             };
             if let PreviewOutcome::Stored(stored) =
-                transform.preview(envelope, SinkCheck::Nothing).outcome
+                stages.preview(envelope, SinkCheck::Nothing).outcome
             {
                 add(&stored.record);
             }

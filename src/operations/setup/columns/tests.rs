@@ -3,7 +3,7 @@ use std::collections::BTreeSet;
 use super::proposal::MessageSample;
 use crate::base::clock::Timestamp;
 use crate::base::value::{DataType, Digits};
-use crate::message::expression::RowExpression;
+use crate::message::expression::{Expression, RowExpression};
 use crate::message::record::Record;
 use crate::sinks::{ColumnLimits, TableOutline};
 use crate::testing::builders;
@@ -62,6 +62,38 @@ ratio = { from = "payload.ratio", type = "float" }  # in 1 of 2
 # 1 message without valid JSON would be dead-lettered with these columns.
 "#;
     assert_eq!(proposal(&[first, b"", b"broken", second]), expected);
+}
+
+#[test]
+fn a_whole_measurement_gets_a_float_but_no_key_id_or_money_does() {
+    let body = br#"{"temp":21,"air":{"pressureHpa":0},"weight":3,"temp_id":4,"price_current":5,
+        "total":6,"energy":12345678901234567}"#;
+    let lines = sample(&[body])
+        .proposal(&with_key(&["weight"]), false)
+        .to_string();
+    let floats = lines.lines().filter(|line| line.ends_with("\"float\" }"));
+    let names = Vec::from_iter(floats.filter_map(|line| line.split(' ').next()));
+    assert_eq!(names, ["temp", "air_pressure_hpa"], "{lines}");
+}
+
+#[test]
+fn the_remedy_for_a_time_without_a_zone_reads_each_sampled_value() {
+    for time in [
+        "2026-12-03T10:00:00",
+        "2026-12-03T10:00:00.000",
+        "2026-12-03 10:00:00",
+        "2026-12-03 10:00:00,000",
+        "2026-12-03T10:00",
+    ] {
+        let body = format!(r#"{{"at":"{time}"}}"#);
+        let lines = proposal(&[body.as_bytes(), b"{}"]);
+        let (_, remedy) = lines.split_once("for a local time, use ").unwrap();
+        let value = Expression::parse(remedy.split_once(" with your zone").unwrap().0).unwrap();
+        for (body, expected) in [(body, "\"2026-12-03T09:00:00Z\""), ("{}".into(), "null")] {
+            let record = Record::new(builders::envelope(1).payload(body).build());
+            assert_eq!(value.json(&record).unwrap().unwrap(), expected, "{time}");
+        }
+    }
 }
 
 #[test]

@@ -10,7 +10,7 @@ use crate::message::expression::{Item, RowExpression};
 use crate::message::proposal::column::ProposedColumn;
 use crate::message::proposal::names::snake_case;
 use crate::message::proposal::shape::{Shape, declared_options};
-use crate::message::record::Record;
+use crate::message::record::{FieldPath, Record};
 use crate::nats::{Connection, NatsError};
 use crate::operations::arguments::ColumnFlag;
 use crate::sinks::TableOutline;
@@ -168,7 +168,15 @@ fn sampled_options(
     } else {
         shape.unit(&snake_case(&value.to_string()))
     };
-    let as_written = table.limits.type_for(shape);
+    // The column's name is not known here, so any column of a table with a key could be that key.
+    let field = value.as_path().filter(|_| table.key.is_empty());
+    let is_measurement =
+        |path: &FieldPath| shape.is_whole_measurement(&snake_case(&path.to_string()));
+    let as_written = if field.is_some_and(is_measurement) {
+        DataType::Float
+    } else {
+        table.limits.type_for(shape)
+    };
     ColumnOptions {
         empty_is_null: shape.needs_empty_is_null(&as_written),
         data_type: Some(match unit {

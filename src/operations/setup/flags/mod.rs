@@ -10,6 +10,7 @@
 //! | `error` | why flags describe no pipeline |
 //! | `survey` | asks the server what the flags cannot say |
 //! | `default_table` | `--column` for an existing default table |
+//! | `given` | honours or refuses each flag beside a saved file |
 //! | `saved_file`, `saved_statements` | compare the flags with the file that an earlier command has saved |
 
 pub(crate) mod default_table;
@@ -17,6 +18,7 @@ pub(crate) mod document;
 pub(crate) mod document_key;
 pub(crate) mod draft;
 pub(crate) mod error;
+pub(crate) mod given;
 pub(crate) mod plain_login;
 pub(crate) mod route;
 pub(crate) mod saved_file;

@@ -3,7 +3,7 @@
 //! Both sides are values without secrets: those of the file, and those that the flags would save,
 //! before any proposal. The file has the user's edits, so only a few settings must be equal.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use toml::{Table, Value};
@@ -11,10 +11,14 @@ use toml::{Table, Value};
 use super::Document;
 use super::saved_statements::{Agreement, SavedStatements};
 use crate::base::input::{Input, SMALL_FILE};
+use crate::base::subject::SubjectPattern;
 use crate::operations::setup::columns::{ExistingRow, ExplicitNull};
 use crate::sinks::Address;
 use crate::sinks::setting_flags::chooses_destination;
 use crate::sinks::table::sql_text::{Grammar, WrittenStatement};
+
+/// A longer chain of `extends` is probably a circle.
+const MAX_BASES: usize = 8;
 
 /// The settings of a file, as they are written.
 #[derive(Debug, PartialEq)]
@@ -27,8 +31,10 @@ pub(crate) enum JobDifference {
     Stream,
     #[error("the stream of another server")]
     Server,
-    #[error("other filters")]
-    Filters,
+    #[error("other subjects")]
+    Subjects,
+    #[error("another --where")]
+    Condition,
     #[error("another destination")]
     Destination,
     #[error("another table")]
@@ -42,10 +48,32 @@ pub(crate) enum JobDifference {
 }
 
 impl SavedFile {
-    /// `None` unless it is a TOML file. The parser's error is dropped, because it can quote a secret.
+    /// Reads it with the sections that it inherits. `None` unless it is a TOML file.
     pub(crate) fn read(path: &Path) -> Option<Self> {
+        let mut file = Self::read_alone(path)?;
+        let mut path = path.to_owned();
+        for _ in 0..MAX_BASES {
+            let Some(Value::String(name)) = file.0.remove("extends") else {
+                break;
+            };
+            path.set_file_name(name);
+            let Some(mut base) = Self::read_alone(&path) else {
+                break;
+            };
+            base.0.extend(file.0);
+            file = base;
+        }
+        Some(file)
+    }
+
+    fn read_alone(path: &Path) -> Option<Self> {
         let input = Some(Input::File(path)).filter(|input| input.is_regular_file())?;
-        input.text(SMALL_FILE).ok()?.parse().ok().map(Self)
+        Self::parse(&input.text(SMALL_FILE).ok()?)
+    }
+
+    /// The parser's error is dropped, because it can quote a secret.
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        text.parse().ok().map(Self)
     }
 
     pub(crate) fn of_document(document: &Document) -> Self {
@@ -60,6 +88,11 @@ impl SavedFile {
         self.sink_value("columns").is_some()
     }
 
+    /// False for a file that others only extend.
+    pub(crate) fn is_pipeline(&self) -> bool {
+        self.0.contains_key("consumer")
+    }
+
     pub(crate) fn is_undecided(&self) -> bool {
         self.sink_value("existing_row").and_then(Value::as_str) == Some("undecided")
     }
@@ -71,56 +104,82 @@ impl SavedFile {
             .any(|path| self.value(path).is_some())
     }
 
-    /// Returns the first reason why the `command` must not run this file.
-    pub(crate) fn job_difference(
+    /// Returns the reasons why the `command` is another job.
+    pub(super) fn job_differences(
         &self,
         command: &Self,
         choice: Option<ExistingRow>,
         null: Option<ExplicitNull>,
-    ) -> Option<JobDifference> {
+    ) -> Vec<JobDifference> {
         let differs = |path| self.texts(path) != command.texts(path);
         let differences = [
             (differs("consumer.stream"), JobDifference::Stream),
             (!self.shares_server(command), JobDifference::Server),
-            (
-                differs("consumer.filter_subjects") || differs("transform.where"),
-                JobDifference::Filters,
-            ),
+            (differs("consumer.filter_subjects"), JobDifference::Subjects),
+            (differs("transform.where"), JobDifference::Condition),
             (
                 differs("sink.type") || !self.shares_destination(command),
                 JobDifference::Destination,
             ),
         ];
-        let first = differences.into_iter().find(|(differs, _)| *differs);
-        first.map(|(_, difference)| difference).or_else(|| {
-            let mut agreements = self.table_agreements(command, choice, null).into_iter();
-            let different = agreements.find(|(.., agreement)| *agreement == Agreement::Differs);
-            different.map(|(_, difference, _)| difference)
-        })
+        let agreements = self.table_agreements(command, choice, null).into_iter();
+        let of_table = agreements
+            .map(|(_, difference, agreement)| (agreement == Agreement::Differs, difference));
+        let all = differences.into_iter().chain(of_table);
+        all.filter_map(|(differs, difference)| differs.then_some(difference))
+            .collect()
     }
 
     /// Returns the flags of which jetsink cannot tell whether the file's statements follow them.
-    pub(crate) fn unverified_flags(
+    pub(super) fn unverified_flags(
         &self,
         command: &Self,
         choice: Option<ExistingRow>,
         null: Option<ExplicitNull>,
-    ) -> Vec<&'static str> {
+    ) -> Vec<(&'static str, JobDifference)> {
         let agreements = self.table_agreements(command, choice, null).into_iter();
         let unknown = agreements.filter(|(.., agreement)| *agreement == Agreement::Unknown);
-        unknown.map(|(flag, ..)| flag).collect()
+        unknown
+            .map(|(flag, difference, _)| (flag, difference))
+            .collect()
     }
 
-    /// Returns the keys for which the file has other values than the `command`.
-    pub(crate) fn overruled_keys(&self, command: &Self) -> Vec<String> {
-        let mut keys = Vec::new();
-        collect_differences(&command.0, Some(&self.0), "", &mut keys);
-        if self.sink_value("sql").is_some() {
-            // The statements have taken the place of these keys.
-            let replaced = ["table", "key", "columns"].map(|key| self.sink_path(key));
-            keys.retain(|key| !replaced.iter().any(|replaced| key.starts_with(replaced)));
-        }
-        keys
+    /// The values by their whole paths. A column with its options is one value.
+    pub(super) fn settings(&self) -> BTreeMap<String, Value> {
+        let mut settings = BTreeMap::new();
+        collect_settings(&self.0, "", &mut settings);
+        settings
+    }
+
+    /// Whether statements have taken the place of this key.
+    pub(super) fn has_statements_for(&self, key: &str) -> bool {
+        let replaced = ["table", "key", "columns"].map(|key| self.sink_path(key));
+        self.sink_value("sql").is_some() && replaced.iter().any(|start| key.starts_with(start))
+    }
+
+    /// Whether it reads only subjects that the filters of the `command` select.
+    pub(super) fn is_selected_by(&self, command: &Self) -> bool {
+        let [ours, theirs] = [self, command].map(|side| {
+            let filters = side.texts("consumer.filter_subjects").into_iter();
+            let mut filters = Vec::from_iter(filters.flat_map(SubjectPattern::parse));
+            if filters.is_empty() {
+                filters.push(SubjectPattern::everything());
+            }
+            filters
+        });
+        ours.iter()
+            .all(|filter| theirs.iter().any(|selected| selected.covers(filter)))
+    }
+
+    /// Whether its table has a name that the `*` in the table of the `command` can give.
+    pub(super) fn fits_pattern_of(&self, command: &Self) -> bool {
+        let [table, pattern] = [self, command].map(|side| {
+            let name = side.sink_value("table").and_then(Value::as_str);
+            name.unwrap_or_default()
+        });
+        let (start, _) = pattern.split_once('*').unwrap_or_default();
+        let (_, end) = pattern.rsplit_once('*').unwrap_or_default();
+        table.starts_with(start) && table.ends_with(end)
     }
 
     /// The command's secrets must not go to a server that it has not named. The file may list more
@@ -238,7 +297,7 @@ impl SavedFile {
         self.sink()?.get(key)
     }
 
-    fn sink_path(&self, key: &str) -> String {
+    pub(super) fn sink_path(&self, key: &str) -> String {
         let name = self
             .value("sink.type")
             .and_then(Value::as_str)
@@ -264,24 +323,12 @@ fn location(value: &Value) -> String {
     resolved.map_or_else(|| value.to_string(), |(_, to)| to.identity().to_owned())
 }
 
-fn collect_differences(
-    wanted: &Table,
-    actual: Option<&Table>,
-    parent: &str,
-    keys: &mut Vec<String>,
-) {
-    for (name, value) in wanted {
-        let other = actual.and_then(|actual| actual.get(name));
+fn collect_settings(table: &Table, parent: &str, settings: &mut BTreeMap<String, Value>) {
+    for (name, value) in table {
         let path = format!("{parent}{name}");
-        match value.as_table() {
-            Some(inner) => collect_differences(
-                inner,
-                other.and_then(Value::as_table),
-                &format!("{path}."),
-                keys,
-            ),
-            None if other != Some(value) => keys.push(path),
-            None => {}
+        match value.as_table().filter(|_| !parent.ends_with(".columns.")) {
+            Some(inner) => collect_settings(inner, &format!("{path}."), settings),
+            None => drop(settings.insert(path, value.clone())),
         }
     }
 }
@@ -315,12 +362,12 @@ mod tests {
             (
                 "sink.type",
                 "transform.where = 'x'\nsink.type",
-                Some(JobDifference::Filters),
+                Some(JobDifference::Condition),
             ),
             (
                 "sink.type",
                 "consumer.filter_subjects = ['x']\nsink.type",
-                Some(JobDifference::Filters),
+                Some(JobDifference::Subjects),
             ),
             ("/db", "/other", Some(JobDifference::Destination)),
             ("'t'", "'u'", Some(JobDifference::Table)),
@@ -328,17 +375,19 @@ mod tests {
         ] {
             let command = file(&COMMAND.replacen(old, new, 1));
             assert_eq!(
-                saved.job_difference(&command, None, None),
+                saved.job_differences(&command, None, None).first().copied(),
                 expected,
                 "{new}"
             );
         }
         let merge = Some(ExistingRow::Partial(Merge));
         assert_eq!(
-            saved.job_difference(&file(COMMAND), merge, None),
+            saved
+                .job_differences(&file(COMMAND), merge, None)
+                .first()
+                .copied(),
             Some(JobDifference::ExistingRow)
         );
-        assert_eq!(saved.overruled_keys(&file(COMMAND)), ["nats.servers"]);
     }
 
     #[test]
@@ -354,16 +403,21 @@ mod tests {
         ] {
             let command = file(&COMMAND.replace("'t'", new));
             assert_eq!(
-                saved.job_difference(&command, Some(ExistingRow::Partial(write)), None),
+                saved
+                    .job_differences(&command, Some(ExistingRow::Partial(write)), None)
+                    .first()
+                    .copied(),
                 expected,
                 "{new}"
             );
         }
         assert_eq!(
-            saved.job_difference(&file(COMMAND), None, None),
+            saved
+                .job_differences(&file(COMMAND), None, None)
+                .first()
+                .copied(),
             Some(JobDifference::ExistingRow)
         );
-        assert!(saved.overruled_keys(&file(COMMAND)).is_empty());
     }
 
     #[test]
@@ -414,12 +468,16 @@ mod tests {
             let saved = file(&COMMAND.replace("table = 't'", &statements));
             let merge = Some(ExistingRow::Partial(Merge));
             assert_eq!(
-                saved.job_difference(&command, merge, null),
+                saved
+                    .job_differences(&command, merge, null)
+                    .first()
+                    .copied(),
                 difference,
                 "{update}"
             );
+            let flags = saved.unverified_flags(&command, merge, null).into_iter();
             assert_eq!(
-                saved.unverified_flags(&command, merge, null),
+                Vec::from_iter(flags.map(|(flag, _)| flag)),
                 unverified,
                 "{update}"
             );

@@ -41,7 +41,7 @@ pub(crate) enum SurveyError {
     WorkQueue(String),
     #[error(
         "durable {0} exists and has another start, so --since or --from-sequence would have no \
-         effect. Leave the flag out to continue at its position, or name a new durable by --durable. \
+         effect. Leave the flag out to continue at its position, or add --load-again to move the durable there. \
          To read a range without a durable, use jetsink export"
     )]
     OtherStart(String),
@@ -96,14 +96,15 @@ impl Draft {
 
 /// An earlier time counts too: `--since 2h` means a later time each time that it is repeated.
 fn has_start(durable: &ConsumerConfig, start: Start) -> bool {
-    let durable = durable.first_start();
-    match start {
-        Start::Sequence(sequence) => durable.opt_start_seq == Some(sequence.unsigned_abs()),
+    // After a load, the durable has two starts.
+    let starts = [durable.first_start(), durable.start()];
+    starts.iter().any(|known| match start {
+        Start::Sequence(sequence) => known.opt_start_seq == Some(sequence.unsigned_abs()),
         Start::Time(time) => {
-            let started = durable.opt_start_time.as_deref();
+            let started = known.opt_start_time.as_deref();
             started.is_some_and(|started| nanoseconds(started) <= time.timestamp().0)
         }
-    }
+    })
 }
 
 /// The first message of the durable that is older than `time` and not settled.

@@ -16,6 +16,7 @@ use crate::sinks::Forms;
 pub(crate) struct ExistingFile {
     /// The name without these endings.
     pub(crate) name: String,
+    pub(crate) path: PathBuf,
     pub(crate) is_off: bool,
     document: Value,
 }
@@ -52,9 +53,22 @@ pub(crate) fn read(directory: &Path) -> Result<Vec<ExistingFile>, ExistingFilesE
             name: name.to_owned(),
             is_off: file_name.ends_with(".off"),
             document: Value::Table(document),
+            path,
         });
     }
     Ok(files)
+}
+
+/// The tables in which running pipelines store this stream.
+pub(crate) fn running_parts<'a>(
+    files: &'a [ExistingFile],
+    stream: &str,
+    sink: &str,
+) -> Vec<&'a str> {
+    let running = files
+        .iter()
+        .filter(|file| !file.is_off && file.stream() == Some(stream));
+    running.filter_map(|file| file.own_part(sink)).collect()
 }
 
 impl ExistingFile {

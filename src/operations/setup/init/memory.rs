@@ -3,7 +3,6 @@
 
 use crate::base::value::ByteSize;
 use crate::config::{Entry, Loaded, Origin, Settings};
-use crate::delivery::BacklogStrategy;
 use crate::operations::setup::columns::Setting;
 use crate::operations::setup::flags::Document;
 use crate::pipeline::memory::Peak;
@@ -17,8 +16,6 @@ const BATCH_BYTES: [usize; 6] = [16 << 20, 8 << 20, 4 << 20, 2 << 20, 1 << 20, 5
 const BYTES_PER_MESSAGE: usize = 1024;
 /// Rejected messages wait only for their dead letters, so a part of a batch is enough for them.
 const PARKED_PARTS_PER_BATCH: usize = 4;
-/// With smaller batches than this, the messages of [`BacklogStrategy::LargeBatches`] do not fit.
-const MIN_BYTES_FOR_LARGE_BATCHES: usize = 4 << 20;
 
 /// A file that is about to be written.
 pub(crate) struct NewPipeline {
@@ -95,13 +92,8 @@ impl NewPipeline {
         ] {
             section.add_default(Setting::new(key, ByteSize::of(bytes).to_string()));
         }
-        // A written size turns the sink's strategy for backlogs off, so it needs a reason.
-        let batch_size = delivery
-            .batch_size
-            .min(delivery.batch_bytes / BYTES_PER_MESSAGE);
-        let would_grow_too_large = delivery.backlog_strategy == BacklogStrategy::LargeBatches
-            && delivery.batch_bytes < MIN_BYTES_FOR_LARGE_BATCHES;
-        if batch_size < delivery.batch_size || would_grow_too_large {
+        let batch_size = delivery.batch_bytes / BYTES_PER_MESSAGE;
+        if batch_size < delivery.batch_size {
             let batch_size = i64::try_from(batch_size).unwrap_or(i64::MAX);
             section.add_default(Setting::new("batch_size", batch_size));
         }

@@ -1,8 +1,10 @@
-//! The pipelines of `jetsink init --table '*'`.
+//! The pipelines of `--table '*'`.
 //!
 //! `subject` proposes each pipeline, and `advice` names what can make a copy differ from its source.
-//! `source_settings` says what a replica needs of Debezium and of its source.
+//! `source_settings` says what a replica needs of Debezium and of its source. `coverage` finds the
+//! subjects without a table.
 
 pub(crate) mod advice;
+pub(crate) mod coverage;
 pub(crate) mod source_settings;
 pub(crate) mod subject;

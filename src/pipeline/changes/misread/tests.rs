@@ -63,6 +63,7 @@ fn no_sink_makes_its_key_of_a_masked_value() {
     let mut sinks = brokers("{payload.email}").to_vec();
     sinks.extend([
         BY_EMAIL.to_owned(),
+        "http = { url = 'http://127.0.0.1:1', delete_when = 'true', delete_url = '/{payload.email}' }".into(),
         "elasticsearch = { url = 'http://127.0.0.1:1', index = 'i', id = 'payload.email' }".into(),
         sqlite("table = 't', key = ['e'], columns.e = 'payload.email'"),
         sqlite(

@@ -57,9 +57,9 @@ pub(in crate::runner) struct RoundExecutor {
     strict: bool,
     /// Whether batches for other destinations may overtake a request that gets no response.
     overtakes_slow_batches: bool,
-    /// Whether a round leaves its last acknowledgements to the event loop, so that the next pull
-    /// and the next round need not wait for the server's confirmation.
-    pulls_early: bool,
+    /// Whether a round leaves its last acknowledgements to the event loop, so that the next round
+    /// need not wait for the server's confirmation.
+    leaves_acks: bool,
     /// How a failed record comes again, if it does not stay in memory.
     redelivery: Redelivery,
     /// When the graceful stop gives up sending the messages of a slow destination.
@@ -118,7 +118,7 @@ impl RoundExecutor {
             settler: Arc::clone(settler),
             strict: settings.strict,
             overtakes_slow_batches: settings.overtakes_slow_batches,
-            pulls_early: settings.backlog_strategy == BacklogStrategy::EarlyPulls,
+            leaves_acks: settings.backlog_strategy == BacklogStrategy::Window,
             redelivery,
             sending_ends: OnceLock::new(),
         }
@@ -294,7 +294,7 @@ impl<'a> Round<'a> {
                 .await;
             self.outcome.retries.extend(kept);
         }
-        if executor.pulls_early {
+        if executor.leaves_acks {
             self.outcome.unacknowledged.append(&mut self.committed);
         } else {
             self.acknowledge().await;

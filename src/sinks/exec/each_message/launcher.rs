@@ -10,6 +10,7 @@ use tokio::process::{ChildStdin, Command};
 use tokio::time::Instant;
 use tracing::warn;
 
+use super::message_variables;
 use super::output::CommandOutput;
 use crate::disposition::Fault;
 use crate::message::envelope::Envelope;
@@ -96,11 +97,7 @@ impl Launcher {
     ) -> Result<Command, StartError> {
         let environment = Environment::read(settings)?;
         let mut command = launch::command(settings, &environment)?;
-        command
-            .env("MESSAGE_SUBJECT", &message.subject)
-            .env("MESSAGE_STREAM", &message.source.stream)
-            .env("MESSAGE_SEQUENCE", message.stream_sequence.to_string())
-            .env("MESSAGE_TIMESTAMP", message.stored_at.rfc3339());
+        command.envs(message_variables(message));
         self.output_for(settings, environment)
             .and_then(|output| output.attach(&mut command))
             .map_err(|cause| launch::spawn_error(settings, cause))?;

@@ -18,6 +18,7 @@ use crate::delivery::{
     BoxFuture, Guarantee, Sink, SinkLimits, SinkProfile, Turn, WriteBatch, WriteReport,
 };
 use crate::disposition::{Destination, Fault, Refusal};
+use crate::message::envelope::Envelope;
 use crate::message::record::payload::require_json;
 use crate::message::record::{PayloadMode, Record};
 use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
@@ -52,6 +53,16 @@ pub(super) fn check_message(record: &Record, payload_mode: PayloadMode) -> Resul
         require_json(record)?;
     }
     Ok(())
+}
+
+/// The variables that tell a command about its message.
+pub(super) fn message_variables(message: &Envelope) -> [(&'static str, String); 4] {
+    [
+        ("MESSAGE_SUBJECT", message.subject.clone()),
+        ("MESSAGE_STREAM", message.source.stream.clone()),
+        ("MESSAGE_SEQUENCE", message.stream_sequence.to_string()),
+        ("MESSAGE_TIMESTAMP", message.stored_at.rfc3339()),
+    ]
 }
 
 /// What the end of a command means for its message.

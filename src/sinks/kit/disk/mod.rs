@@ -35,7 +35,9 @@ pub(in crate::sinks) use fsync_pool::{FileJob, FsyncPool, parallel_map};
 #[cfg(any(feature = "sqlite", feature = "iceberg"))]
 pub(in crate::sinks) use handle::with_archive_mode;
 pub(in crate::sinks) use handle::{DirectoryHandle, temporary_name, with_parents};
-pub(in crate::sinks) use lock::{Lock, holds_objects, owner_of_collected, stream_of_objects};
+pub(in crate::sinks) use lock::{
+    Lock, Owner, holds_objects, owner_of_collected, stream_of_objects,
+};
 pub(in crate::sinks) use name::{first_of_segment, message_file, stem, stream_prefix};
 pub(in crate::sinks) use origin::{is_unused, stream_created_at};
 pub(in crate::sinks) use outcome::CommitResults;
@@ -45,13 +47,13 @@ pub(crate) use state_times::refresh_state_times;
 #[cfg(feature = "object_store")]
 pub(in crate::sinks) use {
     failure_probe::looks_writable,
-    lock::Owner,
     name::STATE_DIRECTORY,
     sink::{check_directory_for, save_stream},
 };
 
 use crate::disposition::Refusal;
 use crate::message::record::{PayloadMode, Record, RecordContent};
+use crate::sinks::SinkInput;
 
 /// The configured directory of a sink, with the settings for the files in it.
 #[derive(Clone, Debug)]
@@ -64,10 +66,17 @@ pub(in crate::sinks) struct OutputDirectory {
 }
 
 impl OutputDirectory {
-    /// Returns the refusal that writing this message would cause: the message lacks a value for the
-    /// name of its partition, or cannot be encoded as a record.
-    pub(in crate::sinks) fn refuses(&self, record: &Record) -> Option<Refusal> {
-        encode::BatchEncoder::new(self, &[]).add(record).err()
+    /// The directory and the record of a message. Does not touch the disk.
+    pub(in crate::sinks) fn input(&self, record: &Record) -> Result<SinkInput, Refusal> {
+        let mut encoder = encode::BatchEncoder::new(self, &[]);
+        encoder.add(record)?;
+        let mut input = SinkInput::default();
+        for part in encoder.finish().parts {
+            let directory = self.path.join(&*part.partition);
+            input.add("directory", directory.as_os_str().as_encoded_bytes());
+            input.add("record", &*part.data);
+        }
+        Ok(input)
     }
 }
 

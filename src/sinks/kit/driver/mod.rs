@@ -75,6 +75,9 @@ pub(in crate::sinks) trait Writer: Send + Sync {
     /// a table or a URL. A refused message gets no position, and must leave the request as it was.
     fn encode(&self, request: &mut Self::Request, record: &Record) -> Result<Destination, Refusal>;
 
+    /// Ends a request that has these messages. The earlier batches may still be running.
+    fn finish(&self, _request: &mut Self::Request, _messages: &[&Record]) {}
+
     /// Returns the destination of a message that [`encode`](Self::encode) has refused, if it has
     /// one. Only needed if a batch can have several requests for one destination.
     fn destination_of_refused(&self, _record: &Record) -> Destination {

@@ -71,6 +71,7 @@ pub(super) async fn encode<'a, W: Writer>(
             }
         }
         if !request.messages.is_empty() {
+            writer.finish(&mut encoded, &request.messages);
             requests.push(EncodedRequest {
                 encoded: Box::new((writer, encoded)),
                 messages: request.messages,

@@ -5,7 +5,7 @@ mod request;
 use async_trait::async_trait;
 use mysql_async::Error;
 
-use self::request::Request;
+use self::request::{NumericPlaceholders, Request};
 use super::connect::Connection;
 use super::dialect::Flavor;
 use super::error::{Classifier, Failure, NO_SUCH_TABLE, Verdict, code_of, is_denied};
@@ -28,6 +28,7 @@ pub(super) struct MysqlLedger {
     needs_xa: bool,
     /// The id of the open XA transaction, in SQL.
     xid: Option<String>,
+    numeric: NumericPlaceholders,
     /// How many parts have begun. Each has its own savepoint, so no rollback undoes an earlier part.
     parts: u64,
     /// Whether the first message of the open transaction waits for locks.
@@ -42,6 +43,7 @@ impl MysqlLedger {
             time_zone: settings.time_zone.clone(),
             needs_xa: false,
             xid: None,
+            numeric: NumericPlaceholders::default(),
             parts: 0,
             waits_for_locks: true,
             is_replica: settings.table.is_replica(),
@@ -84,10 +86,8 @@ impl MysqlLedger {
                         &set_lock_timeout(self.connection.flavor, may_wait),
                     ))
                 });
-            for next in set_timeout
-                .into_iter()
-                .chain([Request::execute(index, execution, max_packet)])
-            {
+            let execute = Request::execute(index, execution, &mut self.numeric, max_packet);
+            for next in set_timeout.into_iter().chain([execute]) {
                 if !next.as_ref().is_ok_and(|next| {
                     request.len() + next.len() < STATEMENT_BYTES.min(max_packet - 1)
                 }) {

@@ -1,6 +1,8 @@
 //! Many statements in one round trip. The client cannot pipeline the binary protocol, so the values
 //! reach a prepared statement through variables: `SET @a = …; EXECUTE … USING @a`.
 
+use std::collections::BTreeSet;
+
 use mysql_async::prelude::Queryable as _;
 use mysql_async::{Conn, Error};
 
@@ -14,6 +16,29 @@ use crate::sinks::table::ledger::{Execution, Parameter, Statement};
 pub(super) struct Request {
     sql: Vec<u8>,
     responses: Vec<Expected>,
+}
+
+/// The placeholders that have had a number, each as its statement's number and its position.
+///
+/// MySQL keeps a placeholder's numeric type until the statement is prepared again, and would turn a
+/// later `'007'` into 7. Entries stay, because a failed request may not have reached its `PREPARE`.
+#[derive(Debug, Default)]
+pub(super) struct NumericPlaceholders(BTreeSet<(usize, usize)>);
+
+impl NumericPlaceholders {
+    /// Notes the numbers of this execution, and returns whether it has a text where a number was.
+    fn gets_text(&mut self, execution: &Execution<'_>) -> bool {
+        let mut gets_text = false;
+        for (position, (_, value)) in execution.arguments.iter().enumerate() {
+            let placeholder = (execution.number, position);
+            if matches!(value, ColumnValue::Number(_) | ColumnValue::Boolean(_)) {
+                self.0.insert(placeholder);
+            } else if !matches!(value, ColumnValue::Null) {
+                gets_text |= self.0.contains(&placeholder);
+            }
+        }
+        gets_text
+    }
 }
 
 /// The response that one statement of the request gets.
@@ -31,12 +56,7 @@ impl Request {
     pub(super) fn prepare(statements: &[Statement]) -> Self {
         let mut request = Self::default();
         for (index, statement) in statements.iter().enumerate() {
-            request.write(&format!("PREPARE jetsink_{index} FROM "));
-            write_quoted(statement.text.as_bytes(), &mut request.sql);
-            request.end_statement(Expected {
-                index,
-                ..Expected::default()
-            });
+            request.write_prepare(index, statement, index);
         }
         request
     }
@@ -56,9 +76,13 @@ impl Request {
     pub(super) fn execute(
         index: usize,
         execution: &Execution<'_>,
+        numeric: &mut NumericPlaceholders,
         max_packet: usize,
     ) -> Result<Self, Fault> {
         let mut request = Self::default();
+        if numeric.gets_text(execution) {
+            request.write_prepare(execution.number, execution.statement, index);
+        }
         let mut execute = format!("EXECUTE jetsink_{}", execution.number);
         for (number, (parameter, value)) in execution.arguments.iter().enumerate() {
             let variable = format!("@jetsink_{number}");
@@ -137,6 +161,16 @@ impl Request {
             }
         }
         Ok(())
+    }
+
+    /// A failure counts as that of `index`.
+    fn write_prepare(&mut self, number: usize, statement: &Statement, index: usize) {
+        self.write(&format!("PREPARE jetsink_{number} FROM "));
+        write_quoted(statement.text.as_bytes(), &mut self.sql);
+        self.end_statement(Expected {
+            index,
+            ..Expected::default()
+        });
     }
 
     fn write_value(

@@ -5,6 +5,7 @@
 //! either splits the batch, or is told to repeat it with a search method (`Screened` or `InParts`),
 //! which finds all bad messages within the server.
 
+mod optimistic;
 mod steps;
 
 use std::ops::Range;
@@ -20,7 +21,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 pub(super) use self::steps::Progress;
 use super::PostgresSettings;
-use super::connect::connect;
+use super::array_insert::ArrayInsert;
+use super::connect::{Connection, connect};
 use super::copy_text::{LengthLimit, Lines, sql_literal};
 use super::dialect::DIALECT;
 use super::error::{Classifier, Failure, RowError};
@@ -34,6 +36,7 @@ use super::types::max_length;
 use crate::disposition::Fault;
 use crate::sinks::table::lifecycle::{self, TableInspector as _};
 use crate::sinks::table::locks::LOCK_TIMEOUT;
+use crate::sinks::table::optimistic::Distance;
 use crate::sinks::table::sql_failure::SqlFailure;
 use crate::sinks::table::{
     BatchRows, IntegerRows, Literals, Lookup, RowConverter, RowVersion, StoredMessage, qualified,
@@ -98,6 +101,9 @@ pub(super) struct Session {
     /// The SQL for [`InsertMethod::InParts`]. `None` if the user may not run PL/pgSQL; the batch is
     /// then split around its bad messages.
     parts: Option<Parts>,
+    /// The SQL for a distant server. `None` if only `COPY` suits the table.
+    array_insert: Option<ArrayInsert>,
+    distance: Distance,
     failure_rate: FailureRate,
     /// The search method for the next batch. It is set after a batch with bad messages, since the
     /// next batch probably has some too. The slow `InParts` needs several.
@@ -114,14 +120,18 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// Connects, and checks the table. `may_create`: a table that does not exist is created if
-    /// jetsink knows its columns.
-    pub(super) async fn connect(
-        settings: Arc<PostgresSettings>,
+    pub(super) async fn reconnect(settings: Arc<PostgresSettings>) -> Result<Self, SqlFailure> {
+        Self::open(&settings, connect(&settings).await?, false).await
+    }
+
+    /// Checks the table. `may_create`: a table that does not exist is created if jetsink knows its
+    /// columns.
+    pub(super) async fn open(
+        settings: &PostgresSettings,
+        (client, connection): Connection,
         may_create: bool,
     ) -> Result<Self, SqlFailure> {
-        let (client, connection) = connect(&settings).await?;
-        let mut inspection = Inspection::new(&settings, &client);
+        let mut inspection = Inspection::new(settings, &client);
         let has_created_table = lifecycle::prepare(&mut inspection, may_create).await?;
         let layout = inspection.layout();
         let schema = inspection.schema;
@@ -161,6 +171,8 @@ impl Session {
             parts: schema
                 .may_use_plpgsql
                 .then(|| Parts::new(&table, &existing, layout)),
+            array_insert: ArrayInsert::new(name, layout, &schema.casts),
+            distance: Distance::default(),
             failure_rate: FailureRate::default(),
             search_method: None,
             waits_for_locks: true,
@@ -242,18 +254,20 @@ impl Session {
         positions: Range<usize>,
         requested: InsertMethod,
     ) -> InsertMethod {
-        // `COPY` can neither replace a row nor give a named column its default.
-        let layout = &self.classifier.layout;
-        let needs_stage = !layout.key.is_empty()
-            || rows.may_need_defaults(rows.of_messages(positions.clone()), layout);
         let is_worth_search = positions.len() >= MIN_MESSAGES_TO_SEARCH;
         if let Some(search_method) = self.search_method.take_if(|_| is_worth_search) {
             search_method
-        } else if requested == InsertMethod::Direct && needs_stage {
+        } else if requested == InsertMethod::Direct && self.needs_stage(rows, positions) {
             InsertMethod::Staged
         } else {
             requested
         }
+    }
+
+    /// `COPY` can neither replace a row nor give a named column its default.
+    fn needs_stage(&self, rows: &BatchRows, positions: Range<usize>) -> bool {
+        let layout = &self.classifier.layout;
+        !layout.key.is_empty() || rows.may_need_defaults(rows.of_messages(positions), layout)
     }
 
     async fn roll_back(&self, method: InsertMethod) -> Result<(), Error> {
@@ -393,16 +407,17 @@ impl Session {
         // Both requests share a round trip. The client sends them in this order, so the statement
         // is prepared within the transaction, where a pooler keeps it.
         let mut responses = Responses::default();
-        let (begun, prepared) = join(
+        let requests = join(
             responses.receive(&self.client, &begin),
             self.client.prepare(&copy),
-        )
-        .await;
+        );
+        let (begun, prepared) = self.distance.measure(requests).await;
         // A changed table can be the cause of an error, so the version is checked first.
         self.check_version(&responses).map_err(Abort::Classified)?;
         begun?;
         let statement = prepared?;
-        let sink = self.client.copy_in::<_, Bytes>(&statement).await?;
+        let opening = self.client.copy_in::<_, Bytes>(&statement);
+        let sink = self.distance.measure(opening).await?;
         // This queues the request that closes the statement, behind the rows.
         drop(statement);
         let mut sink = pin!(sink);
@@ -491,7 +506,8 @@ impl Session {
                 self.version_sql
             );
             let mut responses = Responses::default();
-            let result = responses.receive(&self.client, &sql).await;
+            let receiving = responses.receive(&self.client, &sql);
+            let result = self.distance.measure(receiving).await;
             self.check_version(&responses)?;
             match result.map_err(|error| self.classifier.failure(&error, InsertMethod::Staged)) {
                 // The first row has the table's version.

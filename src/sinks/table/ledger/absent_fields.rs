@@ -91,6 +91,10 @@ pub(super) fn differs(column: &TableColumn, default: Option<&str>, grammar: Gram
         Grammar::Mysql if column.column_type == ColumnType::Float32 => {
             format!("NOT ({name} <=> CAST(({default}) AS FLOAT))")
         }
+        // MySQL would compare a text as a JSON string, and MariaDB has no cast to JSON.
+        Grammar::Mysql if column.column_type == ColumnType::Json => {
+            format!("NOT (JSON_EXTRACT({name}, '$') <=> JSON_EXTRACT(({default}), '$'))")
+        }
         Grammar::Mysql => format!("NOT ({name} <=> ({default}))"),
         Grammar::Sqlite => format!("{name} IS NOT ({default})"),
     }

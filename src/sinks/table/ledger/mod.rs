@@ -22,6 +22,7 @@
 //! | `waits` | decides whether a failed message waits or is refused |
 //! | `destinations` | lists the tables into which the sink writes |
 //! | `prune` | deletes old rows of the ledger |
+//! | `load_again` | forgets the entries of a table that is to be filled again |
 //! | `last_commit` | notices that the database has lost commits |
 
 mod absent_fields;
@@ -34,6 +35,7 @@ mod entries;
 mod integer_columns;
 mod last_commit;
 mod layout;
+mod load_again;
 mod merge;
 mod merge_table;
 mod parameters;

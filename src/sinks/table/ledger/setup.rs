@@ -243,7 +243,7 @@ impl LedgerSession {
 
     /// Creates what the ledger lacks. Another daemon can do the same at any time. Returns whether
     /// this call has created the table of entries.
-    async fn create(&mut self, tables: &LedgerTables) -> Result<bool, Fault> {
+    pub(super) async fn create(&mut self, tables: &LedgerTables) -> Result<bool, Fault> {
         let mut is_new = false;
         for definition in tables.definitions(&self.connection.dialect()) {
             let has_created = self.create_table(&definition, tables).await?;

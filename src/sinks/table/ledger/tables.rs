@@ -422,6 +422,19 @@ impl LedgerTables {
         ]
     }
 
+    /// Returns the statements that forget the messages from this sequence on; with 0, all messages. The
+    /// writers always go, since they would blank the values of each message but a row's last.
+    pub(super) fn forget(&self, first: u64) -> Vec<String> {
+        let Self { entries, state, .. } = self;
+        let mut statements = vec![format!(
+            "DELETE FROM {entries} WHERE stream_sequence >= {first}"
+        )];
+        let writers = self.merge.iter();
+        statements.extend(writers.map(|table| format!("DELETE FROM {}", table.name_in_sql)));
+        statements.extend((first == 0).then(|| format!("UPDATE {state} SET pruned_until = NULL")));
+        statements
+    }
+
     fn time_literal(&self, time: Timestamp) -> String {
         (self.time)(&time_text(time))
     }

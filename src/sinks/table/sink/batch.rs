@@ -2,8 +2,8 @@
 //!
 //! The write loop that all sinks share drives this code through [`Writer`]. It groups the messages
 //! by `partition`, which here means by table. For each group it calls `begin`, then `encode` for
-//! each message, and then `store`. After a failure, it can call `store` again for some of the
-//! messages.
+//! each message, then `finish` and `store`. After a failure, it can call `store` again for some of
+//! the messages.
 //!
 //! With the setting `key`, a message replaces the row of its key only if its *rank*
 //! (`stream_created`, sequence) is higher. Without `key`, ranks and histories have no effect.
@@ -23,6 +23,7 @@ use crate::message::record::Record;
 use crate::sinks::kit::driver::{Call, Grouping, Writer};
 use crate::sinks::table::encoder::RowEncoder;
 use crate::sinks::table::history::TableHistory;
+use crate::sinks::table::optimistic::{Insertion, WaitingBatch};
 use crate::sinks::table::rows::BatchRows;
 use crate::sinks::table::version::Rank;
 
@@ -58,9 +59,10 @@ pub(super) struct TableRequest<'a> {
     /// How many messages are encoded. Those beyond `MAX_BATCH_BYTES` follow without rows, and are
     /// deferred to the next write.
     encoded: usize,
-    /// The finished rows. The first call of `store` moves `rows` here, so that another thread can
-    /// read them.
+    /// The finished rows. `finish` moves `rows` here, so that another thread can read them.
     shared: Option<Arc<BatchRows>>,
+    /// Offers the rows to the commit of the previous batch, until `store` is called.
+    waiting: Option<WaitingBatch<'a>>,
 }
 
 impl<'a> TableBatchWriter<'a> {
@@ -132,6 +134,7 @@ impl<'sink> Writer for TableBatchWriter<'sink> {
             rows,
             encoded: 0,
             shared: None,
+            waiting: None,
         })
     }
 
@@ -162,23 +165,43 @@ impl<'sink> Writer for TableBatchWriter<'sink> {
         Ok(request.table.destination)
     }
 
+    fn finish(&self, request: &mut Self::Request, messages: &[&Record]) {
+        let (Some(request), Some(first)) = (request, messages.first()) else {
+            return;
+        };
+        let no_rows = BatchRows::new(&self.sink.row_layout);
+        let rows = Arc::new(std::mem::replace(&mut request.rows, no_rows));
+        request.shared = Some(Arc::clone(&rows));
+        // With several tables, the previous batch could wait for the locks of these rows.
+        if self.sink.router.is_none()
+            && let Some(batches) = request.table.database.waiting_batches()
+        {
+            let positions = 0..messages.len();
+            let insertion = Insertion { rows, positions };
+            request.waiting = Some(batches.add(first.stream_sequence, insertion));
+        }
+    }
+
     fn store<'a>(
         &'a self,
         request: &'a mut Self::Request,
         call: &'a Call<'a>,
     ) -> BoxFuture<'a, Result<(), Fault>> {
         Box::pin(async move {
-            let TableRequest {
+            let Some(TableRequest {
                 table,
                 history,
                 encoder,
-                rows,
                 encoded,
-                shared,
-            } = request.as_mut().ok_or_else(|| Fault::Refused(no_table()))?;
+                shared: Some(rows),
+                waiting,
+                ..
+            }) = request
+            else {
+                return Err(Fault::Refused(no_table()));
+            };
+            *waiting = None;
             let layout = &self.sink.row_layout;
-            let rows = &*shared
-                .get_or_insert_with(|| Arc::new(std::mem::replace(rows, BatchRows::new(layout))));
             for deferred in *encoded..call.positions().end {
                 call.report(deferred, Err(Fault::Deferred));
             }

@@ -34,6 +34,7 @@ use super::dialect::Dialect;
 use super::history::TableHistory;
 use super::layout::{MessageRanges, TableLayout};
 use super::lookup::StoredMessage;
+use super::optimistic::WaitingBatches;
 use super::parents::Literals;
 use super::routing::TableRouter;
 use super::rows::BatchRows;
@@ -90,6 +91,11 @@ pub(in crate::sinks) trait Database: Send + Sync {
         _call: &Call<'_>,
     ) -> Result<Vec<StoredMessage>, Fault> {
         Ok(Vec::new())
+    }
+
+    /// Returns where a batch waits for its turn, if the previous batch can take its rows along.
+    fn waiting_batches(&self) -> Option<&WaitingBatches> {
+        None
     }
 
     /// Returns the name of the table in SQL.

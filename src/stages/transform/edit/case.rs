@@ -104,6 +104,10 @@ pub(in crate::stages::transform) fn has_same_letters(one: &str, other: &str) -> 
     if one.is_ascii() && other.is_ascii() {
         return one.eq_ignore_ascii_case(other);
     }
-    let folded = one.chars().flat_map(char::to_lowercase);
-    folded.eq(other.chars().flat_map(char::to_lowercase))
+    folded(one).eq(folded(other))
+}
+
+/// The letters that all spellings of a name share.
+pub(in crate::stages::transform) fn folded(name: &str) -> impl Iterator<Item = char> {
+    name.chars().flat_map(char::to_lowercase)
 }

@@ -14,7 +14,7 @@ mod tests;
 use std::borrow::Cow;
 use std::ops::Range;
 
-pub(super) use self::case::{CaseExceptions, has_same_letters};
+pub(super) use self::case::{CaseExceptions, folded, has_same_letters};
 use self::case::{Selection, Selector};
 pub(super) use self::only::only;
 use crate::base::json::{self, Member, Members};

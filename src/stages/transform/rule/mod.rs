@@ -294,7 +294,13 @@ impl RuleRun<'_> {
         // `null` in place of a missing value would lose the whole body.
         let json = json
             .and_then(|json| json.ok_or_else(|| Failure::Missing(expression.to_string())))
-            .map_err(|failure| self.step_rejection("payload", &failure, record))?;
+            .map_err(|failure| {
+                let mut rejection = self.step_rejection("payload", &failure, record);
+                if expression.as_path().is_none() {
+                    rejection.detail += &failure.advice_for_body();
+                }
+                rejection
+            })?;
         if json.len() > self.context.max_payload_bytes {
             return Err(self.edit_rejection("payload", EditError::TooLarge));
         }

@@ -67,3 +67,25 @@ async fn a_user_who_may_not_create_a_consumer_reads_singly() {
     let report = serde_json::from_slice(&ran.assert_success().out).unwrap();
     assert_eq!(counts(&report), json!({ "unsettled": 1100 }));
 }
+
+#[tokio::test]
+async fn a_repair_reads_each_message_twice_at_most() {
+    let rig = RigPlan::unlimited_deliveries().start().await;
+    let settings = rig.settings_with_usual_limits();
+    let sequences = rig.client.publish_many("src.a", small(100)).await;
+    store(&rig, &settings).await;
+    let missing: Vec<_> = (1..=100).step_by(2).collect();
+    edit_records(&rig.sink(), &missing, &[]);
+
+    let mut requests = rig.client.watch_requests().await;
+    let words = ["audit", "--repair", "1..100", "--yes"];
+    jetsink(&settings, &words).await.assert_success();
+    let mut reads = [0; 101];
+    for (subject, body) in requests.until_now(&rig.client).await {
+        if subject == "STREAM.MSG.GET.SRC" && body.get("next_by_subj").is_none() {
+            reads[usize::try_from(body["seq"].as_u64().unwrap()).unwrap()] += 1;
+        }
+    }
+    assert_eq!(reads[1..], [2, 1].repeat(50));
+    rig.sink_holds(&sequences).await;
+}

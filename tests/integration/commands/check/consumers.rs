@@ -44,7 +44,7 @@ async fn limits_that_do_not_fit_the_configuration() {
                              "max_expires": 2_000_000_000_u64, "max_deliver": 3 });
         sandbox.durable("L", "w", limits).await;
         let mut settings = sandbox.settings("L");
-        settings.set("consumer.expires", "5s");
+        settings.set("consumer.expires", "4s");
         let checked = sandbox.check(&settings).await;
         checked.says("max_ack_pending_too_small", "warning", &["is 20", "need 40"]);
         checked.says("max_deliver_too_small", "warning", &["max_deliver is 3", "crash_limit 10"]);

@@ -99,6 +99,25 @@ async fn a_stream_that_cannot_take_or_keep_every_letter() {
 }
 
 #[tokio::test]
+async fn the_only_copy_of_a_message_on_disk_never_moves_into_memory() {
+    let sandbox = Sandbox::start(ServerKind::New).await;
+    sandbox.stream("V", json!({ "storage": "memory" })).await;
+    for (name, storage, code, level) in [
+        ("A", "file", "dead_letter_stream_refused", "refusal"),
+        ("B", "memory", "dead_letter_volatile", "warning"),
+    ] {
+        let work_queue = json!({ "retention": "workqueue", "storage": storage });
+        sandbox.stream(name, work_queue).await;
+        sandbox.durable(name, "w", json!({})).await;
+        let mut settings = sandbox.settings(name);
+        settings.set("dead_letter.subject", "v.letters");
+        sandbox
+            .both_say(&settings, code, level, &["in memory"])
+            .await;
+    }
+}
+
+#[tokio::test]
 async fn omitted_parts_of_a_letter_are_lost_on_a_work_queue() {
     let sandbox = Sandbox::start(ServerKind::New).await;
     sandbox

@@ -213,6 +213,8 @@ async fn limits_of_an_existing_durable_are_warnings_only_for_written_values() {
     settings.set("delivery.batch_size", 700);
     sandbox.check(&settings).await.is_healthy();
     settings.set("delivery.max_in_flight_batches", 4);
+    sandbox.check(&settings).await.is_healthy();
+    settings.set("delivery.max_in_flight_batches", 5);
     sandbox
         .check(&settings)
         .await
@@ -248,7 +250,7 @@ async fn the_default_batch_bytes_give_way_to_the_largest_message_of_the_server()
         );
         stores(&sandbox, &settings, &published).await;
         assert!(sandbox.client.messages("DLQ").await.is_empty());
-        settings.set("delivery.batch_bytes", "8 MiB");
+        settings.set("delivery.batch_bytes", "7 MiB");
         let checked = sandbox.check(&settings).await;
         checked.says("batch_bytes_too_small", "info", &["delivery.batch_bytes"]);
     })

@@ -15,6 +15,7 @@ mod origin;
 mod permissions;
 mod retention;
 mod rules;
+mod sample;
 mod schedules;
 mod siblings;
 mod sinks;

@@ -1,4 +1,4 @@
-//! `jetsink dlq` lists dead letters, newest first and with filters. It needs only read permissions, and creates no consumer.
+//! `jetsink dlq` lists dead letters, newest first and with filters. It needs only read permissions.
 
 use jetsink::base::reason::{ReasonCode, Stage};
 use jetsink::dead_letter::{Format, Part};

@@ -1,5 +1,8 @@
 //! `jetsink dlq` discards, exports, imports and follows dead letters, and creates streams for them.
 
+use std::fs::File;
+use std::process::Stdio;
+
 use futures_util::{FutureExt as _, StreamExt as _};
 use jetsink::base::reason::{ReasonCode, Stage};
 use jetsink::dead_letter::Format;
@@ -8,7 +11,9 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::time::timeout;
 
-use crate::support::{DEADLINE, Rig, RigPlan, Tmpfs, dlq, eventually, letter, on_both, start_dlq};
+use crate::support::{
+    DEADLINE, Rig, RigPlan, Tmpfs, dlq, dlq_command, eventually, letter, on_both, start_dlq,
+};
 
 const SIZE: (Stage, ReasonCode) = (Stage::Size, ReasonCode::PayloadTooLarge);
 const SINK: (Stage, ReasonCode) = (Stage::Sink, ReasonCode::SinkRefused);
@@ -131,6 +136,29 @@ async fn an_audit_file_on_a_full_disk_names_no_letter_that_is_still_there() {
         ),
         (4, "before\n".to_owned())
     );
+}
+
+#[tokio::test]
+async fn a_discard_deletes_nothing_if_standard_error_does_not_take_its_audit_lines() {
+    let rig = Rig::start().await;
+    fill(&rig).await;
+    let full_disk = File::create("/dev/full").unwrap();
+    let (_, pipe_without_reader) = std::io::pipe().unwrap();
+    for stderr in [Stdio::from(full_disk), Stdio::from(pipe_without_reader)] {
+        let words = [
+            "discard",
+            "--all",
+            "--yes",
+            "--stream",
+            "DLQ",
+            "--because",
+            "x",
+        ];
+        let ran = dlq_command(&rig.server, &words).stderr(stderr).run().await;
+        assert_eq!(ran.code, Some(1), "{ran:?}");
+        assert_eq!(ran.text(), "discarded 0, kept 0\n");
+        assert_eq!(left(&rig, "DLQ").await, 4);
+    }
 }
 
 #[tokio::test]

@@ -12,6 +12,7 @@ mod init;
 mod interrupted;
 pub(crate) mod list;
 mod lock;
+mod lost_connection;
 mod manage;
 mod newer_version;
 mod pacing;

@@ -12,12 +12,15 @@ use serde_json::json;
 use tokio::io::AsyncReadExt as _;
 use tokio::time::Instant;
 
+use super::list::of_nats_sinks;
+use crate::commands::check::granted::restricted;
 use crate::support::{
-    Rig, RigPlan, ServerKind, dlq, dlq_command, letter, number_from_env, pace, small,
+    Rig, RigPlan, Sandbox, ServerKind, dlq, dlq_command, letter, number_from_env, on_both, pace,
+    small,
 };
 
-/// The most memory for data, also with 100,000 dead letters.
-const PEAK_KIB: u64 = 24 << 10;
+/// The most memory for data, also with 100,000 dead letters. It includes the pulls of a bulk read.
+const PEAK_KIB: u64 = 28 << 10;
 const LARGE_LETTERS_PEAK_KIB: u64 = 208 << 10;
 const DEFAULT_COUNT: u64 = 2_000;
 /// The time limit of the long form, which `tests/soak.sh` runs alone and with a release build.
@@ -206,17 +209,11 @@ async fn a_window_grows_over_gaps() {
 #[tokio::test]
 async fn a_window_that_shrinks_among_large_letters_lists_each_once() {
     let rig = Rig::start().await;
-    // Together they have more than the 4 MiB of a window.
-    for number in 1..=150 {
-        let own = envelope(number).payload(vec![b'x'; 40_000]).build();
-        let parts = letter(
-            &own,
-            (Stage::Sink, ReasonCode::SinkRefused),
-            Format::Json,
-            65_536,
-        );
-        rig.client.store_parts("dlq.src", parts).await;
-    }
+    // The small letters widen the window. The others have more than its 8 MiB together.
+    let mut large = of_nats_sinks(&"x".repeat(40_000));
+    large.headers.truncate(1);
+    rig.client.store_parts("dlq.src", vec![large; 300]).await;
+    fill(&rig, 301..=600).await;
     let listed = dlq(&rig.server, &["ls", "--format", "json", "--stream", "DLQ"])
         .await
         .assert_success()
@@ -225,5 +222,46 @@ async fn a_window_that_shrinks_among_large_letters_lists_each_once() {
         .iter()
         .map(|line| line["sequence"].as_u64().unwrap())
         .collect();
-    assert_eq!(found, (1..=150).rev().collect::<Vec<u64>>());
+    assert_eq!(found, (1..=600).rev().collect::<Vec<u64>>());
+}
+
+#[tokio::test]
+async fn many_letters_are_read_in_bulk_and_leave_no_consumer() {
+    on_both(async |kind| {
+        let rig = RigPlan::default().on(kind).start().await;
+        fill(&rig, 1..=5000).await;
+        let mut requests = rig.client.watch_requests().await;
+        for (line, left) in [
+            ("ls", 5000),
+            ("redrive --yes --all --limit 1200", 3800),
+            ("discard --yes --all --because test", 0),
+        ] {
+            let words: Vec<_> = line.split(' ').chain(["--stream", "DLQ"]).collect();
+            dlq(&rig.server, &words).await.assert_success();
+            let requests = requests.until_now(&rig.client).await.into_iter();
+            let reads = requests.filter(|(operation, _)| operation == "STREAM.MSG.GET.DLQ");
+            assert!(reads.count() < 1500, "{line}");
+            let state = rig.client.stream_info("DLQ").await["state"].take();
+            assert_eq!(state["messages"], left, "{line}");
+            assert_eq!(state["consumer_count"], 0, "{line}");
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_user_who_may_not_create_a_consumer_lists_many_letters() {
+    let mut sandbox = Sandbox::start(ServerKind::New).await;
+    let parts = vec![of_nats_sinks("src.a"); 6000];
+    sandbox.client.store_parts("dlq.w", parts).await;
+    let mut settings = sandbox.settings("SRC");
+    settings.set("dead_letter.stream", "DLQ");
+    let block = r#"permissions: { publish: { deny: ["$JS.API.CONSUMER.>"] } }"#;
+    restricted(&mut sandbox, &mut settings, block).await;
+    let words = ["dlq", "ls", "--format", "json", "--stream", "DLQ"];
+    let listed = sandbox.run(&settings, &words).await.assert_success();
+    assert_eq!(listed.err, "");
+    assert_eq!(listed.lines().len(), 6000);
+    let denials = sandbox.server.log().matches("Publish Violation").count();
+    assert_eq!(denials, 1);
 }

@@ -115,3 +115,11 @@ async fn an_interrupted_export_leaves_nothing_and_a_new_stream_is_not_mixed_in()
     assert_ended(&ran, 69, "recreated or rolled back");
     assert!(!ran.text().contains("orders.other"));
 }
+
+#[tokio::test]
+async fn a_limit_on_the_file_size_is_reported_and_leaves_no_file() {
+    let shell = filled_shell().await;
+    let line = "ulimit -f 16; jetsink export --stream ORDERS -o all.ndjson";
+    assert_ended(&shell.run(line).await, 1, "File too large");
+    assert_eq!(shell.run("ls -A").await.text(), "");
+}

@@ -180,31 +180,48 @@ async fn a_condition_consumes_neither_a_work_queue_nor_the_durable_of_a_file() {
 }
 
 #[tokio::test]
-async fn other_keep_rules_on_a_derived_durable_get_a_warning_where_the_server_has_metadata() {
-    for (kind, has_metadata) in [(ServerKind::New, true), (ServerKind::Old, false)] {
+async fn other_keep_rules_on_a_used_derived_durable_are_refused_where_the_server_has_metadata() {
+    for (kind, code) in [(ServerKind::New, 78), (ServerKind::Old, 0)] {
         let shell = Shell::new(kind).await;
         let run = async |rule: &str, flags: &str| {
             let line = format!(
                 "jetsink run --stream ORDERS --to - --until-end --set 'transform.rules=[{{{rule}}}]' \
                  --set dead_letter.include_payload=false {flags}"
             );
-            shell.run(&line).await.assert_success()
+            shell.run(&line).await
         };
-        let named = format!(
-            "--durable {}",
-            durable(&run(r#"keep="payload.a""#, "").await)
-        );
-        for (rule, flags, warns) in [
-            (r#"keep="payload.a",mask=["payload.b"]"#, "", false),
-            (r#"keep="payload.b""#, "", has_metadata),
-            (r#"keep="payload.b""#, &named, false),
+        // Nothing is at stake before the first delivery.
+        let mistyped = run(r#"keep="payload.x""#, "").await.assert_success();
+        let named = format!("--durable {}", durable(&mistyped));
+        for rule in [
+            r#"keep="payload.a""#,
+            r#"keep="payload.a",mask=["payload.b"]"#,
         ] {
-            let log = run(rule, flags).await.err;
-            assert_eq!(
-                log.contains("was created with another filter"),
-                warns,
-                "{rule}: {log}"
+            let order = r#"{"a":true,"b":true}"#;
+            shell.client.publish("orders.new", order).await;
+            assert_ended(&run(rule, "").await, 0, "1 stored");
+        }
+
+        shell.client.publish("orders.new", r#"{"b":true}"#).await;
+        let other = r#"keep="payload.b",mask=["payload.b"]"#;
+        if code == 0 {
+            assert_ended(&run(other, "").await, 0, "1 stored");
+        } else {
+            let check = format!(
+                "jetsink check --connect --stream ORDERS --to - --set 'transform.rules=[{{{other}}}]' \
+                 --set dead_letter.include_payload=false"
             );
+            let checked = shell.run(&check).await;
+            assert_eq!(checked.code, Some(code));
+            assert!(
+                checked.combined().contains(&named),
+                "{}",
+                checked.combined()
+            );
+            assert_ended(&run(other, "").await, code, &named);
+            assert_ended(&run(other, &named).await, 0, "1 stored");
+            assert_ended(&run(other, "").await, 0, "0 stored");
+            assert_ended(&run(r#"keep="payload.a""#, "").await, code, &named);
         }
     }
 }

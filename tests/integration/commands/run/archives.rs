@@ -166,7 +166,7 @@ fn to_bucket(bucket: &Bucket, prefix: &str, format: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_second_format_at_one_url_is_named_by_the_check_and_refused_at_its_start() {
+async fn a_second_format_at_one_url_is_refused_by_the_check_and_at_its_start() {
     let (shell, bucket) = tokio::join!(shell_with_orders(), Bucket::start());
     let condition = "--set transform.where=true";
     for (number, (first, prefix, second, is_mixed)) in [
@@ -193,15 +193,12 @@ async fn a_second_format_at_one_url_is_named_by_the_check_and_refused_at_its_sta
             .run(&format!("mkdir {number} && {lines} && {columns}"))
             .await
             .assert_success();
-        let checked = shell
-            .run(&format!("jetsink check -c {number}"))
-            .await
-            .combined();
-        assert_eq!(
-            checked.contains("its own sink.object_store.url"),
-            is_mixed,
-            "{number}: {checked}"
-        );
+        let checked = shell.run(&format!("jetsink check -c {number}")).await;
+        if is_mixed {
+            assert_ended(&checked, 78, "with another format");
+        } else {
+            assert!(!checked.assert_success().combined().contains("warning"));
+        }
     }
 
     let run = async |durable: &str, format| {

@@ -131,7 +131,7 @@ async fn a_directory_gives_each_hint_about_a_variable_once() {
     let init = |name| {
         format!("jetsink init --stream ORDERS --to s3://events/{name} -o pipelines/{name}.toml")
     };
-    let variables = "export AWS_ENDPOINT=http://127.0.0.1:1 AWS_ACCESS_KEY_ID=made-up AWS_SECRET_ACCESS_KEY=made-up";
+    let variables = "export AWS_ENDPOINT=https://127.0.0.1:1 AWS_ACCESS_KEY_ID=made-up AWS_SECRET_ACCESS_KEY=made-up";
     shell
         .run(&format!("{variables}; {} && {}", init("a"), init("b")))
         .await

@@ -158,7 +158,7 @@ async fn a_backfill_stores_nothing_from_before_its_absolute_start() {
         2
     );
     let again = shell.run(&period(2)).await;
-    assert_ended(&again, 0, "To read messages again, use jetsink export");
+    assert_ended(&again, 0, "add --load-again");
 
     let age = format!("{line} --since 0s --until-end");
     assert_eq!(shell.run(&age).await.assert_success().lines().len(), 2);

@@ -54,7 +54,7 @@ async fn a_repeated_command_runs_the_saved_file(database: &Database) {
     .await;
     let second = shell.run(&command).await;
     assert_ended(&second, 0, "1 stored, 0 skipped, 1 dead letter");
-    assert!(!second.err.contains("file wins"), "{}", second.err);
+    assert!(!second.err.contains("edit wins"), "{}", second.err);
     assert_eq!(
         fs::read_to_string(shell.path("jetsink.toml")).unwrap(),
         edited
@@ -357,8 +357,8 @@ async fn obvious_guesses_get_the_right_words() {
         &shell
             .run(&format!("{PROPOSE} --to sqlite:shop.db --table '*'"))
             .await,
-        2,
-        "init",
+        1,
+        "publish some first",
     );
 
     let refused = shell
@@ -384,4 +384,17 @@ async fn obvious_guesses_get_the_right_words() {
         .run(&format!("jetsink columns --stream ORDERS {flag}"))
         .await;
     assert!(decoded.assert_success().text().contains("payload.id"));
+}
+
+#[tokio::test]
+async fn a_message_that_the_policy_rejects_decides_no_type() {
+    let shell = shell_with(&[json!({ "id": 1 }), json!({ "id": "five" })]).await;
+    let schema = json!({ "properties": { "id": { "type": "integer" } } });
+    fs::write(shell.path("schema.json"), schema.to_string()).unwrap();
+    let database = Database::sqlite();
+    let policy = r#"--set 'pre_sink_policy.rules=[{ json_schema = "schema.json" }]'"#;
+    let line = format!("{PROPOSE} --to {} {policy}", database.address());
+    assert_ended(&shell.run(&line).await, 0, "1 dead letter");
+    let types = database.sql("SELECT typeof(id) FROM orders").await;
+    assert_eq!(types, ["integer"]);
 }

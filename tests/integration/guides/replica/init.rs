@@ -74,8 +74,9 @@ async fn each_subject_gets_its_own_table_in_postgres() {
         "Wrote 3 pipelines",
         "publish_via_partition_root",
         "Left out shop.public.visits_1",
+        "No table stores 2 subjects: shop.audit.events, shop.public.films.",
     ] {
-        assert_ended(&ran, 0, words);
+        assert_ended(&ran, 1, words);
     }
     assert!(!ran.err.contains("one_each"), "{}", ran.err);
     replica.follow_remedy(&ran, "audit.events").await;
@@ -154,8 +155,8 @@ async fn flattened_deletes_are_kept_only_where_they_stay_recognizable() {
     }
     assert_ended(&replica.shell.run(&replica.recipe()).await, 1, "__deleted");
     let ran = replica.run_without_replica().await;
-    assert_ended(&ran, 0, "Left out shop.users: its events are flattened");
-    assert_ended(&ran, 0, "Wrote 2 pipelines");
+    assert_ended(&ran, 1, "Left out shop.users: its events are flattened");
+    assert_ended(&ran, 1, "Wrote 2 pipelines");
     assert_eq!(replica.sql("SELECT * FROM marked").await, ["1|true"]);
 }
 
@@ -238,7 +239,7 @@ async fn ordinary_schemas_need_no_edit() {
         "no table twice with a primary key",
         "ALTER TABLE \"public\".\"codes\" REPLICA IDENTITY",
     ] {
-        assert_ended(&ran, 0, words);
+        assert_ended(&ran, 1, words);
     }
     assert_prints_settings(&ran, "A PostgreSQL source");
     assert_eq!(replica.sql("TABLE codes").await, ["a|new"]);

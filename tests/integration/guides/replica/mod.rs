@@ -102,7 +102,7 @@ impl Replica {
     /// next changes to the stream, and is called twice for each kill and once more at the end. It must
     /// run all `MIGRATIONS` on the source.
     async fn run_with_faults(&self, run: &str, kills: usize, mut publish: impl AsyncFnMut()) {
-        let pipelines = self.shell.path("pipelines").read_dir().unwrap().count() - 1;
+        let pipelines = self.shell.path("pipelines").read_dir().unwrap().count() - 2;
         let mut random = Rng::seeded(1);
         let mut migrated = 0;
         let mut daemon = self.shell.start(run);

@@ -19,7 +19,7 @@ const QUICKLY: Duration = Duration::from_secs(15);
 pub(super) async fn run(client: KafkaClient, parts: &Parts) {
     let notices = only_a_first_delivery_and_an_unused_topic_get_notices(client);
     parts.run("notices of a topic", notices).await;
-    let replay = a_replay_into_a_new_topic_gets_warnings(client);
+    let replay = a_replay_into_a_new_topic_waits_until_the_journal_is_deleted(client);
     parts.run("replay into a topic", replay).await;
 }
 
@@ -50,7 +50,7 @@ async fn only_a_first_delivery_and_an_unused_topic_get_notices(client: KafkaClie
     };
 }
 
-async fn a_replay_into_a_new_topic_gets_warnings(client: KafkaClient) {
+async fn a_replay_into_a_new_topic_waits_until_the_journal_is_deleted(client: KafkaClient) {
     client.create_topic("replay", 1, &[]).await;
     let plan = RigPlan::unlimited_deliveries();
     let rig = plan.clone().start().await;
@@ -72,14 +72,29 @@ async fn a_replay_into_a_new_topic_gets_warnings(client: KafkaClient) {
     client.create_topic("replay", 3, &[]).await;
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.warns("destination_new", "topic replay is new").await;
+    // The durable has settled all that the journal lists.
+    rig.client.publish("src.a", "{}").await;
+    rig.drained().await;
+    assert_eq!(client.sequences("replay", Isolation::Settled), [21]);
     daemon.stop().await;
 
+    client.delete_topic("replay").await;
+    client.create_topic("replay", 3, &[]).await;
+    rig.client.publish_many("src.a", small(19)).await;
     rig.client.api("CONSUMER.DELETE.SRC.w", &Value::Null).await;
     rig.client.create_consumer("SRC", &plan.durable).await;
-    let mut daemon = Daemon::start(&settings, &[]);
-    daemon
-        .warns("sink_skips_messages", "replay.SRC.w.journal")
-        .await;
+    let daemon = Daemon::start(&settings, &[]);
+    daemon.logs("has never had a record").await;
+    // The newer messages get their tries meanwhile.
+    daemon.counts_again("jetsink_retries_total", &[], 4).await;
+    assert_eq!(client.sequences("replay", Isolation::Settled), [0_u64; 0]);
+    let durable = rig.client.consumer_info("SRC", "w").await;
+    assert_eq!(durable["ack_floor"]["stream_seq"], 0);
+    client.delete_topic("replay.SRC.w.journal").await;
+    rig.drained().await;
+    let mut stored = client.sequences("replay", Isolation::Settled);
+    stored.sort_unstable();
+    assert_eq!(stored, Vec::from_iter(1..=40));
     daemon.stop().await;
 }
 

@@ -37,7 +37,7 @@ async fn the_table_of_a_subject_keeps_each_payload() {
         ),
     ];
     assert_eq!(
-        rows_after(steps, "SELECT id, payload FROM \"new\"").await,
+        rows_after(steps, "SELECT id, payload FROM orders_new").await,
         [r#"1|{"id":1}"#, r#"2|{"id":2,"more":3}"#]
     );
 }

@@ -29,7 +29,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     global(
         "timestamp",
         2..=3,
-        "timestamp(payload.day, \"%d.%m.%Y\")",
+        "timestamp(payload.at, \"%d.%m.%Y %H:%M\", \"Europe/Berlin\")",
         format::parse,
     )
     .with(Constant::TimeFormat),

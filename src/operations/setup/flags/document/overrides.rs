@@ -14,6 +14,8 @@ pub(crate) const HEADER_FLAG: &str = "--header";
 
 /// The variable for the headers of `--header`, in a file.
 const HEADERS_VARIABLE: &str = "WEBHOOK_HEADERS";
+/// The variable for a secret `delete_url`, without which the sink does not start.
+const DELETE_URL_VARIABLE: &str = "WEBHOOK_DELETE_URL";
 
 impl Document {
     pub(crate) fn with_overrides(mut self) -> Self {
@@ -40,6 +42,17 @@ impl Document {
         self
     }
 
+    /// The whole paths of the settings that variables give, and that no flag replaces.
+    pub(crate) fn keys_of_variables(&self) -> Vec<String> {
+        let overrides = self.environment.overrides().into_iter();
+        let of_variables = overrides.filter(|given| matches!(given.place, Place::Environment(_)));
+        let path = |given: Override| match given.entry {
+            Some(entry) => format!("{}.{entry}", given.key),
+            None => given.key,
+        };
+        of_variables.map(path).collect()
+    }
+
     /// The first of these keys that a flag or a variable sets.
     pub(crate) fn overridden(&self, keys: &[String]) -> Option<String> {
         let overrides = self.environment.overrides().into_iter();
@@ -51,6 +64,9 @@ impl Document {
 
 /// Names a variable in place of a secret.
 fn name_variable(section: &mut Section, key: &str, secret: &Override) {
+    if config::is_delete_url(&secret.key) {
+        return section.set(NAME, "delete_url_env", DELETE_URL_VARIABLE);
+    }
     let is_fixed_header = secret.place == Place::Flag(HEADER_FLAG)
         && secret
             .value

@@ -76,6 +76,17 @@ async fn a_new_durable_fills_a_vanished_keyed_table_again() {
 }
 
 #[tokio::test]
+async fn a_holding_daemon_goes_on_after_the_advised_load() {
+    let shell = keyed_pipeline().await;
+    execute(&shell, "DROP TABLE orders");
+    let (service, _) = held_service(&shell, GONE).await;
+    assert!(service.log().contains("--load-again"), "{}", service.log());
+    succeeds(&shell, "jetsink run --load-again").await;
+    goes_on_by_itself(&shell, service).await;
+    assert_eq!(stored(&shell, "a.db"), [1, 2]);
+}
+
+#[tokio::test]
 async fn a_vanished_table_without_a_key_and_an_emptied_keyed_table_go_on() {
     let appending = pipeline(TO_TABLE).await;
     execute(&appending, "DROP TABLE orders");

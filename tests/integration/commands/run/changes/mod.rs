@@ -9,6 +9,7 @@ mod harmless;
 mod hazards;
 mod hidden_values;
 mod holds;
+mod loads;
 mod misread;
 mod plugins;
 mod privileges;

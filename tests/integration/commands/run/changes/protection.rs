@@ -12,7 +12,7 @@ use crate::support::{Endpoint, ServerKind, Settings};
 
 const MASKS: &str = "transform.rules = [{ mask = ['payload.email'] }]";
 const SHADOWED: &str =
-    "transform.rules = [{ subject = 'orders.eu', set.x = '1' }, { mask = ['payload.email'] }]";
+    "transform.rules = [{ subject = 'orders.eu' }, { mask = ['payload.email'] }]";
 const MOVED: &str =
     "transform.rules = [{ payload = '{\"to\": payload.email}', mask = ['payload.email'] }]";
 const SELECTS: &str = "transform.rules = [{ only = ['payload.id'] }]";

@@ -55,6 +55,43 @@ async fn a_forgotten_body_or_delete_rule_of_a_webhook_is_refused() {
 }
 
 #[tokio::test]
+async fn a_forgotten_error_field_is_refused_and_another_field_goes_on() {
+    let (shell, endpoint) = (shell_with_orders(ServerKind::New).await, Endpoint::start());
+    let run = format!("{RUN} --stream ORDERS --to {}", endpoint.url());
+    let with_field = |name| format!("{run} --set sink.http.response.error_field={name}");
+    succeeds(&shell, &with_field("error")).await;
+    order(&shell, "orders.eu").await;
+    refused(&shell, &run, "setting_lost").await;
+    succeeds(&shell, &with_field("errors")).await;
+    assert_eq!(endpoint.accepted().len(), 2);
+}
+
+#[tokio::test]
+async fn a_forgotten_form_or_text_format_of_a_body_is_refused() {
+    for flag in [
+        "-H 'Content-Type: application/x-www-form-urlencoded'",
+        "--format text",
+    ] {
+        let (shell, endpoint) = (shell_with_orders(ServerKind::New).await, Endpoint::start());
+        let run = format!(
+            r#"{RUN} --stream ORDERS --to {} --set 'sink.http.body="id={{payload.id}}"'"#,
+            endpoint.url()
+        );
+        succeeds(&shell, &format!("{run} {flag}")).await;
+        order(&shell, "orders.eu").await;
+        refused(&shell, &run, "setting_lost").await;
+        succeeds(&shell, &format!("{run} {flag} -H 'Accept: text/plain'")).await;
+        let init = run.replace(RUN, "jetsink init");
+        succeeds(&shell, &format!("{init} {flag}")).await;
+        order(&shell, "orders.eu").await;
+        succeeds(&shell, RUN).await;
+        let requests = endpoint.accepted();
+        let bodies = requests.iter().map(|request| &request.body[..]);
+        assert_eq!(Vec::from_iter(bodies), [b"id=1", b"id=2", b"id=3"]);
+    }
+}
+
+#[tokio::test]
 async fn an_added_retain_goes_on_and_a_forgotten_one_is_refused() {
     let shell = shell_with_orders(ServerKind::New).await;
     let broker = Mosquitto::start("allow_anonymous true").await;
@@ -122,7 +159,8 @@ async fn a_saved_file_does_not_overrule_a_mask_and_no_proposal_erases_its_column
                    [dead_letter]\ninclude_payload = true";
     edit(&shell, "jetsink.toml", "[dead_letter]", removes);
     let masked = shell.run(&format!("{propose} {MASK}")).await;
-    assert_ended(&masked, 0, "complete: 0 stored");
+    assert_ended(&masked, 78, "differs from the flags in transform.rules");
+    assert_ended(&shell.run(&propose).await, 0, "complete: 0 stored");
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use std::fs;
 use jetsink::sinks::SinkTable;
 use serde_json::{Value, json};
 
-use self::Expected::{Exact, ForeignDirectory, Refused, VanishedDurable};
+use self::Expected::{Exact, ForeignDirectory, MustBeEmpty, Refused, TooSoon, VanishedDurable};
 use super::support::{
     Contents, FILE, RUN, Snapshot, Witness, accepting, concurrently, durable_in, edit, order,
     printed, record, refused, set, succeeds, word_after,
@@ -24,15 +24,18 @@ enum Change {
     LostDurable,
     /// The copy has another destination, and still the same durable.
     CopiedFile,
+    /// `--load-again`, although the destination still has its message.
+    LoadedAgain,
 }
 
-const CHANGES: [Change; 6] = [
+const CHANGES: [Change; 7] = [
     Change::OtherDestination,
     Change::OtherSubjects,
     Change::DroppedMask,
     Change::LostFile,
     Change::LostDurable,
     Change::CopiedFile,
+    Change::LoadedAgain,
 ];
 
 /// A refusal writes nothing, and leaves the record as it was.
@@ -46,30 +49,35 @@ enum Expected {
     ForeignDirectory,
     /// The run is refused, and goes on after `consumer apply` has created the durable again.
     VanishedDurable,
+    /// The run is refused, and goes on when the files are gone.
+    MustBeEmpty,
+    /// The run is refused within the duplicate window, and an ordinary run goes on.
+    TooSoon,
 }
 
 const REPLAY: Expected = Refused("replay");
+const REPEATS: Expected = Refused("load_repeats");
 const UNMASKED: Expected = Refused("mask_lost");
 const MOVED: Expected = Refused("destination_changed");
 
 /// The outcome of each of `CHANGES`.
 #[rustfmt::skip]
-const TABLE: [(&str, [Expected; 6]); 15] = [
-    ("file",          [Exact,  ForeignDirectory, UNMASKED, UNMASKED, VanishedDurable, MOVED]),
-    ("files",         [Exact,  ForeignDirectory, UNMASKED, UNMASKED, VanishedDurable, MOVED]),
-    ("object_store",  [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED]),
-    ("iceberg",       [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED]),
-    ("sqlite",        [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED]),
-    ("postgres",      [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED]),
-    ("mysql",         [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED]),
-    ("clickhouse",    [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED]),
-    ("elasticsearch", [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED]),
-    ("stdout",        [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED]),
-    ("exec",          [REPLAY, REPLAY,           UNMASKED, UNMASKED, REPLAY,          MOVED]),
-    ("http",          [REPLAY, REPLAY,           UNMASKED, UNMASKED, REPLAY,          MOVED]),
-    ("kafka",         [REPLAY, REPLAY,           UNMASKED, UNMASKED, REPLAY,          MOVED]),
-    ("mqtt",          [REPLAY, REPLAY,           UNMASKED, UNMASKED, REPLAY,          MOVED]),
-    ("nats",          [REPLAY, REPLAY,           UNMASKED, UNMASKED, REPLAY,          MOVED]),
+const TABLE: [(&str, [Expected; 7]); 15] = [
+    ("file",          [Exact,  ForeignDirectory, UNMASKED, UNMASKED, VanishedDurable, MOVED, MustBeEmpty]),
+    ("files",         [Exact,  ForeignDirectory, UNMASKED, UNMASKED, VanishedDurable, MOVED, Exact]),
+    ("object_store",  [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED, Exact]),
+    ("iceberg",       [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED, Exact]),
+    ("sqlite",        [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED, Exact]),
+    ("postgres",      [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED, Exact]),
+    ("mysql",         [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED, Exact]),
+    ("clickhouse",    [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED, Exact]),
+    ("elasticsearch", [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED, Exact]),
+    ("stdout",        [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED, Exact]),
+    ("exec",          [REPLAY, REPLAY,           UNMASKED, UNMASKED, REPLAY,          MOVED, REPEATS]),
+    ("http",          [REPLAY, REPLAY,           UNMASKED, UNMASKED, REPLAY,          MOVED, REPEATS]),
+    ("kafka",         [REPLAY, REPLAY,           UNMASKED, UNMASKED, REPLAY,          MOVED, REPEATS]),
+    ("mqtt",          [REPLAY, REPLAY,           UNMASKED, UNMASKED, REPLAY,          MOVED, REPEATS]),
+    ("nats",          [REPLAY, REPLAY,           UNMASKED, UNMASKED, REPLAY,          MOVED, TooSoon]),
 ];
 
 const MASKS: &str = r#"--set 'transform.rules=[{mask=["payload.email", "payload.card"]}]' --set dead_letter.include_payload=true"#;
@@ -125,7 +133,15 @@ impl Cell<'_> {
         let shell = self.store_first_of_two_orders().await;
         let durable = durable_in(&shell, FILE);
         let flags = self.make_change(&shell, &durable).await;
-        let line = format!("{RUN} {flags}");
+        let line = match self.change {
+            Change::LoadedAgain => format!("{RUN} --load-again"),
+            Change::OtherDestination
+            | Change::OtherSubjects
+            | Change::DroppedMask
+            | Change::LostFile
+            | Change::LostDurable
+            | Change::CopiedFile => format!("{RUN} {flags}"),
+        };
 
         let before = self.contents(&shell).await;
         let (go_on, audited) = match self.expected {
@@ -136,6 +152,14 @@ impl Cell<'_> {
                 (format!("{RUN} {flags}"), flags)
             }
             VanishedDurable => (create_durable_again(&shell).await, flags),
+            TooSoon => {
+                refused_with_remedy(&shell, &line, 78).await;
+                (RUN.to_owned(), flags)
+            }
+            MustBeEmpty => {
+                refused_with_remedy(&shell, &line, 78).await;
+                (format!("rm {}/*.ndjson && {line}", self.names[0]), flags)
+            }
         };
         assert_eq!(self.contents(&shell).await, before, "{}", self.label());
 
@@ -190,6 +214,7 @@ impl Cell<'_> {
                 shell.client.api(&request, &Value::Null).await;
                 String::new()
             }
+            Change::LoadedAgain => String::new(),
             Change::CopiedFile => {
                 let other = match self.sink {
                     "stdout" => "--stream ORDERS --to out",
@@ -217,6 +242,7 @@ impl Cell<'_> {
         let is_new_durable = match self.change {
             Change::OtherDestination => self.sink != "stdout",
             Change::OtherSubjects | Change::LostDurable => matches!(self.expected, Exact | REPLAY),
+            Change::LoadedAgain => self.expected != TooSoon,
             Change::DroppedMask | Change::LostFile | Change::CopiedFile => false,
         };
         let delivered: &[u64] = if is_new_durable { &[1, 2] } else { &[2] };
@@ -231,16 +257,17 @@ impl Cell<'_> {
 
         // A stream drops a copy that it gets again from one durable within its duplicate window.
         let is_dropped = self.sink == "nats" && self.change == Change::LostDurable;
-        let repeats = self.expected == REPLAY && !is_dropped;
+        let repeats = matches!(self.expected, REPLAY | REPEATS) && !is_dropped;
         let wanted = match self.change {
             Change::OtherDestination => [Contents::Messages(1), Contents::Messages(2)],
             Change::CopiedFile => [Contents::Messages(1), Contents::Messages(1)],
-            Change::OtherSubjects | Change::LostDurable if repeats => {
+            Change::OtherSubjects | Change::LostDurable | Change::LoadedAgain if repeats => {
                 [Contents::Messages(3), Contents::Missing]
             }
             Change::OtherSubjects
             | Change::LostDurable
             | Change::DroppedMask
+            | Change::LoadedAgain
             | Change::LostFile => [Contents::Messages(2), Contents::Missing],
         };
         for (found, wanted) in self.contents(shell).await.into_iter().zip(wanted) {

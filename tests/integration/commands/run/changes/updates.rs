@@ -1,12 +1,17 @@
 //! An update of the record leaves the durable as it is.
 
+use async_nats::ConnectOptions;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
-use super::support::{MASK, assert_quiet, edit, order, record, shell_with_orders};
+use super::support::{
+    MASK, MASK_RULES, RUN, TO_TABLE, assert_quiet, edit, init, order, record, records, set,
+    shell_with_orders, succeeds,
+};
 use crate::commands::consumer::cluster::cluster;
-use crate::support::{Daemon, Rig, ServerKind, ensure, eventually, sequences};
+use crate::support::shell::Shell;
+use crate::support::{Client, Daemon, Rig, ServerKind, Tmpfs, ensure, eventually, sequences};
 
 const RELOADS: usize = 8;
 
@@ -76,4 +81,38 @@ async fn a_stream_that_later_imposes_an_inactive_threshold_keeps_its_durables() 
         "{durable}"
     );
     assert!(record(&shell, "d").await.contains("to the command true"));
+}
+
+#[tokio::test]
+async fn a_mask_that_a_full_disk_of_the_server_cannot_take_is_warned_of_and_recorded_later() {
+    let disk = Tmpfs::mount("4m");
+    let mut shell = Shell::new(ServerKind::New).await;
+    let store = disk.path().display();
+    shell.server.stop().await;
+    shell.server.configure(&format!(
+        "jetstream {{ store_dir: '{store}', max_file: 8GB }}"
+    ));
+    shell.server.restart().await;
+    shell.client = Client::connect(&shell.server, ConnectOptions::new()).await;
+    let stream = json!({ "name": "ORDERS", "subjects": ["orders.>"] });
+    shell.client.create_stream(&stream).await;
+    order(&shell, "orders.eu").await;
+    init(&shell, TO_TABLE).await;
+    succeeds(&shell, RUN).await;
+    order(&shell, "orders.eu").await;
+    set(&shell, "transform.rules", MASK_RULES);
+
+    let ballast = disk.fill();
+    let job = shell.start("exec jetsink run");
+    job.logs("cannot record the pipeline").await;
+    assert!(!record(&shell, "d").await.contains("payload.email"));
+    std::fs::remove_file(ballast).unwrap();
+    records(&shell, "d", "payload.email").await;
+    job.signal(Signal::TERM);
+    let log = job.ends().await.assert_success().err;
+    assert_eq!(
+        log.matches("cannot record the pipeline").count(),
+        1,
+        "{log}"
+    );
 }

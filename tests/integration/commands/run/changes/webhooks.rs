@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
 
-use super::support::shell_with_orders;
+use super::support::{RUN, accepting, refused, shell_with_orders, succeeds};
 use crate::support::{Endpoint, ServerKind};
 
 fn mirror(endpoint: &Endpoint) -> String {
@@ -11,6 +11,25 @@ fn mirror(endpoint: &Endpoint) -> String {
         "--stream ORDERS --to '{}/{{payload.id}}' --set sink.http.method=PUT",
         endpoint.url()
     )
+}
+
+#[tokio::test]
+async fn a_delete_that_names_no_document_is_refused() {
+    let (shell, endpoint) = (shell_with_orders(ServerKind::New).await, Endpoint::start());
+    let line = |durable: &str| {
+        let url = endpoint.url();
+        format!(
+            "{RUN} --stream ORDERS --durable {durable} --to {url}/{durable} --set sink.http.delete_when=true"
+        )
+    };
+    let without_streams = line("a").replace("--dlq-init", "");
+    let token = refused(&shell, &without_streams, "deletes_all").await;
+    assert!(endpoint.accepted().is_empty());
+    succeeds(&shell, &accepting(&line("a"), &token)).await;
+    succeeds(&shell, &format!("{} -H 'Id: {{payload.id}}'", line("b"))).await;
+    let delete_url = "--set 'sink.http.delete_url=/c/{payload.id}'";
+    succeeds(&shell, &format!("{} {delete_url}", line("c"))).await;
+    assert_eq!(endpoint.accepted().len(), 3);
 }
 
 #[tokio::test]

@@ -1,6 +1,8 @@
 //! Turns the syntax tree into the tree that jetsink evaluates, and refuses what it does not run.
 //! Field paths become variables, and patterns are compiled.
 
+mod strings;
+
 use std::cmp::Ordering;
 
 use cel::IdedExpr;
@@ -9,6 +11,7 @@ use cel::common::ast::{
     operators,
 };
 
+use super::braces;
 use super::error::{ExpressionError, Mistake, Position};
 use super::functions;
 use super::hyphens::hyphenated_paths;
@@ -23,20 +26,21 @@ use crate::message::record::FieldPath;
 
 type Compiled<T = Node> = Result<T, ExpressionError>;
 
-/// The variables that an expression can name.
+/// What an expression can have besides CEL and the field paths.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Names {
-    OfMessage,
-    /// Also `item` and `item_index`.
+pub(super) enum Dialect {
+    Plain,
+    /// `item` and `item_index`.
     WithItem,
+    WithPlaceholders,
 }
 
-pub(super) fn compile(text: &str, names: Names) -> Compiled<Program> {
-    compile_as_written(text, names).map_err(|mut error| {
+pub(super) fn compile(text: &str, dialect: Dialect) -> Compiled<Program> {
+    compile_as_written(text, dialect).map_err(|mut error| {
         // A word that compiles, such as `payload.total-1`, is a subtraction.
         if matches!(error.mistake, Mistake::Path(_) | Mistake::Syntax { .. })
             && let Some((_, path)) =
-                hyphenated_paths(text).find(|(word, _)| compile_as_written(word, names).is_err())
+                hyphenated_paths(text).find(|(word, _)| compile_as_written(word, dialect).is_err())
         {
             error.mistake = Mistake::Hyphen(path);
         }
@@ -44,11 +48,14 @@ pub(super) fn compile(text: &str, names: Names) -> Compiled<Program> {
     })
 }
 
-fn compile_as_written(text: &str, names: Names) -> Compiled<Program> {
-    let (syntax, source) = syntax::parse(text)?;
+fn compile_as_written(text: &str, dialect: Dialect) -> Compiled<Program> {
+    let (syntax, source) = match dialect {
+        Dialect::Plain | Dialect::WithItem => syntax::parse(text)?,
+        Dialect::WithPlaceholders => syntax::parse(&braces::to_cel(text))?,
+    };
     let mut compiler = Compiler {
         source: &source,
-        names,
+        dialect,
         variables: Vec::new(),
         scope: NameScope::default(),
         steps: 0,
@@ -67,7 +74,7 @@ fn compile_as_written(text: &str, names: Names) -> Compiled<Program> {
 
 struct Compiler<'tree> {
     source: &'tree SourceInfo,
-    names: Names,
+    dialect: Dialect,
     variables: Vec<Variable>,
     scope: NameScope<'tree>,
     /// The evaluation cost of the nodes so far, without the part that depends on the message.
@@ -125,6 +132,9 @@ impl<'tree> Compiler<'tree> {
             Expr::Literal(value) => {
                 if let LiteralValue::String(text) = value {
                     self.steps += steps_of_bytes(text.inner().len());
+                    if let Some(filled) = self.string_with_placeholders(node.id, text.inner())? {
+                        return Ok(filled);
+                    }
                 } else if let LiteralValue::Bytes(bytes) = value {
                     self.steps += steps_of_bytes(bytes.inner().len());
                 }
@@ -186,7 +196,7 @@ impl<'tree> Compiler<'tree> {
     }
 
     fn operand(&self, path: &WrittenPath) -> Compiled<Operand> {
-        match ItemPath::parse(&path.text).filter(|_| self.names == Names::WithItem) {
+        match ItemPath::parse(&path.text).filter(|_| self.dialect == Dialect::WithItem) {
             Some(path) => Ok(Operand::Item(path)),
             None => FieldPath::parse(&path.text)
                 .map(Operand::Message)
@@ -297,10 +307,11 @@ impl<'tree> Compiler<'tree> {
             .map_err(|mistake| self.error(id, mistake))?;
         let written: Vec<_> = receiver.into_iter().chain(&call.args).collect();
         let arguments = written.iter().map(|argument| self.node(argument));
-        let arguments = arguments.collect::<Result<_, _>>()?;
+        let arguments: Vec<_> = arguments.collect::<Result<_, _>>()?;
         let pattern = match function.constant.zip(written.get(1)) {
             Some((constant, argument)) => {
-                let checked = constant.check(string_literal(argument));
+                let is_literal = matches!(arguments.get(1), Some(Node::Literal(_)));
+                let checked = constant.check(string_literal(argument).filter(|_| is_literal));
                 checked.map_err(|mistake| self.error(argument.id, mistake))?
             }
             None => None,
@@ -357,7 +368,8 @@ impl<'tree> Compiler<'tree> {
             (Operator::In | Operator::Arithmetic(_), _) => return,
         };
         for (value, other) in pairs {
-            if let Some((path, literal)) = self.compared_path(value).zip(literal(other)) {
+            let literal = literal(other).filter(|_| !self.has_placeholders(other));
+            if let Some((path, literal)) = self.compared_path(value).zip(literal) {
                 self.outline.comparisons.push(Comparison {
                     path,
                     literal,

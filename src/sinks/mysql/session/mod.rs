@@ -1,13 +1,16 @@
 //! One connection, and the transactions with which it stores a batch: `begin`, `insert`, `end`.
 //! Messages that the server refuses are left out, and the transaction goes on.
 
+mod optimistic;
+
 use std::ops::Range;
 use std::sync::Arc;
 
 use mysql_async::prelude::Queryable as _;
 
+use self::optimistic::Request;
 use super::MysqlSettings;
-use super::connect::{Connection, cell};
+use super::connect::{Connection, cell, fits_packet};
 use super::counter::{Counter, KEYS_PER_QUERY};
 use super::dialect::Flavor;
 use super::error::{Classifier, Failure, Verdict};
@@ -16,6 +19,7 @@ use super::requirements::Inspection;
 use super::schema::definition;
 use crate::disposition::Fault;
 use crate::sinks::table::locks::LOCK_TIMEOUT;
+use crate::sinks::table::optimistic::Distance;
 use crate::sinks::table::sql_failure::SqlFailure;
 use crate::sinks::table::{
     BatchRows, IntegerRows, Literals, RefusalSearch, RowVersion, StoredMessage, lifecycle,
@@ -45,6 +49,15 @@ pub(super) enum Ending {
     Rollback,
 }
 
+impl Ending {
+    const fn sql(self) -> &'static str {
+        match self {
+            Self::Commit => "COMMIT AND NO CHAIN NO RELEASE",
+            Self::Rollback => "ROLLBACK AND NO CHAIN NO RELEASE",
+        }
+    }
+}
+
 /// A connection, with the SQL for the table as it was when connecting.
 pub(super) struct Session {
     connection: Connection,
@@ -59,18 +72,25 @@ pub(super) struct Session {
     has_key: bool,
     /// Whether the last transaction had a statement that the server refused.
     has_refused_rows: bool,
+    distance: Distance,
+    /// In a chain of optimistic inserts: the request that probably comes next.
+    prepared: Option<Request>,
 }
 
 impl Session {
-    /// Connects, and checks the table. `may_create`: a table that does not exist is created if
-    /// jetsink knows its columns.
-    pub(super) async fn connect(
-        settings: Arc<MysqlSettings>,
+    pub(super) async fn reconnect(settings: Arc<MysqlSettings>) -> Result<Self, SqlFailure> {
+        Self::open(Inspection::connect(&settings).await?, false).await
+    }
+
+    /// Checks the table. `may_create`: a table that does not exist is created if jetsink knows its
+    /// columns.
+    pub(super) async fn open(
+        mut inspection: Inspection<'_>,
         may_create: bool,
     ) -> Result<Self, SqlFailure> {
-        let mut inspection = Inspection::connect(&settings).await?;
         let has_created_table = lifecycle::prepare(&mut inspection, may_create).await?;
         let Inspection {
+            settings,
             connection,
             name,
             layout,
@@ -83,6 +103,8 @@ impl Session {
         Ok(Self {
             has_key: !layout.key.is_empty(),
             has_refused_rows: false,
+            distance: Distance::default(),
+            prepared: None,
             // If jetsink's machine dies, the server would keep the locks of the transaction until
             // `wait_timeout`, which is eight hours by default.
             begin: format!(
@@ -100,12 +122,8 @@ impl Session {
     /// Begins a transaction, unless the table has changed. After a failure the session must be
     /// dropped.
     pub(super) async fn begin(&mut self, waits_for_locks: bool) -> Result<(), Failure> {
-        let begin = format!(
-            "{}; {}",
-            set_lock_timeout(self.connection.flavor, waits_for_locks),
-            self.begin
-        );
-        let rows = self.connection.query(&begin).await;
+        let begin = self.begin_sql(waits_for_locks);
+        let rows = self.distance.measure(self.connection.query(&begin)).await;
         let rows = rows.map_err(|error| self.classifier.failure(&error))?;
         if definition(&rows) == self.definition {
             Ok(())
@@ -114,14 +132,15 @@ impl Session {
         }
     }
 
+    fn begin_sql(&self, waits_for_locks: bool) -> String {
+        let lock_timeout = set_lock_timeout(self.connection.flavor, waits_for_locks);
+        format!("{lock_timeout}; {}", self.begin)
+    }
+
     pub(super) async fn end(&mut self, ending: Ending) -> Result<(), Failure> {
-        let sql = match ending {
-            Ending::Commit => "COMMIT AND NO CHAIN NO RELEASE; SET SESSION wait_timeout = DEFAULT",
-            Ending::Rollback => {
-                "ROLLBACK AND NO CHAIN NO RELEASE; SET SESSION wait_timeout = DEFAULT"
-            }
-        };
-        let ended = self.connection.query(sql).await;
+        self.prepared = None;
+        let sql = format!("{}; SET SESSION wait_timeout = DEFAULT", ending.sql());
+        let ended = self.distance.measure(self.connection.query(&sql)).await;
         ended
             .map(drop)
             .map_err(|error| self.classifier.failure(&error))
@@ -216,7 +235,7 @@ impl Session {
         let mut changed = 0;
         let mut search = RefusalSearch::new(0..tuples.count(), tuples.count());
         while let Some(part) = search.part() {
-            let verdict = match self.execute(self.insert.statement(tuples, part)).await {
+            let verdict = match self.execute(self.insert.statement("", tuples, part)).await {
                 Ok(of_part) => {
                     changed += of_part;
                     search.note_stored();
@@ -244,13 +263,11 @@ impl Session {
 
     /// Runs one insert, and returns a lower bound of the changed rows.
     async fn execute(&mut self, statement: Vec<u8>) -> Result<u64, Verdict> {
-        let Connection {
-            client, max_packet, ..
-        } = &mut self.connection;
-        // The packet has one more byte for the command, and must stay below the limit.
-        if statement.len() + 1 >= *max_packet {
-            return Err(Verdict::too_large(statement.len(), *max_packet));
+        let max_packet = self.connection.max_packet;
+        if !fits_packet(&statement, max_packet) {
+            return Err(Verdict::too_large(statement.len(), max_packet));
         }
+        let client = &mut self.connection.client;
         let executed = client.query_drop(statement).await;
         executed.map_err(|error| self.classifier.verdict(&error))?;
         Ok(changed_rows(client.affected_rows(), &client.info()))
@@ -271,7 +288,7 @@ impl Session {
     ) -> Result<Vec<StoredMessage>, Failure> {
         let mut queries = self.insert.lookup(rows, positions);
         while let Some(sql) = queries.next_query() {
-            if sql.len() + 1 >= self.connection.max_packet {
+            if !fits_packet(sql.as_bytes(), self.connection.max_packet) {
                 queries.note_invalid_value();
                 continue;
             }

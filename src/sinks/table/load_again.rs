@@ -1,0 +1,61 @@
+//! The lists of stored messages that an SQL sink can have: a ledger, or a table of parents.
+
+use super::sql_settings::{SqlSettings, each_table, ledger};
+use crate::delivery::BoxFuture;
+use crate::jetstream::preflight::DestinationHistory;
+use crate::message::envelope::SourceNames;
+use crate::sinks::table::sql_failure::SqlFailure;
+use crate::sinks::{ListedData, MessageList, OpenError};
+
+impl<S: SqlSettings + Clone> MessageList for S {
+    fn listed_data<'a>(
+        &'a self,
+        source: &'a SourceNames,
+    ) -> BoxFuture<'a, Result<ListedData, OpenError>> {
+        Box::pin(async move {
+            Ok(match ledger(self) {
+                Some(ledger) => Box::pin(ledger.listed_data(source)).await?,
+                None => Box::pin(parents_without_items(self, source)).await?,
+            })
+        })
+    }
+
+    fn forget<'a>(
+        &'a self,
+        source: &'a SourceNames,
+        first: u64,
+    ) -> BoxFuture<'a, Result<(), OpenError>> {
+        Box::pin(async move {
+            if let Some(ledger) = ledger(self) {
+                Box::pin(ledger.forget(source, first)).await?;
+            }
+            Ok(())
+        })
+    }
+}
+
+/// Users can query a table of parents, so jetsink does not empty it.
+async fn parents_without_items<S: SqlSettings + Clone>(
+    settings: &S,
+    source: &SourceNames,
+) -> Result<ListedData, SqlFailure> {
+    for items in each_table(settings, source) {
+        let Some(table) = items.table().of_parents() else {
+            continue;
+        };
+        let mut parents = items.clone();
+        *parents.table_mut() = table;
+        if is_empty(&items, source).await? && !is_empty(&parents, source).await? {
+            return Ok(ListedData::Obstructs(format!(
+                "table {} lists the messages as stored, so a load would skip them; drop or empty it too",
+                parents.table().table
+            )));
+        }
+    }
+    Ok(ListedData::NotListed)
+}
+
+async fn is_empty(table: &impl SqlSettings, source: &SourceNames) -> Result<bool, SqlFailure> {
+    let check = table.check_table(&source.stream).await?;
+    Ok(check.past == DestinationHistory::New)
+}
