@@ -152,13 +152,14 @@ impl Daemon {
         self.handles_termination().await;
         self.signal(Signal::TERM);
         let code = self.exit_code().await;
-        assert_eq!(
-            code,
-            Some(0),
-            "a stopped daemon exits with 0; its log:\n{}",
-            self.log()
+        let (status, log) = (self.ended().unwrap(), self.log());
+        // A summary of failures shows only the first lines of this message.
+        assert!(
+            code == Some(0),
+            "the stop ended with {status}, after: {}\nits log:\n{log}",
+            log.lines().last().unwrap_or_default()
         );
-        self.log()
+        log
     }
 
     /// Waits until SIGTERM no longer kills the process. The daemon installs its handler before it
