@@ -44,10 +44,12 @@ pub(in crate::runner) struct Refusals {
 #[derive(Clone, Copy, Debug)]
 pub(in crate::runner) struct RoundRefusals {
     /// When the round began.
-    pub(in crate::runner) began: Instant,
+    began: Instant,
     /// Whether refused messages are rejected without a wait, for example because the sink has shown
     /// that it still accepts a known good record.
-    pub(in crate::runner) are_final: bool,
+    are_final: bool,
+    /// The breaker as it was when the latest write began.
+    before_write: RefusalBreaker,
 }
 
 impl Refusals {
@@ -64,6 +66,18 @@ impl Refusals {
             writer: Arc::clone(writer),
             parking: Arc::clone(parking),
         }
+    }
+
+    pub(in crate::runner) fn begin_round(&self, are_final: bool) -> RoundRefusals {
+        RoundRefusals {
+            began: Instant::now(),
+            are_final,
+            before_write: *self.state.lock(),
+        }
+    }
+
+    pub(in crate::runner) fn begin_write(&self, round: &mut RoundRefusals) {
+        round.before_write = *self.state.lock();
     }
 
     pub(in crate::runner) fn note_new_binding(&self) {
@@ -135,7 +149,14 @@ impl Refusals {
             };
             let is_overtaken = overtaken_below.is_some_and(|end| record.identity().sequence < end);
             let is_final = round.are_final || (is_overtaken && settings.strict);
-            if !is_final && self.note_refused(&mut self.state.lock(), &record, now) {
+            let waits = !is_final && self.note_refused(&mut self.state.lock(), &record, now);
+            // A repair that came after the refusal can have ended the wait during the write.
+            let may_be_outdated = committed.is_empty()
+                && self.may_wait(&record)
+                && round
+                    .before_write
+                    .must_wait(record.identity().sequence, now);
+            if waits || may_be_outdated {
                 others.push((record, Fault::Refused(refusal)));
             } else if is_overtaken && may_share_keys {
                 self.parking

@@ -219,10 +219,9 @@ impl<'a> Round<'a> {
             histories: HashMap::new(),
             committed: Vec::new(),
             given_back: Vec::new(),
-            refusals: RoundRefusals {
-                began: Instant::now(),
-                are_final: purpose == RoundPurpose::Replay,
-            },
+            refusals: executor
+                .refusals
+                .begin_round(purpose == RoundPurpose::Replay),
             outcome: RoundOutcome {
                 purpose,
                 ..RoundOutcome::default()
@@ -233,6 +232,7 @@ impl<'a> Round<'a> {
     /// Writes one group to the sink, and handles the result of each record.
     async fn write(&mut self, group: Vec<Admitted>, mut admittance: Admittance<'_>) {
         self.write_began = Instant::now();
+        self.executor.refusals.begin_write(&mut self.refusals);
         let is_single = group.len() == 1;
         let isolation = self.isolation(&group);
         self.keep_claims_until_settled(&group);
