@@ -30,6 +30,13 @@ impl StopDeadline {
         self.0.lock().is_over = true;
     }
 
+    /// Notes that a write has found the sink down. A stop begins no further write, since each one
+    /// could wait for its timeout, and then for that of a probe.
+    pub(in crate::runner) fn note_sink_down(&self) {
+        let mut time = self.0.lock();
+        time.is_over |= time.deadline.is_some();
+    }
+
     pub(super) fn note_write(&self, elapsed: Duration) {
         self.0.lock().last_write = elapsed;
     }
@@ -58,6 +65,17 @@ mod tests {
         stop.note_write(13 * SECOND);
         assert!(stop.allows_write(now + 11 * SECOND));
         assert!(!stop.allows_write(now + 12 * SECOND));
+    }
+
+    #[test]
+    fn only_an_outage_during_the_stop_ends_its_writes() {
+        let now = Instant::now();
+        let stop = StopDeadline::default();
+        stop.note_sink_down();
+        stop.begin_stop(now + 24 * SECOND);
+        assert!(stop.allows_write(now));
+        stop.note_sink_down();
+        assert!(!stop.allows_write(now));
     }
 
     #[test]

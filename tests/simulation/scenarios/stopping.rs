@@ -144,6 +144,27 @@ async fn a_stop_on_hold_gives_everything_back_at_once() {
 /// If jetsink sends a nak while it has an open pull, the message comes back at once, again and again, until it is
 /// suspected of crashes.
 #[tokio::test(start_paused = true)]
+async fn a_write_that_finds_the_sink_down_is_the_last_of_a_stop() {
+    let mut world = world_with(setup(), 300);
+    world.warehouses[0].set_latency(Duration::from_secs(6));
+    until(&mut world, Duration::from_secs(60), "full flow", |world| {
+        world.warehouses[0].len() >= 50 && world.in_hand() >= 150
+    })
+    .await;
+    world.warehouses[0].set_conduct(Conduct::Down);
+    let holds = |world: &World| !super::is_ready(world, 0);
+    until(&mut world, SHUTDOWN, "the daemon holds", holds).await;
+    let writes = world.warehouses[0].writes();
+    let ended = world.stop(0).await.expect("it stops");
+    assert!(ended.drained && ended.unfinished == 0, "{ended:?}");
+    assert_eq!(world.warehouses[0].writes(), writes);
+    world.warehouses[0].set_conduct(Conduct::Works);
+    world.start(0);
+    let limit = Duration::from_secs(120);
+    settle_and_check(&mut world, limit, HashSet::new(), HashSet::new()).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_stop_on_hold_with_a_wide_pull_open_spends_one_delivery_each() {
     let mut world = world_with(setup(), 3_000);
     until(

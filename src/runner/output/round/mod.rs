@@ -268,6 +268,9 @@ impl<'a> Round<'a> {
         let has_failed = unstored.assessment.has_failure;
         let has_more = !unstored.deferred.is_empty() || !self.postponed.is_empty();
         self.requeue(unstored);
+        if self.outcome.hold.is_some() {
+            self.executor.writer.stop_deadline().note_sink_down();
+        }
         self.outcome.is_cut_short = has_more && self.executor.is_out_of_time();
         if self.outcome.is_cut_short {
             // The batches that await their turn would overtake the rest of this one.
