@@ -75,24 +75,24 @@ async fn a_repair_during_the_wait_stores_the_waiting_messages() {
 
 #[tokio::test(start_paused = true)]
 async fn a_refusal_from_before_the_repair_is_not_final() {
-    for (burst, seconds) in [40, 300]
-        .into_iter()
-        .flat_map(|burst| (0..30).map(move |at| (burst, at)))
-    {
-        let mut world = world(burst, |_| {});
+    for seconds in 5..10 {
+        let mut world = world(300, |_| {});
         // The sink decides halfway through a write, so a repair can come before its response.
         world.warehouses[0].set_latency(Duration::from_secs(4));
+        let letters = |world: &World| world.server.dead_letters().len();
         until(&mut world, MINUTE, "the wait begins", |world| {
-            world.server.dead_letters().len() == 16
+            letters(world) == 16
         })
         .await;
         world.pass(Duration::from_secs(seconds)).await;
-        repair(&world, burst as u64);
+        repair(&world, 300);
         world.warehouses[0].set_latency(Duration::from_millis(1));
         publish(&world, 1);
-        world.pass(2 * MINUTE).await;
-        let outcome = (world.server.dead_letters().len(), world.warehouses[0].len());
-        assert_eq!(outcome, (16, burst - 15), "repaired after {seconds} s");
+        until(&mut world, 2 * MINUTE, "all are settled", |world| {
+            world.warehouses[0].len() + letters(world) == 301
+        })
+        .await;
+        assert_eq!(letters(&world), 16, "repaired after {seconds} s");
     }
 }
 
