@@ -14,6 +14,7 @@ failed=()
 failures=target/failures.log
 rm -f "$failures"
 programs=target/test-programs
+mapfile -t slow_tests < <(grep -v '^#' tests/slow.txt)
 # Cargo would pass this variable to the test programs.
 export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-$(sed -n 's/^PROPTEST_RNG_SEED = "\(.*\)"/\1/p' .cargo/config.toml)}
 session=
@@ -141,7 +142,7 @@ test_sink() {
         cargo_test --lib --test end_to_end --test integration -- --skip timing:: --skip nightly:: "${filters[@]}"
 }
 
-# The filters put each test into one of the stages timing, jvm, ordinary and servers.
+# The filters put each test into one of the stages timing, jvm, ordinary, nightly and servers.
 test_timing() {
     run_programs '*' --test-threads "$(nproc)" timing::
 }
@@ -151,16 +152,20 @@ test_jvm() {
 }
 
 test_ordinary() {
-    local new old status=0
+    local new old name status=0 skips=(--skip timing:: --skip jvm:: --skip nightly::)
+    for name in "${slow_tests[@]}"; do skips+=(--skip "$name"); done
     new=$(tests/nats_server.py new) && old=$(tests/nats_server.py old) || return
-    JETSINK_NATS_SERVER=$new run_programs '*' --skip timing:: --skip jvm:: --skip nightly:: || status=1
+    JETSINK_NATS_SERVER=$new run_programs '*' "${skips[@]}" || status=1
     JETSINK_NATS_SERVER=$old run_programs end_to_end || status=1
     return "$status"
 }
 
-# Repeats scenarios of the ordinary stage with more seeds, more messages or for longer.
+# Runs the slow tests, and repeats scenarios of the ordinary stage with more seeds, more messages or
+# for longer.
 test_nightly() {
-    local status=0
+    local new status=0
+    new=$(tests/nats_server.py new) || return
+    JETSINK_NATS_SERVER=$new run_programs '*' "${slow_tests[@]}" || status=1
     JETSINK_NIGHTLY=1 run_programs simulation seeds::seeded_runs url_order::the_order poison_anywhere flaps_for_hours || status=1
     JETSINK_LEDGER_MESSAGES=20000 JETSINK_KILLS=10 run_programs integration ledger::crashes || status=1
     JETSINK_LEDGER_MESSAGES=20000 JETSINK_KILLS=4 run_programs integration ledger::backlog --skip timing:: || status=1
@@ -197,9 +202,10 @@ test_databases() {
     return "$status"
 }
 
-# Checks that each optional part compiles without the others, as in a small build.
+# Lints the smallest build, and checks that each optional part compiles without the others.
 check_features() {
     local features feature status=0
+    CARGO_INCREMENTAL=0 cargo clippy --locked --no-default-features -- -D warnings || status=1
     features=$(cargo metadata --locked --no-deps --format-version 1 |
         jq --raw-output '.packages[0].features | .default + .["_full-tests"] - ["default"] | .[]') || return
     for feature in $features; do

@@ -8,10 +8,10 @@
 #   tests/run.sh SINK [--install]    the tests of one sink, apart from those of timing, with only its servers
 #   tests/run.sh STAGE… [--built]    stages of the full suite: tools manifests release build doctests timing jvm ordinary;
 #                                    with --built, they run the programs of the last build
-#   tests/run.sh nightly             scenarios of the full suite with more seeds, and then the next three stages
+#   tests/run.sh nightly             the tests in tests/slow.txt, scenarios with more seeds, and then the next three stages
 #   tests/run.sh servers             the tests at Debezium, MySQL, Elasticsearch, SeaweedFS and Prometheus
 #   tests/run.sh databases           the tests of two sinks, with PostgreSQL 18 and with MySQL
-#   tests/run.sh features            checks that each feature compiles alone
+#   tests/run.sh features            lints the smallest build, and checks that each feature compiles alone
 set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
