@@ -99,6 +99,15 @@ impl Api {
         self.engine == SearchEngine::OpenSearch
     }
 
+    /// The mappings of these indices, by their names.
+    pub(super) async fn mappings(&self, indices: &str) -> Value {
+        // A write can end before the cluster state shows the fields that it has added.
+        let barrier = "GET /_cluster/health?wait_for_events=high&timeout=4m";
+        self.send(barrier, Value::Null).await;
+        self.send(&format!("GET /{indices}/_mapping"), Value::Null)
+            .await
+    }
+
     async fn refresh(&self, index: &str) {
         let line = format!("POST /{index}/_refresh?ignore_unavailable=true");
         self.send(&line, Value::Null).await;

@@ -29,7 +29,7 @@ pub(super) async fn names_come_from_messages(api: &Api) {
         (7, "Refused", "payload.to"),
     ];
     assert_faults(&write_now(&*sink, batch).await, &expected);
-    let mappings = api.send("GET /by-*/_mapping", Value::Null).await;
+    let mappings = api.mappings("by-*").await;
     let names = [CANARY, "eu", "ü+%2f"].map(|name| format!("by-{name}-2026.11"));
     assert!(
         mappings.as_object().unwrap().keys().eq(&names),

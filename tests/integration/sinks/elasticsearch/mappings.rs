@@ -1,7 +1,7 @@
 //! Mappings: that of jetsink, and those that it did not make.
 
 use jetsink::testing::conformance::{messages, write_now};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::api::Api;
 use super::{CANARY, assert_faults, findings, open, wide, with_body};
@@ -10,7 +10,7 @@ pub(super) async fn no_document_extends_the_mapping_of_jetsink(api: &Api) {
     let keys = "index = 'shapes'\nfields.total = { from = 'payload.total', type = 'long' }";
     assert!(findings(&api.url, keys).await.contains("will create it"));
     let sink = open(&api.url, keys).await;
-    let mapping = api.send("GET /shapes/_mapping", Value::Null).await;
+    let mapping = api.mappings("shapes").await;
     let bodies = [
         wide("a", 999).to_string(),
         wide("b", 5000).to_string(),
@@ -26,7 +26,7 @@ pub(super) async fn no_document_extends_the_mapping_of_jetsink(api: &Api) {
     assert_faults(&failed, &[(8, "Refused", "in field total")]);
     assert_eq!(api.sequences("shapes").await, [1, 2, 3, 4, 5, 6, 7]);
     assert_eq!(api.count("shapes", "total:7 AND stream:ORDERS").await, 1);
-    assert_eq!(api.send("GET /shapes/_mapping", Value::Null).await, mapping);
+    assert_eq!(api.mappings("shapes").await, mapping);
     assert_eq!(findings(&api.url, keys).await, "");
 
     let [stored, absent] = [1, 9].map(|sequence| with_body(sequence, "").identity());
@@ -85,7 +85,7 @@ pub(super) async fn a_mapping_of_the_user_refuses_single_documents(api: &Api) {
 
     // Full records do not replace the mapping of a template.
     open(&api.url, "index = 'theirs-full'").await;
-    let mapping = api.send("GET /theirs-full/_mapping", Value::Null).await;
+    let mapping = api.mappings("theirs-full").await;
     assert_eq!(mapping["theirs-full"]["mappings"]["properties"], properties);
 }
 

@@ -5,7 +5,6 @@ use std::fs;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use jetsink::testing::conformance::{large_message, message, messages, write_now};
-use serde_json::Value;
 use url::Url;
 
 use super::api::Api;
@@ -106,7 +105,7 @@ pub(super) async fn hosted_services(api: &Api) {
     assert!(wrong.contains("refuses the signature"), "{wrong}");
 
     open(&gateway.url(), &keys("eu-west-1")).await;
-    let mapping = api.send("GET /hosted/_mapping", Value::Null).await;
+    let mapping = api.mappings("hosted").await;
     assert_eq!(mapping["hosted"]["mappings"]["dynamic"], "false");
     let existing = keys("eu-west-1") + "create_index = false";
     let sink = open(&gateway.url(), &existing).await;

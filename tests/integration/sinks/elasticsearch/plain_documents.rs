@@ -49,7 +49,7 @@ pub(super) async fn leave_an_existing_mapping_alone(api: &Api) {
     let sink = open(&api.url, "index = 'plain-old'\nrecord = 'payload'").await;
     let document = json!({ "count": 1, "id": LARGE });
     assert_eq!(write(&*sink, 1, &[document]).await, []);
-    let mapping = api.send("GET /plain-old/_mapping", Value::Null).await;
+    let mapping = api.mappings("plain-old").await;
     let long = json!({ "type": "long" });
     let expected = json!({ "properties": { "count": long, "id": long, "price": long } });
     assert_eq!(mapping["plain-old"]["mappings"], expected);

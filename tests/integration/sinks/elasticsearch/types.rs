@@ -76,7 +76,7 @@ pub(super) async fn reach_the_write_index_of_an_alias(api: &Api) {
     write_orders(&*sink, 1).await;
     assert_eq!(write_now(&*sink, vec![with_body(3, "[1]")]).await, []);
     assert_eq!(api.count("shop", "order.total:>10.5").await, 1);
-    let other = api.send("GET /shop-green/_mapping", Value::Null).await;
+    let other = api.mappings("shop-green").await;
     assert_eq!(other["shop-green"]["mappings"], json!({}));
 }
 
@@ -125,7 +125,7 @@ pub(super) async fn times_and_dotted_names(api: &Api) {
 
 pub(super) async fn each_payload_can_be_searched_in_a_new_index(api: &Api) {
     let sink = open(&api.url, "index = 'searched'\nsearch = 'payload'").await;
-    let mapping = api.send("GET /searched/_mapping", Value::Null).await;
+    let mapping = api.mappings("searched").await;
     let bodies = [
         json!({ "item": { "name": "Blue teapot" }, "ref": 1 }).to_string(),
         json!({ "item": "cup", "ref": "A-3", "note": "x".repeat(40_000) }).to_string(),
@@ -144,10 +144,7 @@ pub(super) async fn each_payload_can_be_searched_in_a_new_index(api: &Api) {
     ] {
         assert_eq!(api.count("searched", query).await, 1, "{query}");
     }
-    assert_eq!(
-        api.send("GET /searched/_mapping", Value::Null).await,
-        mapping
-    );
+    assert_eq!(api.mappings("searched").await, mapping);
 
     // An index that exists keeps its mapping and the form of its documents.
     open(&api.url, "index = 'unsearched'").await;
