@@ -202,10 +202,11 @@ test_databases() {
     return "$status"
 }
 
-# Lints the smallest build, and checks that each optional part compiles without the others.
+# Lints the smallest build and the documentation, and checks that each optional part compiles without the others.
 check_features() {
     local features feature status=0
     CARGO_INCREMENTAL=0 cargo clippy --locked --no-default-features -- -D warnings || status=1
+    RUSTDOCFLAGS="-D warnings" cargo doc --locked --no-deps --features iceberg,kafka || status=1
     features=$(cargo metadata --locked --no-deps --format-version 1 |
         jq --raw-output '.packages[0].features | .default + .["_full-tests"] - ["default"] | .[]') || return
     for feature in $features; do

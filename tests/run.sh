@@ -11,7 +11,7 @@
 #   tests/run.sh nightly             the tests in tests/slow.txt, scenarios with more seeds, and then the next three stages
 #   tests/run.sh servers             the tests at Debezium, MySQL, Elasticsearch, SeaweedFS and Prometheus
 #   tests/run.sh databases           the tests of two sinks, with PostgreSQL 18 and with MySQL
-#   tests/run.sh features            lints the smallest build, and checks that each feature compiles alone
+#   tests/run.sh features            lints the smallest build and the documentation, and checks that each feature compiles alone
 set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
