@@ -47,9 +47,9 @@ ALTER TABLE public.orders OWNER TO postgres;
 -- Data for Name: orders; Type: TABLE DATA; Schema: public; Owner: postgres
 --
 
-INSERT INTO public.orders VALUES ('ORDERS', 1, '2027-01-08 21:25:27.665243+00', 'orders.new', NULL, '{}', '{"order": 1}');
-INSERT INTO public.orders VALUES ('ORDERS', 2, '2027-01-08 21:25:27.665994+00', 'orders.new', NULL, '{}', '{"order": 2}');
-INSERT INTO public.orders VALUES ('ORDERS', 3, '2027-01-08 21:25:27.667033+00', 'orders.new', NULL, '{}', '{"order": 3}');
+INSERT INTO public.orders VALUES ('ORDERS', 1, '2027-01-09 20:51:50.867508+00', 'orders.new', NULL, '{}', '{"order": 1}');
+INSERT INTO public.orders VALUES ('ORDERS', 2, '2027-01-09 20:51:50.867915+00', 'orders.new', NULL, '{}', '{"order": 2}');
+INSERT INTO public.orders VALUES ('ORDERS', 3, '2027-01-09 20:51:50.868166+00', 'orders.new', NULL, '{}', '{"order": 3}');
 
 
 --
